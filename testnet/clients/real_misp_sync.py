@@ -217,7 +217,7 @@ class Check:
         self.a.call("tags/attachTagToObject", {"uuid": event, "tag": "tlp:red"})
 
         def is_empty(copy: Json) -> bool:
-            texts = (f"{self.run}.example.org", f"sync check {self.run}", "# Loader", "notes.bin", '"data"')
+            texts = (f"{self.run}.example.org", f"sync check {self.run}", "# Loader", "notes.bin", '"data": "A')
             return not any(text in json.dumps(copy) for text in texts)
 
         self.publish(event, "an event that turns TLP:RED is emptied", is_empty)

@@ -25,6 +25,8 @@ pub struct GatewayConfig {
     pub oidc: Option<OidcConfig>,
     /// Directory of tag taxonomies, for gateways that list them.
     pub taxonomies: Option<PathBuf>,
+    /// Formats that MISP servers which pull, and readers of the feed, get as events.
+    pub misp_formats: Vec<EventFormat>,
     /// PAP of objects that state none, by source.
     pub default_pap: DefaultPap,
 }
@@ -39,7 +41,37 @@ impl Default for GatewayConfig {
             connections_per_address: 64,
             oidc: None,
             taxonomies: None,
+            misp_formats: Vec::new(),
             default_pap: DefaultPap::default(),
+        }
+    }
+}
+
+/// A format whose objects can be converted to events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EventFormat {
+    /// STIX documents.
+    Stix,
+    /// CSAF advisories.
+    Csaf,
+    /// Batches of IntelMQ events.
+    Intelmq,
+    /// YARA rules.
+    Yara,
+    /// Sigma rules.
+    Sigma,
+}
+
+impl EventFormat {
+    /// Its name in the configuration and in the registry of formats.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Stix => "stix",
+            Self::Csaf => "csaf",
+            Self::Intelmq => "intelmq",
+            Self::Yara => "yara",
+            Self::Sigma => "sigma",
         }
     }
 }

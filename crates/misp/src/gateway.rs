@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
+use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::storage::Storage;
 use cresset_gateway::{Gateway, GatewayContext};
@@ -24,10 +25,11 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::api::ApiState;
 use crate::connector::{Connector, ConnectorConfig, Connectors};
 use crate::contributions::Contributions;
+use crate::copies::ServerCopy;
 use crate::local_tags::{LocalTags, LocalTagsError};
 use crate::reader::Events;
 use crate::taxonomies::TaxonomyError;
-use crate::{api, erasure, taxonomies};
+use crate::{api, copies, erasure, taxonomies};
 
 /// Events that are taken in at a time, by the API and the connectors together: each is wholly in memory.
 pub const UPLOADS_MAX: usize = 2;
@@ -61,20 +63,30 @@ impl MispGateway {
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, OpenError> {
         let events = Arc::new(Events::new(context, contributions.clone(), LocalTags::open(directory)?));
-        let uploads = Arc::new(Semaphore::new(UPLOADS_MAX));
-        let connector = |config| Connector::new(config, context, events.clone(), uploads.clone());
-        let connectors = Connectors::new(connectors.into_iter().map(connector));
-        let api = ApiState {
+        let api = Arc::new(ApiState {
             hub: context.hub.clone(),
             publisher: context.publisher.clone(),
             events,
             contributions,
             taxonomies: taxonomies.map(taxonomies::read).transpose()?.unwrap_or_default(),
-            uploads,
+            uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
             arriving: KeyedSemaphore::new(1),
-        };
+        });
+        let connectors = Connectors::new(connectors.into_iter().map(|config| Connector::new(config, context, &api)));
         let (follower, storage) = (context.access.follower("misp"), context.storage.clone());
-        Ok(Self { api: Arc::new(api), connectors, follower, storage })
+        Ok(Self { api, connectors, follower, storage })
+    }
+
+    /// Also gives these formats, as events, to servers that pull and to readers of the feed.
+    #[must_use]
+    pub fn with_formats(self, formats: &[EventFormat]) -> Self {
+        *self.api.events.pull_formats.write() = formats.into();
+        self
+    }
+
+    /// The MISP servers that got an object before it was withdrawn, with what they still have. It blocks.
+    pub fn copies(&self, object: &ObjectUuid) -> Result<Vec<ServerCopy>, ServiceError> {
+        Ok(copies::of(self.events(), &self.connectors, object)?)
     }
 
     /// Reads the local tags again, after another process has changed them.

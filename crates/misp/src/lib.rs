@@ -11,6 +11,7 @@
 mod api;
 pub mod connector;
 pub mod contributions;
+mod copies;
 mod erasure;
 mod gateway;
 mod ids;
@@ -20,5 +21,6 @@ mod pushed_clusters;
 pub mod reader;
 mod taxonomies;
 
+pub use copies::ServerCopy;
 pub use gateway::{MispGateway, OpenError, UPLOADS_MAX};
 pub use organisations::hub_uuid;

@@ -65,9 +65,15 @@ impl PushedClusters {
         holders.map(|(organisation, _)| *organisation).collect()
     }
 
-    /// The cluster that a tag stands for in an organisation's events.
-    pub(crate) fn get(&self, organisation: &ObjectUuid, tag: &str) -> Option<Arc<CustomCluster>> {
-        Some(self.0.lock().get(organisation)?.by_tag.get(tag)?.1.clone())
+    /// The cluster that a tag, or the UUID in a relation, stands for in an organisation's events.
+    pub(crate) fn get(&self, organisation: &ObjectUuid, name: &str) -> Option<Arc<CustomCluster>> {
+        let caches = self.0.lock();
+        let by_tag = &caches.get(organisation)?.by_tag;
+        let found = match ObjectUuid::parse_hyphenated(name) {
+            Ok(uuid) => by_tag.values().find(|(_, cluster)| cluster.uuid == uuid),
+            Err(_) => by_tag.get(name),
+        };
+        Some(found?.1.clone())
     }
 
     /// Those that an account has pushed itself. Nobody else is shown them: outside an event they have no marking.

@@ -310,7 +310,7 @@ impl Control {
             .merge(contacts::routes(self.contacts.clone()))
             .merge(disk::routes(self.disk.clone()))
             .merge(holds::routes(self.holds.clone()))
-            .merge(withdrawals::routes(self.recalls.clone()))
+            .merge(withdrawals::routes(self.recalls.clone(), gateways.misp.clone()))
             .merge(legal_holds::routes(self.legal_holds.clone()))
             .merge(review::routes(self.reviews.clone()))
             .merge(status::routes(self.status.clone()))

@@ -13,6 +13,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
 use cresset_hub::withdrawal::{Case, HubOutcome, Order, Recall, Selection, Withdrawals, class_name, parse_class};
+use cresset_misp::MispGateway;
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
@@ -76,10 +77,10 @@ pub(crate) struct Recalls {
     pub(super) orders: Orders,
 }
 
-pub(super) fn routes(control: Recalls) -> Router {
+pub(super) fn routes(control: Recalls, misp: Arc<MispGateway>) -> Router {
     Router::new()
         .route("/v1/withdraw", post(withdraw))
-        .route("/v1/withdrawals", get(list))
+        .route("/v1/withdrawals", get(list).with_state((control.clone(), misp)))
         .route("/v1/withdrawals/confirm", post(confirm))
         .with_state(control)
 }
@@ -93,10 +94,17 @@ async fn withdraw(
     Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
 }
 
-async fn list(State(control): State<Recalls>, query: Asked<ListQuery>) -> Answer<WithdrawalsAnswer> {
+async fn list(
+    State((control, misp)): State<(Recalls, Arc<MispGateway>)>,
+    query: Asked<ListQuery>,
+) -> Answer<WithdrawalsAnswer> {
     let query = asked(query)?;
     let object = query.object.as_deref().map(parse_uuid).transpose()?;
-    Ok(Json(control.list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?))
+    let mut answer = control.list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
+    for object in answer.own.iter().map(|own| &own.object).chain(answer.received.iter().map(|one| &one.object)) {
+        answer.misp_servers.extend(block_in_place(|| misp.copies(&parse_uuid(object)?))?);
+    }
+    Ok(Json(answer))
 }
 
 async fn confirm(

@@ -57,7 +57,8 @@ impl Gateways {
         let context =
             GatewayContext { submissions, ..GatewayContext::new(services, accounts, config.default_pap.clone()) };
         let taxonomies = config.taxonomies.as_deref();
-        let misp = Arc::new(MispGateway::open(&context, contributions, directory, taxonomies, connectors)?);
+        let misp = MispGateway::open(&context, contributions, directory, taxonomies, connectors)?;
+        let misp = Arc::new(misp.with_formats(&config.misp_formats));
         let csaf = Arc::new(CsafGateway::new(&context, ProviderConfig::default(), Vec::new()));
         let intelmq = Arc::new(IntelMqGateway::new(&context));
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::Misp;
+use crate::fixture::uuid_of;
 
 pub(super) fn routes(misp: Arc<Misp>) -> Router {
     Router::new()
@@ -30,6 +31,12 @@ pub(super) fn routes(misp: Arc<Misp>) -> Router {
         .route("/events/add/{*named}", post(add))
         .route("/events/edit/{event}/{*named}", post(edit))
         .route("/events/delete/{event}", post(delete))
+        // It has no proposals or custom clusters, and analyst data only inside events.
+        .route("/shadow_attributes/index/{*filter}", get(async || Json(json!([]))))
+        .route("/events/pushProposals/{event}", post(async || Json(json!({ "success": true }))))
+        .route("/galaxy_clusters/view/{cluster}", get(async || refuse(StatusCode::NOT_FOUND, "Invalid galaxy cluster")))
+        .route("/galaxies/pushCluster", post(async || Json(json!({ "success": true }))))
+        .route("/analyst_data/filterAnalystDataForPush", post(async || Json(json!([]))))
         .route("/sightings/restSearch/event", post(sightings))
         .route("/sightings/filterSightingUuidsForPush/{event}", post(known_sightings))
         .route("/sightings/bulkSaveSightings/{event}", post(add_sightings))
@@ -62,7 +69,7 @@ async fn version() -> Json<Value> {
 }
 
 async fn user() -> Json<Value> {
-    Json(json!({ "Role": {
+    Json(json!({ "Organisation": { "id": "2", "uuid": uuid_of("the hub's organisation") }, "Role": {
         "name": "Sync user", "perm_add": true, "perm_modify": true, "perm_publish": true, "perm_tagger": true, "perm_tag_editor": true,
     }}))
 }

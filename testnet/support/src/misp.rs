@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 /// Lists whose members keep their identity from version to version.
 const ELEMENTS: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
+const ANALYST_DATA: [&str; 3] = ["Note", "Opinion", "Relationship"];
 /// Stands for the server's clock, which is ahead of every timestamp that it is sent.
 const NOW: &str = "9000000000";
 
@@ -45,6 +46,9 @@ pub fn add(mut event: Value, role: Role) -> Result<Value, &'static str> {
     if is_set(&event["protected"]) {
         return Err("Protected event failed signature validation.");
     }
+    if has_unreadable_reply(&event, None) {
+        return Err("Invalid or could not deduce analyst data type");
+    }
     capture(&mut event, role);
     Ok(event)
 }
@@ -75,6 +79,8 @@ pub fn edit(held: &mut Value, given: &Value, role: Role) -> bool {
                 }
                 kept.into()
             }
+            // The file stays on disk unless an attachment overwrites it.
+            _ if key == "data" && given["type"] != "attachment" => held[key].take(),
             value => value.clone(),
         };
     }
@@ -91,6 +97,17 @@ fn edit_member(kept: &mut Vec<Value>, member: &Value, role: Role) {
         }
         None => {}
     }
+}
+
+/// MISP learns the type of a reply from `note_type_name` alone, and takes a note's own list `Note` for the note.
+fn has_unreadable_reply(element: &Value, own_type: Option<&str>) -> bool {
+    let members = |list: &str| element[list].as_array().into_iter().flatten();
+    let is_unreadable = |list: &str, data: &Value| {
+        own_type.is_some_and(|own| own == list || data["note_type_name"] != list)
+            || has_unreadable_reply(data, Some(list))
+    };
+    ANALYST_DATA.into_iter().any(|list| members(list).any(|data| is_unreadable(list, data)))
+        || ELEMENTS.into_iter().flat_map(members).any(|member| has_unreadable_reply(member, None))
 }
 
 fn capture(element: &mut Value, role: Role) {

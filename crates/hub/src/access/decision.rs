@@ -47,6 +47,8 @@ pub(super) struct Decider<'a> {
     pub(super) client: Client,
     pub(super) surface: Surface,
     pub(super) ignores_pap: bool,
+    /// Whether what is under embargo is hidden even from the own organisation.
+    pub(super) hides_embargoed: bool,
     /// Whether `train` has to permit, too.
     pub(super) is_training: bool,
     /// Each log is looked up once for a request.
@@ -209,6 +211,9 @@ impl Decider<'_> {
     fn decide(&self, class: &MarkingClass, surface: Surface, situation: &Situation) -> Option<BTreeSet<Obligation>> {
         for turn in [class.not_before, class.destroy_by].into_iter().flatten().filter(|time| *time > situation.now) {
             self.expires.fetch_min(turn.0, Ordering::Relaxed);
+        }
+        if self.hides_embargoed && class.not_before.is_some_and(|end| end > situation.now) {
+            return None;
         }
         let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
         let training = self.is_training.then(|| DecisionInput::train(class.clone(), client.clone(), situation.clone()));

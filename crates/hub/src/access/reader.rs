@@ -83,6 +83,7 @@ impl Access {
             client: principal.client.clone(),
             surface,
             ignores_pap: false,
+            hides_embargoed: false,
             is_training: false,
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),
@@ -112,6 +113,7 @@ impl Reader<'_> {
     pub fn refreshed(&self) -> Self {
         let mut reader = self.access.reader(self.principal.clone(), self.surface(), self.request.clone());
         reader.decider.is_training = self.decider.is_training;
+        reader.decider.hides_embargoed = self.decider.hides_embargoed;
         Self { media_type: self.media_type, ..reader }
     }
 
@@ -119,6 +121,11 @@ impl Reader<'_> {
     /// results must not be served.
     pub fn without_pap(&self) -> Self {
         Self { decider: Decider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
+    }
+
+    /// The same without what is under embargo, for a system that passes on what it gets and knows no embargoes.
+    pub fn without_embargoed(&self) -> Self {
+        Self { decider: Decider { hides_embargoed: true, ..self.decider.clone() }, ..self.clone() }
     }
 
     /// The same without the principal's clearance, for pages that open TLP:RED only on request.

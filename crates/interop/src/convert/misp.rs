@@ -12,10 +12,12 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 use serde_json::Value;
 
+use super::for_server::{element_uuid, origin_tag};
+use super::texts::Texts;
 use crate::fields::texts;
 use crate::format::{Loss, RebuildError};
 use crate::indicator::{self, Indicator, derived_uuid};
-use crate::labels::{Label, printable};
+use crate::labels::{Label, condition_tags, printable};
 use crate::misp::server::moment::in_seconds;
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::registry::Formats;
@@ -39,20 +41,38 @@ pub struct MispEvent {
 /// # Errors
 /// An unknown format, and more values than one event can hold.
 pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    let Some(Event { mut units, losses }) = Event::of(formats, view)? else { return Ok(None) };
-    let (format, uuid) = (formats.get(&view.share().media_type)?.name(), derived_uuid(&view.share().uuid, "losses"));
+    convert(formats, view, Purpose::Reading)
+}
+
+/// The same for a MISP server to store: with each value once, with the object's texts and conditions of use, and with UUIDs by which
+/// [`is_converted_copy`](super::is_converted_copy) recognises it.
+///
+/// # Errors
+/// As [`to_misp`].
+pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
+    convert(formats, view, Purpose::Server)
+}
+
+fn convert(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<Option<MispEvent>, RebuildError> {
+    let Some(Event { mut units, losses }) = Event::of(formats, view, purpose)? else { return Ok(None) };
+    let (share, format) = (view.share(), formats.get(&view.share().media_type)?.name());
+    let uuid = match purpose {
+        Purpose::Reading => derived_uuid(&share.uuid, "losses"),
+        Purpose::Server => element_uuid(&share.uuid, "losses"),
+    };
     let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
-    let fields = [
-        ("uuid", uuid.hyphenated().into()),
-        ("name", "Loss report".into()),
-        ("content", format!("Converted from the format `{format}`. Not carried over:\n{lines}").into()),
-        ("timestamp", in_seconds(view.share().version.0).to_string().into()),
-        ("deleted", false.into()),
-    ];
-    let place = member("EventReport", &uuid);
-    let report = unit(UnitKind::Other, "EventReport", &strictest(view.units()), &place, fields);
-    units.push(Unit { uuid: Some(uuid), ..report });
+    let content = format!("Converted from the format `{format}`. Not carried over:\n{lines}");
+    units.push(event_report(view, uuid, "Loss report".to_owned(), content, &strictest(view.units())));
     Ok(Some(MispEvent { view: view_of(view, units)?, losses }))
+}
+
+/// What an event is made for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Attributes keep the UUIDs of their units.
+    Reading,
+    /// See [`to_misp_for_server`].
+    Server,
 }
 
 /// The units of a converted event.
@@ -62,32 +82,73 @@ pub(super) struct Event {
 }
 
 impl Event {
-    pub(super) fn of(formats: &Formats, view: &VerifiedView) -> Result<Option<Self>, RebuildError> {
+    pub(super) fn of(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<Option<Self>, RebuildError> {
         let format = formats.get(&view.share().media_type)?;
-        let schema = format.schema();
+        let (schema, event, is_for_server) = (format.schema(), view.share().uuid, purpose == Purpose::Server);
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
         let (mut units, tags) = (own_units(schema, view, &container.marking, format.name()), Tags::of(schema, view));
-        let (mut uuids, mut report) = (HashSet::new(), Report::default());
+        let (mut uuids, mut report) = (HashSet::new(), Report { has_texts: is_for_server, ..Report::default() });
+        let identity = |one: &Indicator| match purpose {
+            Purpose::Reading => one.uuid,
+            Purpose::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
+        };
+        // Where a value is both observed and an indicator, the server gets the indicator.
+        let all = is_for_server.then(|| indicator::indicators(schema, view)).into_iter().flatten();
+        let to_detect: HashSet<ObjectUuid> = all.filter(|one| one.to_detect).map(|one| identity(&one)).collect();
+        let conditions = |marking: &Marking| if is_for_server { condition_tags(marking) } else { Vec::new() };
+        let event_conditions = conditions(&container.marking);
         for source in view.units().iter() {
             let Some(mut indicator) = indicator::of_unit(schema, view, &source) else {
                 report.add(schema, &source);
                 continue;
             };
             report.has_expiry |= indicator.valid_until.is_some();
+            indicator.uuid = identity(&indicator);
             // Units without a UUID of their own may repeat a value.
-            if uuids.insert(indicator.uuid) {
-                indicator.marking = indicator.marking.merge(&container.marking);
-                let place = member("Attribute", &indicator.uuid);
-                units.push(attribute(indicator, &place));
+            if (indicator.to_detect || !to_detect.contains(&indicator.uuid)) && uuids.insert(indicator.uuid) {
+                let (place, marking) =
+                    (member("Attribute", &indicator.uuid), indicator.marking.merge(&container.marking));
+                indicator.marking = marking.clone();
+                units.push(attribute(indicator, &place, purpose));
                 units.extend(tags.around(&source).map(|(name, marking)| tag(name, marking, &place)));
+                let own = conditions(&marking).into_iter().filter(|name| !event_conditions.contains(name));
+                units.extend(own.map(|name| tag(&name, &marking, &place)));
             }
         }
         if uuids.is_empty() {
             return Ok(None);
         }
         units.extend(tags.of_object.iter().map(|(name, marking)| tag(name, marking, &[key("Event")])));
+        if is_for_server {
+            let own = event_conditions.into_iter().chain([origin_tag(format.name())]);
+            units.extend(own.map(|name| tag(&name, &container.marking, &[key("Event")])));
+            let Texts { by_marking, omitted } = Texts::of(schema, view.units(), &container.marking);
+            for (number, (marking, content)) in by_marking.into_iter().enumerate() {
+                // MISP has no tags on reports.
+                let name = format!("Texts ({})", marking.tlp.label());
+                units.push(event_report(
+                    view,
+                    element_uuid(&event, &format!("texts {number}")),
+                    name,
+                    content,
+                    &marking,
+                ));
+            }
+            report.omitted_texts = omitted;
+        }
         Ok(Some(Self { units, losses: report.finish() }))
     }
+}
+
+fn event_report(source: &VerifiedView, uuid: ObjectUuid, name: String, content: String, marking: &Marking) -> Unit {
+    let fields = [
+        ("uuid", uuid.hyphenated().into()),
+        ("name", name.into()),
+        ("content", content.into()),
+        ("timestamp", in_seconds(source.share().version.0).to_string().into()),
+        ("deleted", false.into()),
+    ];
+    Unit { uuid: Some(uuid), ..unit(UnitKind::Other, "EventReport", marking, &member("EventReport", &uuid), fields) }
 }
 
 /// The view that a MISP event with these units would have.
@@ -133,7 +194,7 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
     units.into()
 }
 
-fn attribute(indicator: Indicator, place: &[PathStep]) -> Unit {
+fn attribute(indicator: Indicator, place: &[PathStep], purpose: Purpose) -> Unit {
     let Indicator { uuid, type_name, value, marking, to_detect, modified, first_seen, last_seen, comment, .. } =
         indicator;
     let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
@@ -148,6 +209,9 @@ fn attribute(indicator: Indicator, place: &[PathStep]) -> Unit {
         ("timestamp", modified.to_string().into()),
     ];
     let fields = fields.into_iter().chain(optional.into_iter().filter_map(|(key, text)| Some((key, text?.into()))));
+    // The names of vendors and products would link every advisory to every other.
+    let is_name = purpose == Purpose::Server && type_name == "text";
+    let fields = fields.chain(is_name.then(|| ("disable_correlation", true.into())));
     Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, place, fields) }
 }
 
@@ -219,6 +283,9 @@ struct Report {
     by_type: BTreeMap<String, usize>,
     skipped_values: usize,
     has_expiry: bool,
+    /// Whether texts are carried over, and how many are not.
+    has_texts: bool,
+    omitted_texts: usize,
 }
 
 impl Report {
@@ -239,11 +306,11 @@ impl Report {
     fn finish(self) -> Vec<Loss> {
         let elements = self.by_type.iter().map(|(type_name, count)| format!("`{}` ({count})", printable(type_name)));
         let elements = Vec::from_iter(elements).join(", ");
+        let texts = if self.has_texts { "texts and " } else { "" };
+        let rest = format!("everything but {texts}values, their times, comments and tags");
         let lines = [
-            Some(match elements.is_empty() {
-                true => "everything but values, their times, comments and tags".to_owned(),
-                false => format!("everything but values, their times, comments and tags, of {elements}"),
-            }),
+            Some(if elements.is_empty() { rest } else { format!("{rest}, of {elements}") }),
+            (self.omitted_texts > 0).then(|| format!("texts beyond the size limit ({})", self.omitted_texts)),
             (self.skipped_values > 0).then(|| format!("revoked or generalised values ({})", self.skipped_values)),
             self.has_expiry.then(|| "until when indicators are valid".to_owned()),
         ];

@@ -11,7 +11,10 @@ use crate::stix::validate;
 use crate::{Format, Formats, json};
 
 fn served(view: &VerifiedView) -> Option<Value> {
-    let event = to_misp(&Formats::default(), view).unwrap()?;
+    rendered(to_misp(&Formats::default(), view).unwrap()?)
+}
+
+fn rendered(event: MispEvent) -> Option<Value> {
     let host = Organisation { uuid: ObjectUuid([7; 16]), name: "hub".to_owned() };
     let portions = Portions::new(event.view, Shelf { host: &host, creator: &host, published: UnixSeconds(1) }).unwrap();
     Some(ServedEvent::joined(portions.iter()).unwrap()?.into_document()["Event"].take())
@@ -43,6 +46,36 @@ fn a_bundle_is_an_event_with_its_visible_values_under_their_markings() {
     let whole = served(&up_to(&sample, Tlp::Red)).unwrap();
     let red = whole["Attribute"].as_array().unwrap().iter().find(|it| it["value"] == "red-canary.example").unwrap();
     assert!(tags(red).contains(&"tlp:red") && red["distribution"] == "0");
+}
+
+#[test]
+fn a_server_gets_each_value_once_and_each_text_under_its_marking() {
+    let tool = |number, tlp, text: &str| object("tool", number, Some(tlp), json!({ "name": "a", "description": text }));
+    let document = bundle(&[
+        object("domain-name", 1, Some(Tlp::Green), json!({ "value": "a.example" })),
+        indicator(2, Some(Tlp::Green), "[domain-name:value = 'a.example']"),
+        indicator(3, Some(Tlp::Green), "[domain-name:value = 'a.example']"),
+        tool(4, Tlp::Green, "green words"),
+        tool(5, Tlp::Amber, "amber words"),
+    ]);
+    let view = up_to(&parsed(&document), Tlp::Amber);
+    let event = rendered(to_misp_for_server(&Formats::default(), &view).unwrap().unwrap()).unwrap();
+    let [attribute] = event["Attribute"].as_array().unwrap().as_slice() else { panic!("{event}") };
+    assert_eq!(attribute["to_ids"], true);
+    let report =
+        |text| event["EventReport"].as_array().unwrap().iter().find(|it| it.to_string().contains(text)).unwrap();
+    assert_eq!(report("green words")["name"], "Texts (TLP:GREEN)");
+    assert_eq!(
+        (&report("amber words")["name"], &report("amber words")["distribution"]),
+        (&json!("Texts (TLP:AMBER)"), &json!("0"))
+    );
+
+    let uuid = view.share().uuid;
+    assert!(is_converted_copy(&uuid, attribute.to_string().as_bytes()));
+    assert!(!is_converted_copy(&ObjectUuid([7; 16]), event.to_string().as_bytes()));
+    // What a hub makes of it that does not know such copies.
+    let copy = MispFormat.parse(json!({ "Event": event }).to_string().as_bytes()).unwrap();
+    assert_eq!(copy.marking.tlp, Tlp::Red);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use cresset_gateway::Caller;
+use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, is_annotation_event};
 use cresset_policy::{ClientKind, Surface};
@@ -22,6 +23,8 @@ use crate::reader::EventReader;
 /// An event up to this size releases its upload permit at once: it mostly waits for a signature, which many can share.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
+const CONVERTED: &str = "A hub made this event from an object of another format, so it is shared already. Put additions into an event \
+                         of your own.";
 const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, and add it with a later timestamp.";
 
 /// Adds an event: as a draft or, if it is marked as published, to be shared.
@@ -61,8 +64,11 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         if is_annotation_event(&uuid) {
             return Err(ApiError::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
         }
+        if is_converted_copy(&uuid, &document) {
+            return Err(forbidden(CONVERTED));
+        }
         let lock = shared.contributions.try_lock(uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
-        if reader.current(EventName::Uuid(uuid))?.is_some() {
+        if reader.with_other_formats().current(EventName::Uuid(uuid))?.is_some() {
             return Err(ApiError::event_exists(&uuid));
         }
         // A hidden event of another organisation does not block its UUID: an error would reveal that it exists.

@@ -25,8 +25,8 @@ use crate::organisations::organisation_of;
 use crate::reader::{EventReader, Listing};
 
 /// What analyst data can be about, beside other analyst data.
-const SUBJECTS: [ElementKind; 4] =
-    [ElementKind::Event, ElementKind::Attribute, ElementKind::Object, ElementKind::Report];
+const SUBJECTS: [ElementKind; 5] =
+    [ElementKind::Event, ElementKind::Attribute, ElementKind::Object, ElementKind::Report, ElementKind::Cluster];
 /// Nested replies in one request: each is saved separately.
 const NESTED_MAX: usize = 100;
 /// Largest list of analyst data that a server offers: some 250,000 entries.
@@ -54,18 +54,22 @@ pub(super) async fn versions(
             rules.as_array().map_or(std::slice::from_ref(&rules), Vec::as_slice).iter().filter_map(Value::as_str);
         let (refused, wanted): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with('!'));
         let mut versions = Versions::new();
-        reader.each_annotation(Listing::Published, &|kind, _| kind.is_analyst_data(), &mut |one| {
-            let names =
-                ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
-            let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
-            if (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator) {
-                versions
-                    .entry(one.own.kind.key().to_owned())
-                    .or_default()
-                    .insert(one.own.uuid.hyphenated(), one.modified());
-            }
-            ControlFlow::Continue(())
-        })?;
+        reader.without_embargoed().each_annotation(
+            Listing::Published,
+            &|kind, _| kind.is_analyst_data(),
+            &mut |one| {
+                let names =
+                    ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
+                let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
+                if (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator) {
+                    versions
+                        .entry(one.own.kind.key().to_owned())
+                        .or_default()
+                        .insert(one.own.uuid.hyphenated(), one.modified());
+                }
+                ControlFlow::Continue(())
+            },
+        )?;
         Ok(versions)
     };
     with_reader(api, caller, Surface::Misp, work).await.map(Json)
@@ -93,7 +97,7 @@ pub(super) async fn index(
         let is_wanted =
             |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
         let (mut lines, mut bytes) = (Vec::new(), 0);
-        reader.each_annotation(Listing::Published, &is_wanted, &mut |one| {
+        reader.without_embargoed().each_annotation(Listing::Published, &is_wanted, &mut |one| {
             let line = json!({ kind.key(): one.into_portable() });
             bytes += line.to_string().len();
             lines.push(line);
@@ -194,7 +198,7 @@ pub(super) async fn push(
     params(
         ("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note"),
         ("subject" = String, Path, description = "UUID of what it is about"),
-        ("subject_type" = String, Path, description = "`Event`, `Attribute`, `Object`, `EventReport` or a type of analyst data", example = "Event")
+        ("subject_type" = String, Path, description = "`Event`, `Attribute`, `Object`, `EventReport`, `GalaxyCluster` or a type of analyst data", example = "Event")
     ),
     request_body = Value,
     responses((status = 200, description = "Wrapped in its type.", body = Value))
@@ -334,9 +338,14 @@ fn store(
 
 /// What analyst data is about, if the caller sees it.
 fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<Target, ApiError> {
-    let target = match kind.is_analyst_data() {
-        true => reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own),
-        false => reader.locate(Listing::AsAuthor, kind, EventName::Uuid(uuid))?.and_then(|found| found.target()),
+    let locate = |listing| reader.locate(listing, kind, EventName::Uuid(uuid)).map(|found| found?.target());
+    let target = match kind {
+        _ if kind.is_analyst_data() => {
+            reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own)
+        }
+        // A cluster can be in many events. The organisation's own take the note furthest.
+        ElementKind::Cluster => locate(Listing::Own)?.map_or_else(|| locate(Listing::AsAuthor), |own| Ok(Some(own)))?,
+        _ => locate(Listing::AsAuthor)?,
     };
     target.ok_or_else(no_subject)
 }
@@ -366,7 +375,9 @@ fn kind_of(name: &str) -> Result<ElementKind, ApiError> {
 fn subject_kind(name: Option<&str>) -> Result<ElementKind, ApiError> {
     let kind = SUBJECTS.into_iter().chain(ElementKind::ANALYST_DATA).find(|kind| Some(kind.key()) == name);
     kind.ok_or_else(|| {
-        forbidden("This server takes analyst data on events, attributes, objects, reports and analyst data.")
+        forbidden(
+            "This server takes analyst data on events, attributes, objects, reports, custom clusters and analyst data.",
+        )
     })
 }
 

@@ -30,7 +30,8 @@ const FIELD_FILTERS: [&str; 10] =
 const OTHER_PARAMETERS: [&str; 8] =
     ["eventid", "published", "custom", "default", "minimal", "returnFormat", "limit", "page"];
 
-/// Imports custom clusters. Each is shared within the organisation's events that have its tag, now or later.
+/// Imports custom clusters. Each is shared within the organisation's events that have its tag, now or later, or the tag of
+/// a cluster that relates to it.
 #[utoipa::path(
     post,
     path = "/galaxies/pushCluster",
@@ -54,8 +55,11 @@ pub(super) async fn push(
         let mut imported = 0;
         for cluster in clusters.into_iter().map(Arc::new) {
             if api.events.clusters.keep(writer, cluster.clone()) {
-                let updated = update_events(&api, writer, cluster.tag.clone()).await;
-                updated.inspect_err(|_| api.events.clusters.forget(writer, &cluster.tag))?;
+                let sources = api.events.clusters.of(writer).into_iter().filter(|it| it.relates_to(&cluster.uuid));
+                for tagged in [cluster.clone()].into_iter().chain(sources).collect::<Vec<_>>() {
+                    let updated = update_events(&api, writer, tagged.tag.clone()).await;
+                    updated.inspect_err(|_| api.events.clusters.forget(writer, &cluster.tag))?;
+                }
                 imported += 1;
             }
         }
@@ -114,6 +118,7 @@ pub(super) async fn search(
     // Every cluster here is custom and published.
     let wants_others = is_off("custom") || is_off("published") || is_true(params.get("default"));
     let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(&headers);
+    let is_server = is_server(&caller, &headers);
     let filters: Vec<(&str, Vec<String>)> =
         FIELD_FILTERS.into_iter().filter_map(|key| Some((key, texts(params.get(key)?)))).collect();
     let events: Option<Vec<EventName>> =
@@ -137,6 +142,7 @@ pub(super) async fn search(
             }
             json!({ "GalaxyCluster": fields })
         };
+        let reader = &if is_server { reader.without_embargoed() } else { reader.clone() };
         let all = gather(reader, events.as_deref(), &|_| true)?.into_values();
         let found = all.map(|cluster| (cluster.to_fields(), cluster)).filter(|(fields, _)| matches(fields));
         Ok(found
@@ -162,13 +168,21 @@ pub(super) async fn view(
     headers: HeaderMap,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let is_server = is_misp_server(&headers) || caller.kind == ClientKind::Organisation;
-    let mut fields = look_up(api, caller, move |reader| Ok(find(reader, &params.subject)?.to_fields())).await?;
+    let is_server = is_server(&caller, &headers);
+    let work = move |reader: &EventReader<'_>| {
+        let reader = &if is_server { reader.without_embargoed() } else { reader.clone() };
+        Ok(find(reader, &params.subject)?.to_fields())
+    };
+    let mut fields = look_up(api, caller, work).await?;
     if is_server {
         // MISP stores this number unchanged when it updates a cluster, and the cluster loses its galaxy there.
         fields.remove("galaxy_id");
     }
     Ok(Json(json!({ "GalaxyCluster": fields })))
+}
+
+fn is_server(caller: &Caller, headers: &HeaderMap) -> bool {
+    is_misp_server(headers) || caller.kind == ClientKind::Organisation
 }
 
 fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster, ApiError> {

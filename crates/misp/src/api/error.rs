@@ -52,6 +52,11 @@ impl ApiError {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "The answer could not be finished.")
     }
 
+    /// Its message, if the fault is this hub's and may pass.
+    pub(super) fn passing_fault(&self) -> Option<String> {
+        self.0.status().is_server_error().then(|| self.0.message().to_owned())
+    }
+
     pub(super) fn is_not_found(&self) -> bool {
         self.0.is_not_found()
     }

@@ -24,8 +24,8 @@ use super::streaming::stream;
 use super::{ApiState, schemas};
 use crate::reader::{Drafts, EventReader, EventView, Listing};
 
-/// The events that the caller may see, indicators of other formats among them; with `minimal` the MISP events, as a server that pulls
-/// compares them.
+/// The events that the caller may see, indicators of other formats among them; with `minimal` those that a server that pulls
+/// gets, as it compares them.
 #[utoipa::path(
     method(get, post),
     path = "/events/index",
@@ -52,7 +52,11 @@ pub(super) async fn index(
     let is_pull = is_minimal && is_true(params.fields.get("published"));
     let request = IndexRequest { criteria, is_minimal, is_pull };
     let tagged = with_reader(api, caller, Surface::Misp, move |reader| {
-        let reader = &if is_minimal { reader.clone() } else { reader.with_other_formats() };
+        let reader = &match (is_pull, is_minimal) {
+            (true, _) => reader.for_pull(),
+            (false, true) => reader.clone(),
+            (false, false) => reader.with_other_formats(),
+        };
         let drafts = if with_drafts { reader.drafts()? } else { Drafts::default() };
         // Drafts change, and times such as `7d` move, without a change to the store.
         let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
@@ -95,7 +99,7 @@ pub(super) async fn view(
         return super::pull::event(api, caller, Surface::Misp, name).await;
     }
     let find = move |reader: &EventReader<'_>| {
-        let event = if is_pull { reader.event(name)? } else { reader.with_other_formats().current(name)? };
+        let event = if is_pull { reader.for_pull().event(name)? } else { reader.with_other_formats().current(name)? };
         let Some(mut event) = event else { return Ok(None) };
         let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
         // Servers pull annotations separately. A large event is written in portions, which cannot hold them.

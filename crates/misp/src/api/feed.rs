@@ -37,6 +37,7 @@ pub(super) async fn manifest(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let tagged = with_reader(api, caller, Surface::Feed, |reader| {
+        let reader = &reader.for_pull();
         reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
     });
     Ok(conditional(tagged.await?, |body| ([(CONTENT_TYPE, "application/json")], body)))
@@ -45,9 +46,11 @@ pub(super) async fn manifest(
 /// Visible events by UUID, then tombstones. Written as text at once: as JSON values it would take ten times the memory.
 fn build_manifest(reader: &EventReader<'_>) -> Result<String, ApiError> {
     let (mut body, mut retired) = ("{".to_owned(), reader.retired_after_fetch()?);
+    let fetches = reader.fetches()?;
     let mut add = |uuid: &ObjectUuid, event: &Fields| {
         let separator = if body.len() > 1 { "," } else { "" };
-        body.push_str(&format!("{separator}\"{}\":{}", portable_uuid(uuid).hyphenated(), line(event)));
+        let line = line(event, reader.listed_timestamp(&fetches, uuid)?);
+        body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
         if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(()) }
     };
     for handle in reader.scan(&Query::default()) {
@@ -82,8 +85,8 @@ pub(super) async fn event(
     pull::event(api, caller, Surface::Feed, name).await
 }
 
-/// A manifest has JSON numbers where the rest of MISP has strings.
-fn line(event: &Fields) -> Value {
+/// A manifest has JSON numbers where the rest of MISP has strings. `timestamp` replaces the event's.
+fn line(event: &Fields, timestamp: Option<u64>) -> Value {
     let field = |key: &str| event.get(key).cloned().unwrap_or_default();
     let number = |key: &str| {
         event.get(key).and_then(Value::as_str).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default()
@@ -99,7 +102,7 @@ fn line(event: &Fields) -> Value {
         "date": field("date"),
         "analysis": number("analysis"),
         "threat_level_id": number("threat_level_id"),
-        "timestamp": number("timestamp"),
+        "timestamp": timestamp.unwrap_or_else(|| number("timestamp")),
     })
 }
 
@@ -120,6 +123,6 @@ mod tests {
             "Tag": [{ "colour": "#ffffff", "local": false, "name": "tlp:clear", "relationship_type": "" }],
             "info": "feed event 0", "date": "2026-11-21", "analysis": 2, "threat_level_id": 3, "timestamp": 1_795_300_000,
         });
-        assert_eq!(line(event.as_object().unwrap()), expected);
+        assert_eq!(line(event.as_object().unwrap(), None), expected);
     }
 }

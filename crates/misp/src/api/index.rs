@@ -13,7 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::error::ApiError;
 use super::events::is_found;
 use super::read::RESPONSE_BYTES_MAX;
-use crate::reader::{Drafts, EventReader, Tagged};
+use crate::reader::{Drafts, EventReader, Fetches, Tagged};
 
 /// Lines that are sorted, up to the end of the page. No more of the shortest lines fit into a response.
 const SORTED_MAX: usize = RESPONSE_BYTES_MAX / 128;
@@ -51,6 +51,8 @@ struct Builder<'a> {
     reader: &'a EventReader<'a>,
     request: &'a IndexRequest,
     drafts: &'a Drafts,
+    /// Empty unless a server pulls.
+    fetches: Fetches,
     index: Index,
     /// The first rows of a requested order so far, by key and arrival.
     sorted: BTreeMap<(SortKey, usize), Waiting>,
@@ -66,7 +68,8 @@ impl IndexRequest {
     /// Drafts first, then published events by UUID, then tombstones, unless another order is requested.
     pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &Drafts) -> Result<Index, ApiError> {
         let (criteria, index) = (&self.criteria, Index { body: "[".to_owned(), count: 0 });
-        let mut builder = Builder { reader, request: self, drafts, index, sorted: BTreeMap::new() };
+        let fetches = if self.is_pull { reader.fetches()? } else { Fetches::default() };
+        let mut builder = Builder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
         // Drafts and tombstones are matched by their lines only.
         let is_requested = |line: &IndexEntry| !criteria.asks_for_content() && criteria.may_hold(line);
         for line in drafts.lines.values().filter(|line| is_requested(line)) {
@@ -168,10 +171,15 @@ impl Builder<'_> {
                 (Cow::Owned(line), self.reader.last_sighting(handle)?)
             }
         };
+        let event = line.fields().get("uuid").and_then(|uuid| ObjectUuid::parse_hyphenated(uuid.as_str()?).ok());
+        let timestamp = event.map_or(Ok(None), |event| self.reader.listed_timestamp(&self.fetches, &event))?;
         let mut line = if self.request.is_minimal { line.minimal() } else { line.full() };
         if let Some((fields, sighted)) = line.as_object_mut().zip(sighted) {
             // A server that pulls asks for sightings when this advances.
             fields.insert("sighting_timestamp".to_owned(), sighted.to_string().into());
+        }
+        if let Some((fields, timestamp)) = line.as_object_mut().zip(timestamp) {
+            fields.insert("timestamp".to_owned(), timestamp.to_string().into());
         }
         let body = &mut self.index.body;
         body.push_str(if body.len() > 1 { "," } else { "" });

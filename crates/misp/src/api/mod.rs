@@ -45,6 +45,7 @@ use utoipa_axum::routes;
 
 use self::paths::{also_at, named};
 
+pub(crate) use proposals::import_proposals;
 pub(crate) use state::ApiState;
 
 /// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so most routes have a wildcard tail.

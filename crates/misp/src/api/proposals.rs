@@ -54,6 +54,7 @@ pub(super) async fn index(
     // Servers that pull ask for those since a time, and take what is published.
     let listing = if since.is_some() { Listing::Published } else { Listing::AsAuthor };
     let work = move |reader: &EventReader<'_>| {
+        let reader = &if since.is_some() { reader.without_embargoed() } else { reader.clone() };
         let (mut lines, mut count, mut bytes) = (Vec::new(), 0, 0);
         let mut add = |one: Annotation| {
             let is_requested = since.is_none_or(|since| number(one.fields.get("timestamp")) >= since)
@@ -130,6 +131,22 @@ pub(super) async fn push(State(api): State<Arc<ApiState>>, upload: Upload) -> Re
         Ok(Json(json!({ "success": failed == 0, "message": message, "counter": stored })))
     };
     run_to_completion(work).await
+}
+
+/// Shares proposals that a connector has read. Those on an event that is hidden or gone are dropped.
+///
+/// # Errors
+/// A fault of this hub, after which they are worth another try.
+pub(crate) async fn import_proposals(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    event: ObjectUuid,
+    proposals: Vec<Fields>,
+) -> Result<(), String> {
+    let imported = write(api, caller, move |reader| import(reader, EventName::Uuid(event), &proposals)).await;
+    let Err(error) = imported else { return Ok(()) };
+    tracing::warn!(event = %event.hyphenated(), "the proposals of a MISP server on an event are not shared");
+    error.passing_fault().map_or(Ok(()), Err)
 }
 
 /// Also returns how many were stored, and how many failed.

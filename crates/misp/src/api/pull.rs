@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::EventName;
+use cresset_interop::misp::server::{EventName, Fields, ServedSighting, lower_distribution};
 use cresset_policy::Surface;
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ pub(super) async fn event(
 ) -> Result<Response, ApiError> {
     let started = Instant::now();
     let response = stream(api, caller, surface, move |reader, out| {
-        let pulled = reader.pulled(name)?.ok_or_else(ApiError::event_not_found)?;
+        let pulled = reader.for_pull().pulled(name)?.ok_or_else(ApiError::event_not_found)?;
         // A pull, unlike a feed, skips an event that has no live content.
         let mut lacks_last_word = surface == Surface::Misp && pulled.is_over();
         let portions = pulled.portions().map(|portion| {
@@ -31,10 +31,17 @@ pub(super) async fn event(
             if std::mem::take(&mut lacks_last_word) {
                 portion.add_last_word();
             }
-            portion.lower_analyst_data();
+            match surface {
+                // A server stores a feed's distribution as it comes.
+                Surface::Feed => lower_distribution(portion.fields_mut()),
+                _ => portion.lower_analyst_data(),
+            }
             Ok(portion)
         });
-        pulled.history.write(portions, out).map_err(|error| match error.kind() {
+        // Inside an attribute, MISP reads them only if that attribute has changed.
+        let sightings = pulled.sightings.iter().map(ServedSighting::for_server);
+        let beside = (!pulled.sightings.is_empty()).then(|| ("Sighting".to_owned(), sightings.collect()));
+        pulled.history.write_with(portions, &Fields::from_iter(beside), out).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => ApiError::event_not_found(),
             _ => ApiError::interrupted(),
         })

@@ -59,12 +59,16 @@ pub(super) async fn wanted(State(api): State<Arc<ApiState>>, upload: Upload) -> 
             // Each once, so that repeating an offer does not add up the time that a hidden event takes.
             let offered: BTreeSet<_> =
                 offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
-            let mut visible = BTreeSet::new();
+            let (mut visible, all_formats) = (BTreeSet::new(), reader.with_other_formats());
             for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
                 // A server that has pulled the event offers it under the mapped UUID.
-                visible.extend(reader.sees(&reader.events().stored_uuid(event)?)?.then_some(*event));
+                visible.extend(all_formats.sees(&reader.events().stored_uuid(event)?)?.then_some(*event));
             }
-            let own = reader.own_versions(&offered)?;
+            let mut own = reader.own_versions(&offered)?;
+            for (event, version) in &mut own {
+                // A copy that this hub has given a later timestamp is no later version.
+                *version = reader.served_timestamp(event)?.unwrap_or_default().max(*version);
+            }
             Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
         };
         let started = Instant::now();

@@ -247,6 +247,7 @@ async fn find(
 ) -> Result<Vec<Found>, ApiError> {
     let started = Instant::now();
     let found = with_reader(api, caller, Surface::Misp, move |reader| {
+        let reader = &if is_pull { reader.without_embargoed() } else { reader.clone() };
         let (mut found, mut bytes) = (Vec::new(), 0);
         let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
         let mut add = |event: EventView, attribute: Option<ObjectUuid>| {

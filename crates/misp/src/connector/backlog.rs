@@ -39,7 +39,7 @@ impl Survey {
     ) -> Result<Self, ConnectorError> {
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
         let pushed = (!has_offers)
-            .then(|| state.entries().filter(|(_, entry)| entry.marks().was_pushed).map(|(event, _)| *event).collect());
+            .then(|| state.entries().filter(|(_, entry)| entry.may_be_stored()).map(|(event, _)| *event).collect());
         let read = connector.read(move |reader| {
             let (checkpoint, changed) = reader.changed_since(backlog.as_ref().map(|backlog| &backlog.checkpoint))?;
             let events = changed.zip(backlog).map(|(changed, backlog)| &changed | &backlog.unfinished).or(pushed);

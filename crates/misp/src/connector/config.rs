@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use cresset_gateway::config::EventFormat;
 use cresset_gateway::outbound::Egress;
 use cresset_protocol::ids::ObjectUuid;
 use ipnet::IpNet;
@@ -49,6 +50,9 @@ pub struct ServerConfig {
     /// UUIDs of further organisations whose events this hub publishes: those that synchronise with the server and with no other hub.
     #[serde(default, deserialize_with = "uuids")]
     pub organisations: Vec<ObjectUuid>,
+    /// Other formats that it gets as events.
+    #[serde(default)]
+    pub formats: Vec<EventFormat>,
 }
 
 /// One feed in MISP's format.
@@ -113,12 +117,27 @@ pub struct ConnectorConfig {
     pub every: u64,
     /// Further organisations whose events this hub publishes.
     pub organisations: Vec<ObjectUuid>,
+    /// Other formats that it gets as events.
+    pub formats: Vec<EventFormat>,
 }
 
 impl From<&ServerConfig> for ConnectorConfig {
     fn from(server: &ServerConfig) -> Self {
-        let ServerConfig { name, id, url, key_file, ca, networks, proxy, pull, push, withdraw, every, organisations } =
-            server.clone();
+        let ServerConfig {
+            name,
+            id,
+            url,
+            key_file,
+            ca,
+            networks,
+            proxy,
+            pull,
+            push,
+            withdraw,
+            every,
+            organisations,
+            formats,
+        } = server.clone();
         let (egress, id) =
             (Egress::new(ca.as_deref(), &networks, proxy.as_deref()), id.unwrap_or_else(|| name.clone()));
         Self {
@@ -133,6 +152,7 @@ impl From<&ServerConfig> for ConnectorConfig {
             withdraw,
             every,
             organisations,
+            formats,
         }
     }
 }
@@ -154,6 +174,7 @@ impl From<&FeedConfig> for ConnectorConfig {
             withdraw: false,
             every,
             organisations: Vec::new(),
+            formats: Vec::new(),
         }
     }
 }

@@ -6,8 +6,9 @@ use cresset_hub::access::Removal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{Item, Needle, Recipient, Visit};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
 
-use super::{Connector, SyncState};
+use super::{Connector, Entry, SyncState};
 
 impl Connector {
     /// Follows the change feed until it is dropped.
@@ -34,7 +35,12 @@ impl Connector {
     /// Its server, if an event was pushed to that.
     pub(crate) fn as_recipient(&self, event: &ObjectUuid) -> Result<Option<Recipient>, ServiceError> {
         let recipient = || Recipient { name: self.config.name.clone(), how: "pushed".to_owned() };
-        Ok(SyncState::was_pushed(&self.stored, event)?.then(recipient))
+        Ok(self.pushed_entry(event)?.filter(|entry| entry.marks().was_pushed).map(|_| recipient()))
+    }
+
+    /// The state of an event that its server may have from this hub, without details.
+    pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<Entry>, StoreError> {
+        Ok(SyncState::stored_entry(&self.stored, event)?.filter(Entry::may_be_stored))
     }
 
     fn clear_details(&self, events: &[ObjectUuid]) -> Result<(), ServiceError> {

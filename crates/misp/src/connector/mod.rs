@@ -6,7 +6,9 @@
 //! and what was pushed is never published for that server.
 
 mod backlog;
+mod clusters;
 mod config;
+mod context;
 mod erasure;
 mod error;
 mod failures;
@@ -15,6 +17,7 @@ mod members;
 mod missing;
 mod onward;
 mod outcome;
+mod proposals;
 mod pull;
 mod push;
 mod remote_copy;
@@ -38,10 +41,11 @@ use cresset_hub::access::Follower;
 use cresset_hub::publish::Publisher;
 use cresset_policy::Surface;
 use cresset_provenance::StoreError;
-use tokio::sync::{Mutex, Notify, Semaphore};
+use tokio::sync::{Mutex, Notify};
 use tokio::task::JoinSet;
 
 use self::source::Source;
+use crate::api::ApiState;
 use crate::organisations::host;
 use crate::reader::{EventReader, Events};
 
@@ -63,8 +67,8 @@ pub struct Connector {
     hub: HubInfo,
     events: Arc<Events>,
     publisher: Arc<Publisher>,
-    /// Shared with the API.
-    uploads: Arc<Semaphore>,
+    /// Its limit on uploads applies here too, and it stores proposals.
+    api: Arc<ApiState>,
     storage: Storage,
     stored: KeyValues,
     follower: Follower,
@@ -118,24 +122,19 @@ impl Connectors {
 }
 
 impl Connector {
-    pub(crate) fn new(
-        config: ConnectorConfig,
-        context: &GatewayContext,
-        events: Arc<Events>,
-        uploads: Arc<Semaphore>,
-    ) -> Self {
+    pub(crate) fn new(config: ConnectorConfig, context: &GatewayContext, api: &Arc<ApiState>) -> Self {
         let (hub, publisher) = (context.hub.clone(), context.publisher.clone());
         let host = host(&hub);
         let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
-        let account = Arc::new(Account::of_connector(&config.id, organisation));
+        let account = Arc::new(Account { publishes: config.pull, ..Account::of_connector(&config.id, organisation) });
         let stored = SyncState::location(&context.storage, &config.id);
         let follower = context.access.follower(&format!("misp/{}", config.id));
         Self {
             config,
             hub,
-            events,
+            events: api.events.clone(),
             publisher,
-            uploads,
+            api: api.clone(),
             storage: context.storage.clone(),
             stored,
             follower,
@@ -278,6 +277,10 @@ impl Connector {
                 Err(error) => warnings.push(format!("the role of this key cannot be checked: {error}")),
             }
         }
+        if self.config.push && !(version.takes_clusters && version.takes_analyst_data) {
+            let warning = "the role of this key lacks perm_galaxy_editor or perm_analyst_data: custom clusters or notes stay away";
+            warnings.push(warning.to_owned());
+        }
         match server.local_organisations().await {
             Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
                 warnings.push("no organisation is at home there: none of its events is published".to_owned());
@@ -296,11 +299,18 @@ impl Connector {
         &self,
         work: impl FnOnce(&EventReader<'_>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, ConnectorError> {
+        let formats = self.config.formats.as_slice().into();
+        let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         Ok(self
             .events
             .read(Caller::new(self.account.clone(), None), Surface::Misp, work)
             .await
             .ok_or(ConnectorError::Stopped)??)
+    }
+
+    /// Its name in commands.
+    pub(crate) fn name(&self) -> &str {
+        &self.config.name
     }
 
     fn info(&self) -> ConnectorInfo {

@@ -10,6 +10,7 @@ use cresset_hub::publish::PublishError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::withdrawal::Class;
+use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::server::{Contribution, Creator, Revision, forget_deleted, is_misp_uuid, portable_uuid};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -19,7 +20,9 @@ use super::failures::FailureCounter;
 use super::server::Listed;
 use super::source::Source;
 use super::sync_state::IndexMark;
-use super::{Connector, ConnectorError, Entry, Kind, Outcome, SyncState, missing, reason, sightings};
+use super::{
+    Connector, ConnectorError, Entry, Kind, Outcome, SyncState, clusters, missing, proposals, reason, sightings,
+};
 use crate::contributions::Status;
 use crate::organisations::host;
 
@@ -52,7 +55,8 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<
         }
     }
     missing::check(connector, &source, state, &mut failures).await?;
-    sightings::pull(connector, &source, state, &mut failures).await
+    sightings::pull(connector, &source, state, &mut failures).await?;
+    proposals::pull(connector, &source, state).await
 }
 
 /// Records which events are new or changed.
@@ -93,7 +97,7 @@ async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> 
                 "the server has more events than this hub follows"
             );
         }
-        state.set_mark(IndexMark { etag: index.etag, basis })?;
+        state.set_mark(IndexMark { etag: index.etag, basis, ..state.mark().clone() })?;
     }
     Ok(())
 }
@@ -168,8 +172,15 @@ async fn process(
         }
         Err(error) => return Err(error),
     };
+    if is_converted_copy(event, &document) {
+        return Ok((Outcome::NotOurs, "a hub made it from an object of another format".to_owned()));
+    }
+    let document = match source {
+        Source::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
+        Source::Feed(_) => document,
+    };
     // Acquired after the download: a slow server must not keep accounts from writing.
-    let _upload = connector.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
+    let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
     let (own, now, spare) = (host(&connector.hub), connector.hub.now(), *event);
     let publisher = connector.publisher.clone();
     let read = move || {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_gateway::body::BoundedBuffer;
-use cresset_interop::misp::server::{DocumentWriter, Fields, ServedEvent};
+use cresset_interop::misp::server::{DocumentWriter, Fields, ServedEvent, in_seconds, lower_distribution};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::StoreError;
@@ -14,9 +14,9 @@ use super::failures::FailureCounter;
 use super::remote_copy::RemoteCopy;
 use super::server::Server;
 use super::sync_state::Marks;
-use super::update::{Deletion, complete};
+use super::update::{Deletion, complete, save_after};
 use super::verify::Missing;
-use super::{Connector, ConnectorError, Entry, Kind, Outcome, SyncState, reason, retraction, sightings};
+use super::{Connector, ConnectorError, Entry, Kind, Outcome, SyncState, context, reason, retraction, sightings};
 use crate::reader::{EventReader, Fingerprint};
 
 /// Events that are offered in one request.
@@ -32,7 +32,7 @@ pub(super) async fn run(
     if connector.config.kind == Kind::Feed {
         return Err(ConnectorError::NoServer);
     }
-    if !pushes && !state.entries().any(|(_, entry)| entry.marks().was_pushed) {
+    if !pushes && !state.entries().any(|(_, entry)| entry.may_be_stored()) {
         return Ok(());
     }
     let survey = Survey::take(connector, state, pushes).await?;
@@ -45,7 +45,9 @@ pub(super) async fn run(
     let closed = retraction::closed(connector, state, hidden).await?;
     let (updates, mut offers) = due(connector, state, &shown, retries);
     offers.retain(|_| pushes);
-    let is_told = !pushes || !sightings::has_news(state, &shown);
+    let lacks_context =
+        |(event, fingerprint)| state.get(event).is_some_and(|entry| context::is_due(entry, fingerprint));
+    let is_told = !pushes || !(sightings::has_news(state, &shown) || shown.iter().any(lacks_context));
     if closed.is_empty() && updates.is_empty() && offers.is_empty() && is_told {
         // Nothing has changed, so the server is not contacted.
         return Ok(());
@@ -62,7 +64,7 @@ pub(super) async fn run(
     let mut failures = FailureCounter::default();
     for offered in offers.chunks(OFFERED_MAX) {
         let names: Vec<(ObjectUuid, u64)> =
-            offered.iter().map(|(event, fingerprint)| (*event, fingerprint.version)).collect();
+            offered.iter().map(|(event, fingerprint)| (*event, in_seconds(fingerprint.version))).collect();
         let wanted = server.wanted(&names).await?;
         let (wanted, known): (Vec<_>, Vec<_>) = offered.iter().copied().partition(|(event, _)| wanted.contains(event));
         let known =
@@ -72,6 +74,9 @@ pub(super) async fn run(
     }
     if pushes && version.takes_sightings {
         sightings::push(connector, &server, state, &shown, &mut failures).await?;
+    }
+    if pushes {
+        context::push(connector, (&server, &version), state, &shown, &mut failures).await?;
     }
     retracted.and(updated)
 }
@@ -90,7 +95,9 @@ fn is_outdated(entry: &Entry, fingerprint: &Fingerprint, retries: bool) -> bool 
 fn is_settled(entry: &Entry, fingerprint: &Fingerprint) -> bool {
     let marks = entry.marks();
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
-    (entry.outcome.is_from_there() || !is_due) && [0, marks.told].contains(&fingerprint.sightings)
+    (entry.outcome.is_from_there() || !is_due)
+        && [0, marks.told].contains(&fingerprint.sightings)
+        && !context::is_due(entry, fingerprint)
 }
 
 /// Events whose copy on the server has to be checked, and events that it may lack. The server's own events are never pushed.
@@ -215,8 +222,9 @@ async fn push_event(
             marks.was_added = true;
             state.mark_events(vec![(event, *marks)])?;
             if let Some(reason) = server.refusal(server.add(text).await).await? {
-                marks.was_added = false;
-                return entry(Outcome::Declined, reason);
+                // MISP also answers with an error if it fails after it has stored the event.
+                marks.was_added = server.has(&event).await?;
+                return entry(if marks.was_added { Outcome::Incomplete } else { Outcome::Declined }, reason);
             }
             return Ok(Some(verified(fingerprint.version, &pushed, server.copy(&event).await?.as_ref())));
         };
@@ -235,6 +243,11 @@ async fn push_event(
             // Pushing it again would change nothing.
             left = remote.count_living(&|element| update.removed.contains(element));
             break;
+        }
+        if let Some(left) =
+            retraction::remove_proposals(server, &event, &remote, &|it| update.removed.contains(it)).await?
+        {
+            save_after(fields, left.saved);
         }
         let pushed = RemoteCopy::of_pushed(fields)?;
         drop(remote);
@@ -290,46 +303,8 @@ fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, 
 /// As a server that pulls would store it.
 fn for_server(mut event: ServedEvent) -> ServedEvent {
     event.prepare_for_server();
-    lower(event.fields_mut());
+    lower_distribution(event.fields_mut());
     // MISP accepts updates from another server for locked events only.
     event.fields_mut().insert("locked".into(), true.into());
     event
-}
-
-/// A server that pulls lowers the distribution by one level. For a push, the sender has to do that.
-fn lower(element: &mut Fields) {
-    if let Some(level) = element.get_mut("distribution") {
-        // MISP and its clients write it as text or as a number.
-        match level.as_str().map_or_else(|| level.to_string(), str::to_owned).as_str() {
-            "2" => *level = "1".into(),
-            "1" => *level = "0".into(),
-            _ => {}
-        }
-    }
-    element.values_mut().for_each(lower_inside);
-}
-
-fn lower_inside(value: &mut Value) {
-    match value {
-        Value::Object(element) => lower(element),
-        Value::Array(members) => members.iter_mut().for_each(lower_inside),
-        _ => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn pushing_lowers_the_distribution() {
-        let mut event = json!({ "Event": { "distribution": "2", "Attribute": [{ "distribution": "5" }, { "distribution": 1 }],
-            "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
-        lower_inside(&mut event);
-        let expected = json!({ "Event": { "distribution": "1", "Attribute": [{ "distribution": "5" }, { "distribution": "0" }],
-            "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
-        assert_eq!(event, expected);
-    }
 }

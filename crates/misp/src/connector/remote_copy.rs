@@ -5,7 +5,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cresset_interop::json::marks;
-use cresset_interop::misp::server::DELETED;
+use cresset_interop::misp::server::{DELETED, has_file};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Visitor};
@@ -30,6 +30,10 @@ pub(super) struct RemoteCopy {
     pub(super) is_deleted: bool,
     /// Whether it was deleted in the way in which this hub retracts elements.
     pub(super) is_emptied: bool,
+    /// Whether it is an attribute with a file.
+    pub(super) has_file: bool,
+    /// The server's numbers for the open proposals on it.
+    pub(super) proposals: Vec<u64>,
     /// Hash of its content.
     pub(super) content_hash: u64,
     /// Names of its tags, without local ones.
@@ -79,6 +83,11 @@ impl RemoteCopy {
             "EventReport" => &self.reports,
             _ => &[],
         }
+    }
+
+    /// Its attributes, those in objects included.
+    pub(super) fn all_attributes(&self) -> impl Iterator<Item = &Self> {
+        self.attributes.iter().chain(self.objects.iter().flat_map(|object| &object.attributes))
     }
 
     /// Counts the undeleted elements inside it that `fits` accepts. Notes of a deleted element count as deleted.
@@ -149,6 +158,15 @@ struct Stated {
     opinions: Vec<RemoteCopy>,
     #[serde(rename = "Relationship", deserialize_with = "list")]
     relationships: Vec<RemoteCopy>,
+    #[serde(rename = "ShadowAttribute", deserialize_with = "list")]
+    proposals: Vec<Proposal>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Proposal {
+    id: Scalar,
+    deleted: Scalar,
 }
 
 /// Some tools write `null` for an empty list.
@@ -197,12 +215,15 @@ impl From<Stated> for RemoteCopy {
         });
         let tags =
             stated.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
+        let open = stated.proposals.iter().filter(|proposal| !proposal.deleted.is_true());
         let emptied = [&stated.value, &stated.comment, &stated.name];
         Self {
             uuid: ObjectUuid::parse_hyphenated(&stated.uuid.0).ok(),
             saved: stated.timestamp.0.parse().unwrap_or_default(),
             is_deleted,
             is_emptied: is_deleted && emptied.into_iter().any(|word| word.0 == DELETED),
+            has_file: has_file(&stated.r#type.0),
+            proposals: open.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
             content_hash,
             tags: tags.collect(),
             attributes: distinct(stated.attributes),

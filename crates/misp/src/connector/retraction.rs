@@ -11,6 +11,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::failures::FailureCounter;
 use super::remote_copy::{RemoteCopy, hash_content};
 use super::server::Server;
+use super::sync_state::Marks;
 use super::update::{Deletion, emptied};
 use super::{Connector, ConnectorError, Entry, Outcome, SyncState, reason};
 use crate::reader::KnownElements;
@@ -40,10 +41,11 @@ pub(super) async fn closed(
     // Recorded first, so that `status` shows them while the server is down.
     let noted = closed.iter().filter_map(|(event, _)| Some((*event, state.get(event)?)));
     let noted = noted.filter(|(_, entry)| entry.outcome != Outcome::StillThere);
-    let noted: Vec<_> = noted
-        .map(|(event, entry)| (event, Entry::new(entry.version, Outcome::StillThere, "it may not be there any more")))
-        .collect();
-    state.record(noted)?;
+    let note = |(event, entry): (ObjectUuid, &Entry)| {
+        let noted = Entry::new(entry.version, Outcome::StillThere, "it may not be there any more");
+        (event, Entry { marks: Some(Marks { was_pushed: true, context: 0, ..entry.marks() }), ..noted })
+    };
+    state.record(noted.map(note).collect())?;
     Ok(closed)
 }
 
@@ -100,7 +102,14 @@ async fn retract(
             "it may not be there any more, unless the server has it from somebody else",
         ));
     }
-    let is_to_go = &|element: &ObjectUuid| known.is_none_or(|known| known.elements.contains(element));
+    let is_to_go = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
+    if !is_to_wait(before) {
+        // An emptied event has no use for proposals of new attributes either. MISP only hides them.
+        for proposal in &remote.proposals {
+            server.refusal(server.discard_proposal(*proposal).await).await?;
+        }
+        remote = remove_proposals(server, event, &remote, is_to_go).await?.unwrap_or(remote);
+    }
     for deletion in [Deletion::Emptied, Deletion::Bare] {
         if is_empty(&remote, is_to_go) || is_to_wait(before) {
             break;
@@ -119,6 +128,22 @@ async fn retract(
         return gone();
     }
     Ok(still_there(before, before.version, remote.count_living(may_be_ours)))
+}
+
+/// Deletes for good those attributes that are to go and have proposals, which repeat their values and go with nothing less. Returns the
+/// server's copy afterwards, if there was any. That is unpublished, until the retraction follows.
+pub(super) async fn remove_proposals(
+    server: &Server,
+    event: &ObjectUuid,
+    remote: &RemoteCopy,
+    is_to_go: &(impl Fn(&ObjectUuid) -> bool + Sync),
+) -> Result<Option<RemoteCopy>, ConnectorError> {
+    let quoted = remote.all_attributes().filter(|attribute| !attribute.proposals.is_empty());
+    let quoted: Vec<ObjectUuid> = quoted.filter_map(|attribute| attribute.uuid).filter(is_to_go).collect();
+    for attribute in &quoted {
+        server.refusal(server.delete_attribute(attribute).await).await?;
+    }
+    if quoted.is_empty() { Ok(None) } else { server.copy(event).await }
 }
 
 /// Whether the title and all elements to be retracted are emptied.

@@ -1,12 +1,12 @@
 //! A client for the calls that MISP servers make when they sync with each other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
 use axum::http::{Method, StatusCode};
 use cresset_gateway::outbound::{Remote, Response};
-use cresset_interop::misp::server::{is_true, portable_uuid};
+use cresset_interop::misp::server::{Fields, is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -26,11 +26,19 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const KEY_BYTES_MAX: usize = 200;
 /// Largest response that is parsed into a tree, which takes many times the memory of its text.
 const TREE_BYTES_MAX: usize = 256 << 10;
+/// Largest response with one cluster.
+const CLUSTER_BYTES_MAX: usize = 1 << 20;
+/// Largest proposal; lists have them without their files.
+const PROPOSAL_BYTES_MAX: usize = 128 << 10;
+/// Proposals in one response.
+pub(super) const PROPOSALS_PAGE: usize = 500;
 /// Longest quote of the server's text.
 const QUOTE_CHARS_MAX: usize = 200;
 /// The parameters that MISP servers pull with: include deleted elements, exclude what is local to the server.
 const VIEW: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/includeWarninglistHits:0/\
                     excludeLocalTags:1";
+
+const USER: &str = "users/view/me";
 
 /// Without these MISP silently drops tags, or leaves events unpublished.
 const PERMISSIONS: [&str; 5] = ["perm_add", "perm_modify", "perm_publish", "perm_tagger", "perm_tag_editor"];
@@ -48,6 +56,10 @@ pub(super) struct Version {
     pub(super) takes_others: bool,
     /// Whether it may push sightings.
     pub(super) takes_sightings: bool,
+    /// Whether it may push custom clusters.
+    pub(super) takes_clusters: bool,
+    /// Whether it may push notes, opinions and relationships.
+    pub(super) takes_analyst_data: bool,
 }
 
 /// One line of the index.
@@ -96,6 +108,10 @@ impl Server {
             perm_sync: bool,
             #[serde(default)]
             perm_sighting: bool,
+            #[serde(default)]
+            perm_galaxy_editor: bool,
+            #[serde(default)]
+            perm_analyst_data: bool,
         }
         const WHAT: &str = "getVersion";
         let response = self.call(WHAT, Method::GET, "servers/getVersion", None, RESPONSE_BYTES_MAX).await?;
@@ -104,6 +120,8 @@ impl Server {
             version: quote(&found.version),
             takes_others: found.perm_sync,
             takes_sightings: found.perm_sighting,
+            takes_clusters: found.perm_galaxy_editor,
+            takes_analyst_data: found.perm_analyst_data,
         })
     }
 
@@ -233,6 +251,84 @@ impl Server {
         self.call("events/delete", Method::POST, &path, None, RESPONSE_BYTES_MAX).await.map(drop)
     }
 
+    /// Deletes an attribute for good, with its file and its proposals.
+    pub(super) async fn delete_attribute(&self, uuid: &ObjectUuid) -> Result<(), ConnectorError> {
+        let path = format!("attributes/delete/{}/1", uuid.hyphenated());
+        self.call("attributes/delete", Method::POST, &path, None, RESPONSE_BYTES_MAX).await.map(drop)
+    }
+
+    /// Closes a proposal, by the server's number for it.
+    pub(super) async fn discard_proposal(&self, number: u64) -> Result<(), ConnectorError> {
+        let path = format!("shadow_attributes/discard/{number}");
+        match self.call("shadow_attributes/discard", Method::POST, &path, None, RESPONSE_BYTES_MAX).await {
+            // How MISP says that the key may not.
+            Ok(_) | Err(ConnectorError::Refused { status: 500, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Pushes clusters, analyst data, or the proposals on an event.
+    pub(super) async fn push(
+        &self,
+        what: &'static str,
+        event: Option<&ObjectUuid>,
+        body: &Value,
+    ) -> Result<(), ConnectorError> {
+        let path = event.map_or_else(|| what.to_owned(), |event| format!("{what}/{}", name(event)));
+        self.call(what, Method::POST, &path, Some(body), RESPONSE_BYTES_MAX).await.map(drop)
+    }
+
+    /// A galaxy cluster; `None` if the server has none for this key, or it is too large.
+    pub(super) async fn cluster(&self, uuid: &ObjectUuid) -> Result<Option<Value>, ConnectorError> {
+        const WHAT: &str = "galaxy_clusters/view";
+        match self.call(WHAT, Method::GET, &format!("{WHAT}/{}", uuid.hyphenated()), None, CLUSTER_BYTES_MAX).await {
+            Ok(body) => Ok(read(WHAT, &body).ok()),
+            Err(ConnectorError::Refused { status: 403..=405, .. }) => Ok(None),
+            Err(ConnectorError::Outbound(error)) if error.is_response_too_large() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The open and closed proposals that a filter selects; none if the key may not list them.
+    pub(super) async fn proposals(&self, filter: &str) -> Result<Vec<Fields>, ConnectorError> {
+        #[derive(Deserialize)]
+        struct Found<'a> {
+            #[serde(borrow, rename = "ShadowAttribute")]
+            proposal: &'a RawValue,
+        }
+        const WHAT: &str = "shadow_attributes/index";
+        let body = match self.call(WHAT, Method::GET, &format!("{WHAT}/{filter}"), None, RESPONSE_BYTES_MAX).await {
+            Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(Vec::new()),
+            body => body?,
+        };
+        read_members(WHAT, &body, |_, found: Found<'_>| {
+            serde_json::from_str(Some(found.proposal.get()).filter(|text| text.len() <= PROPOSAL_BYTES_MAX)?).ok()
+        })
+    }
+
+    /// Which of the `offered` versions of analyst data the server lacks.
+    pub(super) async fn wanted_analyst_data(&self, offered: &Value) -> Result<BTreeSet<ObjectUuid>, ConnectorError> {
+        const WHAT: &str = "analyst_data/filterAnalystDataForPush";
+        let response = self.call(WHAT, Method::POST, WHAT, Some(offered), RESPONSE_BYTES_MAX).await?;
+        // PHP writes an empty object as a list.
+        let by_type = read_members(WHAT, &response, |_, times: &RawValue| {
+            serde_json::from_str::<BTreeMap<&str, &RawValue>>(times.get()).ok()
+        })?;
+        Ok(by_type.iter().flat_map(BTreeMap::keys).filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()).collect())
+    }
+
+    /// The server's number and the UUID of the organisation of the hub's user.
+    pub(super) async fn own_organisation(&self) -> Result<(String, ObjectUuid), ConnectorError> {
+        let user = self.user().await?;
+        let field = |key: &str| user.get("Organisation")?.get(key)?.as_str();
+        let uuid = field("uuid").and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
+        field("id").map(str::to_owned).zip(uuid).ok_or(ConnectorError::Unreadable(USER))
+    }
+
+    async fn user(&self) -> Result<Value, ConnectorError> {
+        read(USER, &self.call(USER, Method::GET, USER, None, TREE_BYTES_MAX).await?)
+    }
+
     /// The server's reason if it rejected a request permanently. Any other error is about the key, a rate limit or a proxy, and is
     /// returned.
     pub(super) async fn refusal(&self, response: Result<(), ConnectorError>) -> Result<Option<String>, ConnectorError> {
@@ -277,9 +373,8 @@ impl Server {
 
     /// Permissions that pushing needs and that the role of the hub's user lacks.
     pub(super) async fn missing_permissions(&self) -> Result<Vec<&'static str>, ConnectorError> {
-        const WHAT: &str = "users/view/me";
-        let user: Value = read(WHAT, &self.call(WHAT, Method::GET, WHAT, None, TREE_BYTES_MAX).await?)?;
-        let role = user.get("Role").ok_or(ConnectorError::Unreadable(WHAT))?;
+        let user = self.user().await?;
+        let role = user.get("Role").ok_or(ConnectorError::Unreadable(USER))?;
         Ok(PERMISSIONS.into_iter().filter(|permission| !is_true(role.get(permission))).collect())
     }
 
@@ -332,7 +427,7 @@ impl Line<'_> {
 }
 
 /// The event's UUID on the server.
-fn name(event: &ObjectUuid) -> String {
+pub(super) fn name(event: &ObjectUuid) -> String {
     portable_uuid(event).hyphenated()
 }
 

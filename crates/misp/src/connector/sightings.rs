@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_interop::misp::server::{EventName, ServedSighting, portable_uuid, pushed_sightings};
+use cresset_interop::misp::server::{EventName, ServedSighting, pushed_sightings};
 use cresset_interop::sightings::Sighting;
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
@@ -76,7 +76,7 @@ async fn push_event_sightings(
             Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(told),
             Err(error) => return Err(error),
         };
-        let new = seen.iter().filter(|seen| !known.contains(&seen.sighting.uuid)).map(line);
+        let new = seen.iter().filter(|seen| !known.contains(&seen.sighting.uuid)).map(ServedSighting::for_server);
         let new: Vec<Value> = new.collect();
         if !new.is_empty() {
             let count = new.len();
@@ -88,12 +88,6 @@ async fn push_event_sightings(
         }
     }
     Ok(told)
-}
-
-fn line(seen: &ServedSighting) -> Value {
-    let mut fields = seen.with_reporter();
-    fields.insert("attribute_uuid".to_owned(), portable_uuid(&seen.sighting.attribute).hyphenated().into());
-    fields.into()
 }
 
 /// Records the time of each event's last sighting, as the server's index has it.

@@ -81,6 +81,9 @@ pub struct Marks {
     /// Whether the server's copy was read back. Earlier releases took its word.
     #[cbor(n(7), skip_if = "Not::not")]
     pub is_verified: bool,
+    /// Digest of the clusters, notes and proposals that were pushed.
+    #[cbor(n(8), skip_if = "is_zero")]
+    pub context: u64,
 }
 
 impl Marks {
@@ -90,8 +93,8 @@ impl Marks {
     }
 }
 
-fn is_zero(count: &u32) -> bool {
-    *count == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 impl Entry {
@@ -113,9 +116,14 @@ impl Entry {
         self.marks.unwrap_or_else(|| Marks { was_pushed: self.outcome == Outcome::Pushed, ..Marks::default() })
     }
 
-    /// Whether the server may have the event from this hub.
+    /// Whether the server may have stored any version from this hub. MISP can store an event and still answer with an error.
+    pub(super) fn may_be_stored(&self) -> bool {
+        self.marks().was_pushed || self.outcome == Outcome::Declined
+    }
+
+    /// Whether the server may still have the event from this hub.
     pub(super) fn is_retractable(&self) -> bool {
-        self.marks().was_pushed && self.outcome.was_offered() && self.outcome != Outcome::Retracted
+        self.may_be_stored() && self.outcome.was_offered() && self.outcome != Outcome::Retracted
     }
 
     /// The same event, to be tried once more.
@@ -134,6 +142,9 @@ pub(super) struct IndexMark {
     /// Digest of the rules that refusals were based on.
     #[n(1)]
     pub(super) basis: String,
+    /// Proposals from this time on are new.
+    #[n(2)]
+    pub(super) proposals_since: Option<u64>,
 }
 
 /// Events of one shard.
@@ -258,11 +269,11 @@ impl SyncState {
         self.save(&touched)
     }
 
-    /// Whether any version of an event was pushed, without loading the other shards.
-    pub(super) fn was_pushed(stored: &KeyValues, event: &ObjectUuid) -> Result<bool, StoreError> {
+    /// One event without its details, and without loading the other shards.
+    pub(super) fn stored_entry(stored: &KeyValues, event: &ObjectUuid) -> Result<Option<Entry>, StoreError> {
         let shard = stored.get(&shard_name(shard_of(event)))?.unwrap_or_default();
         let entries: Vec<(ObjectUuid, Entry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
-        Ok(entries.iter().any(|(uuid, entry)| uuid == event && entry.marks().was_pushed))
+        Ok(entries.into_iter().find(|(uuid, _)| uuid == event).map(|(_, entry)| entry))
     }
 
     /// Details may quote a value, so they are encrypted. The rest is not: retractions depend on it even after the data keys are lost.
@@ -379,7 +390,7 @@ mod tests {
         let (one, two) = (ObjectUuid([1; 16]), ObjectUuid([2; 16]));
         let long = "ü".repeat(DETAIL_BYTES_MAX);
         state.record(vec![(one, entry(Outcome::Refused, &long)), (two, entry(Outcome::Waiting, ""))]).unwrap();
-        state.set_mark(IndexMark { etag: Some("x".into()), basis: "y".into() }).unwrap();
+        state.set_mark(IndexMark { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
         assert_eq!((state.take_changed().len(), state.take_changed().len()), (2, 0));
 
         let again = open(&storage, "national");

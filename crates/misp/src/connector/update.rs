@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_interop::misp::server::{
-    DELETABLE, DELETED, Fields, is_true, nothing_said, portable_uuid, unstamp_deleted_objects,
+    DELETABLE, DELETED, Fields, empty_file, is_true, nothing_said, portable_uuid, unstamp_deleted_objects,
 };
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -123,6 +123,9 @@ impl Work<'_> {
                     || is_otherwise(member, remote)
                     || (list == "Attribute" && !remote.is_deleted && lacks_tags(member, remote));
                 if is_other {
+                    if remote.has_file && member.get("value").is_some_and(|value| value == DELETED) {
+                        empty_file(member);
+                    }
                     save_after(member, remote.saved);
                 }
                 differs |= is_other;
@@ -144,7 +147,7 @@ impl Work<'_> {
     }
 
     fn is_to_go(&self, element: &ObjectUuid) -> bool {
-        self.known.elements.contains(element) && !self.shown.contains(element)
+        self.known.contains(element) && !self.shown.contains(element)
     }
 }
 
@@ -183,6 +186,9 @@ fn deleted(list: &str, remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bo
         Deletion::Emptied => nothing_said(list),
         Deletion::Bare => [("deleted".to_owned(), true.into())].into_iter().collect(),
     };
+    if remote.has_file && deletion == Deletion::Emptied {
+        empty_file(&mut element);
+    }
     element.insert("uuid".into(), remote.uuid.map(|uuid| uuid.hyphenated()).into());
     element.insert("distribution".into(), OWN_ORGANISATION.into());
     element.insert("timestamp".into(), remote.saved.saturating_add(1).to_string().into());
@@ -195,7 +201,7 @@ fn deleted(list: &str, remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bo
 }
 
 /// Gives an element a later timestamp than it has on the server.
-fn save_after(element: &mut Fields, saved: u64) {
+pub(super) fn save_after(element: &mut Fields, saved: u64) {
     let own = element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok()));
     if own.unwrap_or_default() <= saved {
         element.insert("timestamp".into(), saved.saturating_add(1).to_string().into());

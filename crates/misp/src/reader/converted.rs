@@ -1,10 +1,13 @@
 //! Objects of other formats as read-only events, converted from what policy shows of them.
 //!
-//! People and tools find them by search, view and index. Servers that pull, the feed and the connectors get MISP events only: a copy
-//! on a server would be edited and come back, and feeds bring more objects than a MISP server takes.
+//! People and tools find them by search, view and index. Servers that pull, the feed and the connectors get the formats that the operator
+//! has chosen, because feeds can bring more objects than a MISP server takes.
 
+use std::sync::Arc;
+
+use cresset_gateway::config::EventFormat;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle};
-use cresset_interop::convert::to_misp;
+use cresset_interop::convert::{to_misp, to_misp_for_server};
 use cresset_interop::indicator::indicators;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
@@ -33,7 +36,30 @@ impl EventReader<'_> {
         Self { objects: self.objects.of_all_formats(), ..self.clone() }
     }
 
-    pub(super) fn has_indicators(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
+    /// Reads what a MISP server gets: MISP events and objects of these formats, without what is under embargo.
+    pub(crate) fn for_server(&self, formats: Arc<[EventFormat]>) -> Self {
+        // It reads every format, so that what a server got is taken back even after the operator has dropped its format.
+        Self { server_formats: Some(formats), ..self.without_embargoed().with_other_formats() }
+    }
+
+    /// The same for a server that pulls or reads the feed.
+    pub(crate) fn for_pull(&self) -> Self {
+        self.for_server(self.events.pull_formats.read().clone())
+    }
+
+    /// Whether objects of this one's format are served as events.
+    pub(super) fn serves_format(&self, handle: &ObjectHandle) -> bool {
+        let Some((chosen, media_type)) = self.server_formats.as_ref().zip(handle.media_type()) else { return true };
+        let name = self.events.access.formats().get(media_type).map(|format| format.name());
+        !is_converted(handle) || name.is_ok_and(|name| chosen.iter().any(|format| format.name() == name))
+    }
+
+    /// Whether an object is an event, or is served as one.
+    pub(super) fn is_event(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
+        Ok(!is_converted(handle) || (self.serves_format(handle) && self.has_indicators(handle)?))
+    }
+
+    fn has_indicators(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let Some(media_type) = handle.media_type().filter(|it| *it != SIGHTINGS_MEDIA_TYPE) else { return Ok(false) };
         let schema = self.events.access.formats().schema(media_type);
         let look = |shown: AuthorisedView| {
@@ -45,9 +71,13 @@ impl EventReader<'_> {
 
     pub(super) fn render_converted(&self, authorised: &AuthorisedView) -> Option<EventView> {
         let (handle, grant) = (authorised.handle(), authorised.grant());
-        let event = to_misp(self.events.access.formats(), authorised.view());
+        let convert = if self.server_formats.is_some() { to_misp_for_server } else { to_misp };
+        let event = convert(self.events.access.formats(), authorised.view());
         let event = event.map_err(|error| log_rebuild_error(&handle.object.uuid, error)).ok()??;
-        self.events.ids.register_event(&self.objects, grant, &event.view);
+        // Servers number elements themselves.
+        if self.server_formats.is_none() {
+            self.events.ids.register_event(&self.objects, grant, &event.view);
+        }
         self.render_view(handle, grant.is_anonymous(), event.view)
     }
 }

@@ -51,7 +51,8 @@ impl EventReader<'_> {
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<Tagged<T>, E> {
         let cache = &self.events.etags.0;
-        let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes()])));
+        let fetches = if self.server_formats.is_some() { self.fetch_mark()? } else { Vec::new() };
+        let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
         let known = key.and_then(|key| cache.get(&key));
         let known = known.filter(|known| is_known(&known.etag) && known.local_tags == self.local_tags);
         let (checkpoint, changed) = self.objects.changed_since(known.as_ref().map(|known| &known.checkpoint))?;
@@ -76,7 +77,7 @@ impl EventReader<'_> {
         for event in changed.iter().filter(|event| self.covers(event)) {
             match self.objects.versions(event)?.as_slice() {
                 [] => {}
-                [only] if !only.is_withdrawn && matches!(self.objects.visibility(only)?, Visibility::Hidden) => {}
+                [only] if !only.is_withdrawn && matches!(self.visibility(only)?, Visibility::Hidden) => {}
                 _ => return Ok(true),
             }
         }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use cresset_gateway::accounts::{Account, Accounts};
+use cresset_gateway::config::EventFormat;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
 use cresset_hub::access::{Access, Action, Reader};
@@ -35,6 +36,10 @@ pub struct Events {
     pub(crate) clusters: PushedClusters,
     /// The versions that each account has pulled.
     pub(super) pulled: KeyValues,
+    /// What each account got with its last fetch of each event.
+    pub(super) served: KeyValues,
+    /// The other formats that servers which pull get as events.
+    pub(crate) pull_formats: parking_lot::RwLock<Arc<[EventFormat]>>,
     pub(super) outlines: Outlines,
     pub(crate) withdrawals: Arc<Withdrawals>,
     pub(super) retired: RetiredCache,
@@ -50,6 +55,8 @@ pub struct EventReader<'a> {
     pub(super) local_tags: Arc<OwnTags>,
     /// Reads annotation events in place of ordinary ones: see [`Self::for_event`].
     pub(super) of_annotations: bool,
+    /// If it reads for a MISP server, the other formats which that gets as events.
+    pub(super) server_formats: Option<Arc<[EventFormat]>>,
 }
 
 impl Events {
@@ -65,6 +72,8 @@ impl Events {
             ids: NumericIds::new(storage.ids()),
             clusters: PushedClusters::default(),
             pulled: storage.key_values("pulled/"),
+            served: storage.key_values("served/"),
+            pull_formats: parking_lot::RwLock::default(),
             outlines: Outlines::new(storage.key_values("outlines/")),
             withdrawals,
             retired: RetiredCache::default(),
@@ -101,6 +110,7 @@ impl Events {
             objects: self.access.reader(account.principal(), surface, request).of_format(MISP_MEDIA_TYPE),
             local_tags: self.local_tags.of(&account.organisation.uuid),
             of_annotations: false,
+            server_formats: None,
         }
     }
 
@@ -135,6 +145,11 @@ impl<'a> EventReader<'a> {
     /// See [`Reader::without_pap`]: its results must not be served.
     pub(crate) fn without_pap(&self) -> Self {
         Self { objects: self.objects.without_pap(), ..self.clone() }
+    }
+
+    /// The same without what is under embargo: a MISP server would pass that on before its time.
+    pub(crate) fn without_embargoed(&self) -> Self {
+        Self { objects: self.objects.without_embargoed(), ..self.clone() }
     }
 
     /// A reader of annotation events if this is one, else of ordinary events.

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::access::{AccountId, Checkpoint, Grant, ObjectHandle, Visibility};
-use cresset_interop::misp::server::{EventName, History, Outline, ServedEvent, Shelf};
+use cresset_interop::misp::server::{EventName, History, Outline, ServedEvent, ServedSighting, Shelf, in_seconds};
 use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 
+use super::converted::is_converted;
+use super::timestamps::Served;
 use super::{EventReader, EventView, Events};
 use crate::organisations::host;
 
@@ -36,14 +38,22 @@ pub(crate) struct Pulled {
     /// Whether sharing groups are described to the account.
     has_groups: bool,
     is_feed: bool,
+    /// See [`timestamps`](super::timestamps).
+    timestamp: u64,
     /// How it differs from earlier versions.
     pub(crate) history: History,
+    /// For the feed: a server that pulls asks for them separately.
+    pub(crate) sightings: Vec<ServedSighting>,
 }
 
 impl Pulled {
     /// Its portions, prepared for a server.
     pub(crate) fn portions(&self) -> impl Iterator<Item = Option<ServedEvent>> {
-        prepared(&self.event, self.has_groups, self.is_feed)
+        prepared(&self.event, self.has_groups, self.is_feed).map(|portion| {
+            let mut portion = portion?;
+            portion.fields_mut().insert("timestamp".into(), self.timestamp.to_string().into());
+            Some(portion)
+        })
     }
 
     /// Whether everything in it is deleted or removed.
@@ -81,35 +91,45 @@ impl EventReader<'_> {
         let mut versions = self.objects.versions(&uuid)?;
         let Some(newest) = versions.last().cloned() else { return Ok(None) };
         let (is_feed, fetched) = (self.objects.surface() == Surface::Feed, self.fetched(&uuid)?);
-        if newest.is_withdrawn {
-            if fetched.is_empty() {
-                return Ok(None);
-            }
-            // Tombstones of tags would repeat their names.
-            let (event, history) = (self.stand_in(&newest).into(), self.replay(&uuid, &versions, &[])?);
-            return Ok(Some(Pulled { event, has_groups: false, is_feed, history }));
-        }
-        versions.pop();
-        let grant = match self.objects.visibility(&newest)? {
-            Visibility::Visible(grant) => Some(grant),
-            Visibility::Hidden if self.was_visible(&newest)? => None,
-            Visibility::Hidden | Visibility::Unreadable => return Ok(None),
+        let grant = match newest.is_withdrawn {
+            true if fetched.is_empty() => return Ok(None),
+            true => None,
+            false => match self.visibility(&newest)? {
+                Visibility::Visible(grant) => Some(grant),
+                Visibility::Hidden if self.was_visible(&newest)? => None,
+                Visibility::Hidden | Visibility::Unreadable => return Ok(None),
+            },
         };
-        let mut history = self.replay(&uuid, &versions, &fetched)?;
+        versions.retain(|handle| newest.is_withdrawn || handle.object != newest.object);
+        // Tombstones of tags would repeat their names.
+        let mut history = self.replay(&uuid, &versions, &fetched, !newest.is_withdrawn)?;
         let event = match grant {
             Some(_) => self.content(&newest)?,
             None => Some(self.stand_in(&newest).into()),
         };
         let Some(event) = event else { return Ok(None) };
         let has_groups = grant.as_ref().is_some_and(|grant| self.gets_groups(&newest, grant));
-        if !versions.is_empty() {
-            history.add(newest.object.version, false, prepared(&event, has_groups, is_feed).flatten());
+        let portions = || prepared(&event, has_groups, is_feed).flatten();
+        if !versions.is_empty() && !newest.is_withdrawn {
+            history.add(served_version(&newest), false, portions());
         }
-        self.record_fetch(&newest.object, fetched);
+        let (previous, state) = (self.previous_fetch(&uuid, &fetched)?, self.state(&newest, grant.as_ref())?);
+        let served = Served::next(previous, state, self.now().0, |version| history.restricts_after(version));
+        if let Some((from, timestamp)) = served.restamp {
+            if versions.is_empty() {
+                history.add(served_version(&newest), false, portions());
+            }
+            history.restamp(ObjectVersion(from), timestamp);
+        }
+        self.record_served(&uuid, previous, served);
+        if !newest.is_withdrawn {
+            self.record_fetch(&newest.object, fetched);
+        }
         if let Some(grant) = &grant {
-            self.record_outline(&newest, grant, || Outline::of(prepared(&event, has_groups, is_feed).flatten()));
+            self.record_outline(&newest, grant, || Outline::of(portions()));
         }
-        Ok(Some(Pulled { event, has_groups, is_feed, history }))
+        let sightings = if is_feed && grant.is_some() { self.sightings_for_others(&uuid)? } else { Vec::new() };
+        Ok(Some(Pulled { event, has_groups, is_feed, timestamp: served.timestamp, history, sightings }))
     }
 
     /// The visible part of an event that a connector is about to push. Records its outline.
@@ -128,19 +148,22 @@ impl EventReader<'_> {
         event: &ObjectUuid,
         versions: &[ObjectHandle],
         fetched: &[ObjectVersion],
+        with_tags: bool,
     ) -> Result<History, StoreError> {
         let (mut history, is_feed) = (History::default(), self.objects.surface() == Surface::Feed);
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
         let mut versions = replayed(versions).iter().peekable();
         while let Some(handle) = versions.next() {
-            let version = handle.object.version;
+            let (version, was_fetched) = (handle.object.version, fetched.contains(&handle.object.version));
+            let seconds = ObjectVersion(in_seconds(version.0));
             if let Some((_, outline)) = outlines.iter().find(|(of, _)| handle.is_withdrawn && *of == version) {
-                history.add_outline(version, outline);
-            } else {
+                history.add_outline(seconds, outline);
+            } else if was_fetched || !is_converted(handle) {
+                // The UUID of a converted attribute confirms a guess of its value, so only who had the value gets its tombstone.
                 let earlier = self.earlier(handle)?;
                 let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
-                history.add(version, !handle.is_withdrawn && fetched.contains(&version), portions.flatten());
+                history.add(seconds, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
             }
             if handle.is_withdrawn && versions.peek().is_none_or(|next| !next.is_withdrawn) {
                 history.add(served_version(handle), false, std::iter::empty());
@@ -157,8 +180,7 @@ impl EventReader<'_> {
             let withdrawn = if is_held { self.objects.versions(event)?.pop() } else { None };
             return Ok(withdrawn.filter(|handle| handle.is_withdrawn).map(|handle| self.stand_in(&handle)));
         };
-        let is_retired =
-            matches!(self.objects.visibility(&handle)?, Visibility::Hidden) && self.was_visible(&handle)?;
+        let is_retired = matches!(self.visibility(&handle)?, Visibility::Hidden) && self.was_visible(&handle)?;
         Ok(is_retired.then(|| self.stand_in(&handle)))
     }
 
@@ -198,6 +220,9 @@ impl EventReader<'_> {
 
     /// Whether the account can see a version before this one.
     pub(crate) fn was_visible(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
+        if is_converted(newest) {
+            return Ok(self.fetched(&newest.object.uuid)?.iter().any(|version| *version < newest.object.version));
+        }
         let mut versions = self.objects.versions(&newest.object.uuid)?;
         versions.retain(|handle| handle.object.version < newest.object.version);
         for handle in replayed(&versions).iter().rev() {
@@ -268,7 +293,7 @@ fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
 
 /// A server takes the tombstone of a withdrawn version only if that is newer.
 fn served_version(handle: &ObjectHandle) -> ObjectVersion {
-    ObjectVersion(handle.object.version.0.saturating_add(handle.is_withdrawn.into()))
+    ObjectVersion(in_seconds(handle.object.version.0).saturating_add(handle.is_withdrawn.into()))
 }
 
 /// The newest of these versions, up to [`REPLAYED_UNITS_MAX`].

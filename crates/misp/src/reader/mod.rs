@@ -15,11 +15,13 @@ mod published;
 mod query;
 mod sightings;
 mod sync;
+mod timestamps;
 mod view;
 
 pub(crate) use drafts::{Drafts, OVERTAKEN};
 pub(crate) use etags::Tagged;
 pub use events::{EventReader, Events};
 pub(crate) use listing::Listing;
-pub(crate) use sync::{Fingerprint, KnownElements};
+pub(crate) use sync::{EventContext, Fingerprint, KnownElements};
+pub(crate) use timestamps::Fetches;
 pub(crate) use view::EventView;

@@ -11,7 +11,7 @@ use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
-use super::EventReader;
+use super::{EventReader, Events};
 
 /// A version, and a digest of what was shown of it.
 type Held = (u64, u64);
@@ -48,6 +48,19 @@ impl Outlines {
 
 fn copy_row(event: &ObjectUuid, (version, digest): &Held) -> String {
     format!("{}/copy/{version}-{digest:x}", event.hyphenated())
+}
+
+impl Events {
+    /// The names of the accounts whose server has fetched an event, each with the newest version that it has been told of.
+    pub(crate) fn holders(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
+        let ids = BTreeSet::from_iter(self.outlines.stored.names(&format!("{}/account/", event.hyphenated()))?);
+        let (accounts, mut holders) = (self.accounts.snapshot(), Vec::new());
+        for account in accounts.all().filter(|account| !ids.is_empty() && ids.contains(&account.id.to_string())) {
+            let told = self.last_served(&account.id, event)?.iter().map(|served| served.state.version).min();
+            holders.push((account.name.clone(), ObjectVersion(told.unwrap_or_default())));
+        }
+        Ok(holders)
+    }
 }
 
 impl EventReader<'_> {

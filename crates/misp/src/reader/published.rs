@@ -1,6 +1,7 @@
 //! Published events.
 
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, Step, Term, Visibility};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
     EventName, IndexEntry, PackedEntry, Portions, Selection, ServedEvent, Shelf, annotation_events, first_uuid,
     portable_uuid,
@@ -69,7 +70,7 @@ impl<'a> EventReader<'a> {
     /// Whether policy shows the current version of an event.
     pub(crate) fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
         Ok(match self.objects.visibility(handle)? {
-            Visibility::Visible(_) if is_converted(handle) && !self.has_indicators(handle)? => Visibility::Hidden,
+            Visibility::Visible(_) if !self.is_event(handle)? => Visibility::Hidden,
             visibility => visibility,
         })
     }
@@ -82,7 +83,7 @@ impl<'a> EventReader<'a> {
 
     /// The visible content of an event, with the local tags of the account's organisation.
     pub(crate) fn content(&self, handle: &ObjectHandle) -> Result<Option<EventView>, StoreError> {
-        if is_converted(handle) && !self.has_indicators(handle)? {
+        if !self.is_event(handle)? {
             return Ok(None);
         }
         let event = self.objects.open(handle)?.and_then(|authorised| self.render(authorised));
@@ -124,14 +125,16 @@ impl<'a> EventReader<'a> {
             let (asked, all) = (query.uuids, annotation_events(None));
             query.uuids = *asked.start().max(all.start())..=*asked.end().min(all.end());
         }
-        self.objects
-            .scan(&query)
-            .filter(|handle| handle.as_ref().map_or(true, |handle| self.covers(&handle.object.uuid)))
+        if self.server_formats.as_ref().is_some_and(|formats| formats.is_empty()) {
+            query.format = Some(MISP_MEDIA_TYPE.to_owned());
+        }
+        let is_covered = |handle: &ObjectHandle| self.covers(&handle.object.uuid) && self.serves_format(handle);
+        self.objects.scan(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
     }
 
     /// `None` if the event is hidden or unreadable.
     pub(crate) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
-        if is_converted(handle) && !self.has_indicators(handle)? {
+        if !self.is_event(handle)? {
             return Ok(None);
         }
         let line = self.objects.derive(handle, |authorised| self.line(authorised))?.and_then(|line| line.0.unpack());
@@ -145,6 +148,7 @@ impl<'a> EventReader<'a> {
     pub(crate) fn minimal_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         let creator = match self.objects.describe(handle, &grant)?.creator {
+            _ if is_converted(handle) => None,
             Some(("", None)) => member(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
             // A name that is not a JSON string counts as none, and a summary has the digits of a number.
             Some((name, Some(uuid))) if !name.is_empty() && name.parse::<f64>().is_err() => {
@@ -158,20 +162,24 @@ impl<'a> EventReader<'a> {
     }
 
     pub(super) fn line(&self, authorised: AuthorisedView) -> Option<Line> {
-        Some(Line(self.render(authorised)?.index_line()?.pack()))
+        // Lines are cached for all readers alike.
+        let reader = Self { server_formats: None, ..self.clone() };
+        Some(Line(reader.render(authorised)?.index_line()?.pack()))
     }
 
     /// Makes a MISP event of what policy shows.
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
-        if is_converted(authorised.handle()) {
-            return self.render_converted(&authorised);
+        if !is_converted(authorised.handle()) {
+            self.events.ids.register_event(&self.objects, authorised.grant(), authorised.view());
         }
-        self.events.ids.register_event(&self.objects, authorised.grant(), authorised.view());
         self.render_unregistered(authorised)
     }
 
     /// The same without assigning numeric ids: for superseded versions, which are only compared.
     pub(super) fn render_unregistered(&self, authorised: AuthorisedView) -> Option<EventView> {
+        if is_converted(authorised.handle()) {
+            return self.render_converted(&authorised);
+        }
         let (handle, is_anonymous) = (authorised.handle().clone(), authorised.grant().is_anonymous());
         self.render_view(&handle, is_anonymous, authorised.into_view())
     }

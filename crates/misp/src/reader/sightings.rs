@@ -14,6 +14,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
+use super::converted::is_converted;
 use super::{EventReader, EventView, Listing};
 use crate::contributions::ContributionError;
 use crate::ids::lowest_uuid;
@@ -148,6 +149,10 @@ impl EventReader<'_> {
         event: &EventView,
         mut pushed: Vec<(Sighting, String)>,
     ) -> Result<usize, StoreError> {
+        if self.handle(event.uuid())?.as_ref().is_some_and(is_converted) {
+            // Its attributes exist on servers only.
+            return Ok(0);
+        }
         // Servers may know an attribute by a mapped UUID.
         let stored: HashMap<_, _> =
             attribute_uuids(event).into_iter().map(|uuid| (portable_uuid(&uuid), uuid)).collect();

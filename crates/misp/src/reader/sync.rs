@@ -2,13 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::{Checkpoint, Grant, ObjectHandle, Query, Unavailable, UnitHistory};
+use cresset_hub::access::{Checkpoint, Grant, ObjectHandle, Query, Unavailable, UnitHistory, Visibility};
 use cresset_hub::withdrawal::Class;
-use cresset_interop::misp::server::portable_uuid;
+use cresset_interop::convert::is_converted_element;
+use cresset_interop::misp::server::{
+    Annotation, CustomCluster, ElementKind, annotation_events, is_annotation_event, portable_uuid,
+};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::EventReader;
+use super::converted::is_converted;
+use super::{EventReader, Listing};
+use crate::contributions::ContributionError;
 
 /// Changes when what an account sees of an event changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +24,15 @@ pub(crate) struct Fingerprint {
     pub(crate) view: u64,
     /// Digest of its visible sightings; 0 for none.
     pub(crate) sightings: u64,
+    /// Digest of the visible notes and proposals that are stored outside it; 0 for none.
+    pub(crate) annotations: u64,
+}
+
+/// What MISP servers exchange apart from an event.
+#[derive(Default)]
+pub(crate) struct EventContext {
+    pub(crate) clusters: Vec<CustomCluster>,
+    pub(crate) annotations: Vec<Annotation>,
 }
 
 /// Everything that any stored version of an event holds, by the UUIDs that MISP servers know.
@@ -29,12 +43,19 @@ pub(crate) struct KnownElements {
     pub(crate) tags: BTreeSet<(ObjectUuid, String)>,
     /// A version is erased or damaged, so there may have been more.
     pub(crate) has_gaps: bool,
+    /// The event, if it is converted: the UUIDs of its elements say so themselves.
+    pub(crate) converted: Option<ObjectUuid>,
 }
 
 impl KnownElements {
+    /// Whether a version is known to have had an element.
+    pub(crate) fn contains(&self, element: &ObjectUuid) -> bool {
+        self.elements.contains(element) || self.converted.is_some_and(|event| is_converted_element(&event, element))
+    }
+
     /// Whether a server may have an element from this hub.
     pub(crate) fn may_hold(&self, element: &ObjectUuid) -> bool {
-        self.has_gaps || self.elements.contains(element)
+        self.has_gaps || self.contains(element)
     }
 }
 
@@ -45,42 +66,89 @@ impl EventReader<'_> {
         events: Option<&BTreeSet<ObjectUuid>>,
     ) -> Result<BTreeMap<ObjectUuid, Fingerprint>, StoreError> {
         let mut all = BTreeMap::new();
-        let mut add = |handle: ObjectHandle, grant: Grant| {
+        let mut add = |handle: Result<ObjectHandle, StoreError>| {
+            let handle = handle?;
+            let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(()) };
             let (version, sightings) = (handle.object.version.0, self.sightings_digest(&handle)?);
-            all.insert(handle.object.uuid, Fingerprint { version, view: grant.digest(), sightings });
+            all.insert(handle.object.uuid, Fingerprint { version, view: grant.digest(), sightings, annotations: 0 });
             Ok::<_, StoreError>(())
         };
-        match events {
+        let ranges = match events {
             Some(events) => {
-                for handle in events.iter().filter_map(|event| self.handle(event).transpose()) {
-                    let handle = handle?;
-                    self.objects.visibility(&handle)?.grant().map_or(Ok(()), |grant| add(handle, grant))?;
-                }
+                events.iter().filter_map(|event| self.handle(event).transpose()).try_for_each(&mut add)?;
+                all.keys().map(|event| annotation_events(Some(event))).collect()
             }
             None => {
-                for listed in self.objects.list(&Query::default()) {
-                    let listed = listed?;
-                    if self.covers(&listed.handle.object.uuid) {
-                        add(listed.handle, listed.grant)?;
-                    }
-                }
+                self.scan(&Query::default()).try_for_each(&mut add)?;
+                vec![annotation_events(None)]
+            }
+        };
+        for uuids in ranges {
+            let reader = self.for_event(uuids.start());
+            for handle in reader.scan(&Query { uuids, ..Query::default() }) {
+                let handle = handle?;
+                let Some((about, grant)) = reader.annotated_event(&handle)? else { continue };
+                let own = handle.object.uuid.0.last_chunk().map_or(0, |last| u64::from_be_bytes(*last));
+                let digest = (own ^ grant.digest()).wrapping_add(handle.object.version.0);
+                all.entry(about).and_modify(|event| event.annotations = event.annotations.wrapping_add(digest));
             }
         }
         Ok(all)
     }
 
-    /// See [`Reader::changed_since`](cresset_hub::access::Reader::changed_since).
+    /// What a visible annotation event is about.
+    fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, Grant)>, StoreError> {
+        let about = self.index_line(handle)?.and_then(|line| line.annotated_event());
+        Ok(about.zip(self.visibility(handle)?.grant()))
+    }
+
+    /// The custom clusters, notes and proposals of an event: only those that others have added, or `with_own` all.
+    pub(crate) fn context(&self, event: &ObjectUuid, with_own: bool) -> Result<EventContext, ContributionError> {
+        let handle = self.handle(event)?.filter(|handle| !is_converted(handle));
+        let Some(event) = handle.map_or(Ok(None), |handle| self.content(&handle))? else {
+            return Ok(EventContext::default());
+        };
+        let mut context = EventContext::default();
+        if !with_own {
+            context.annotations = self.annotations_of_others(Listing::Published, &event)?;
+            return Ok(context);
+        }
+        let mut seen = BTreeSet::new();
+        for portion in event.readable() {
+            let mut portion = portion.into_owned();
+            portion.leave_out_own_notes();
+            let clusters = portion.custom_clusters(&|_| true).into_iter();
+            context.clusters.extend(clusters.filter(|cluster| seen.insert((ElementKind::Cluster, cluster.uuid))));
+            let own = portion.annotations().into_iter();
+            context.annotations.extend(own.filter(|one| seen.insert((one.own.kind, one.own.uuid))));
+        }
+        context.annotations.extend(self.annotations_of_others(Listing::Published, &event)?);
+        Ok(context)
+    }
+
+    /// See [`Reader::changed_since`](cresset_hub::access::Reader::changed_since). A new note or proposal changes the event that it is about.
     pub(crate) fn changed_since(
         &self,
         earlier: Option<&Checkpoint>,
     ) -> Result<(Checkpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
-        self.objects.changed_since(earlier)
+        let (checkpoint, mut changed) = self.objects.changed_since(earlier)?;
+        let holders: Vec<ObjectUuid> = changed.iter().flatten().copied().filter(is_annotation_event).collect();
+        for holder in holders {
+            let reader = self.for_event(&holder);
+            let about = reader.handle(&holder)?.map_or(Ok(None), |handle| reader.annotated_event(&handle))?;
+            changed.iter_mut().for_each(|changed| changed.extend(about.as_ref().map(|(event, _)| *event)));
+        }
+        Ok((checkpoint, changed))
     }
 
     /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable). An event that was withdrawn as an error or has expired is
     /// often published again, so it counts as temporarily unavailable.
     pub(crate) fn unavailable(&self, event: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
         let why = self.objects.unavailable(event)?;
+        if let (None, Some(handle)) = (why, self.handle(event)?) {
+            // Policy shows it, but it has no indicator left, or its format is not served any more.
+            return Ok(matches!(self.visibility(&handle)?, Visibility::Hidden).then_some(Unavailable::Temporarily));
+        }
         if why != Some(Unavailable::Permanently) {
             return Ok(why);
         }
@@ -93,12 +161,15 @@ impl EventReader<'_> {
 
     /// Includes hidden elements: for comparing with a server's copy, never to be served.
     pub(crate) fn known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
+        if self.objects.versions(event)?.last().is_some_and(is_converted) {
+            return Ok(KnownElements { converted: Some(*event), ..KnownElements::default() });
+        }
         let UnitHistory { units, tags, has_gaps } = self.objects.unit_history(event)?;
         let tags = tags.into_iter().map(|(owner, tag)| (portable_uuid(&owner), tag)).collect();
         let mut elements: BTreeSet<ObjectUuid> = units.iter().map(portable_uuid).collect();
         if has_gaps {
             self.outlines(event)?.iter().for_each(|(_, outline)| elements.extend(outline.uuids()));
         }
-        Ok(KnownElements { elements, tags, has_gaps })
+        Ok(KnownElements { elements, tags, has_gaps, converted: None })
     }
 }

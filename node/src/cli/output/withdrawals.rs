@@ -35,6 +35,7 @@ pub(crate) fn list(answer: &WithdrawalsAnswer) -> String {
         parts.push("`cresset withdrawals UUID` shows each hub's receipt, and what receipts do not cover.\n".to_owned());
     }
     parts.extend(received(&answer.received));
+    parts.extend(misp_servers(answer));
     if answer.omitted > 0 {
         parts.push(format!("{} more are not listed; raise --limit.\n", answer.omitted));
     }
@@ -67,7 +68,7 @@ pub(crate) fn one(answer: &WithdrawalsAnswer) -> String {
             table.render(),
         )
     });
-    own.chain(received(&answer.received)).collect::<Vec<_>>().join("\n")
+    own.chain(received(&answer.received)).chain(misp_servers(answer)).collect::<Vec<_>>().join("\n")
 }
 
 /// What a confirmation has destroyed.
@@ -75,6 +76,15 @@ pub(crate) fn confirmed(answer: &WithdrawalsAnswer) -> String {
     let mut table = Table::new(0);
     answer.received.iter().for_each(|withdrawal| table.row([&withdrawal.object, &sentence(&withdrawal.here)]));
     if answer.received.is_empty() { "No object of that hub waits to be destroyed.".to_owned() } else { table.render() }
+}
+
+/// What this hub's MISP servers still have.
+fn misp_servers(answer: &WithdrawalsAnswer) -> Option<String> {
+    let mut table = Table::headed(2, &["object", "server", "state", "detail"]);
+    for copy in &answer.misp_servers {
+        table.row([&copy.object, &clean(&copy.server), &copy.state, &copy.detail]);
+    }
+    (!answer.misp_servers.is_empty()).then(|| format!("On this hub's MISP servers\n{}", table.render()))
 }
 
 fn received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {

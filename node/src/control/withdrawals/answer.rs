@@ -1,6 +1,7 @@
 //! The responses about withdrawals.
 
 use cresset_hub::withdrawal::HubOutcome;
+use cresset_misp::ServerCopy;
 use cresset_network::Receipt;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +40,9 @@ pub(crate) struct WithdrawalsAnswer {
     pub(crate) omitted: usize,
     /// What the receipts do not cover.
     pub(crate) unseen_channels: Vec<String>,
+    /// The copies of these objects on this hub's MISP servers.
+    #[serde(default)]
+    pub(crate) misp_servers: Vec<ServerCopy>,
 }
 
 /// An object that this hub withdrew.
@@ -130,6 +134,12 @@ impl WithdrawalsAnswer {
         let omitted = omitted + received.len().saturating_sub(limit);
         received.sort_by_key(|withdrawal| std::cmp::Reverse((withdrawal.here.awaits_person(), withdrawal.at)));
         received.truncate(limit);
-        Self { own, received, omitted, unseen_channels: UNSEEN_CHANNELS.map(str::to_owned).into() }
+        Self {
+            own,
+            received,
+            omitted,
+            unseen_channels: UNSEEN_CHANNELS.map(str::to_owned).into(),
+            misp_servers: Vec::new(),
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! A hub that runs alone, and a MISP server that answers what a test wants.
 
+mod context;
 mod missing;
 mod retraction;
 mod sightings;
@@ -79,6 +80,12 @@ struct Content {
     edits: usize,
     /// In the form in which `sightings/restSearch` answers.
     sightings: Vec<Value>,
+    /// Whether it answers with an error after it has stored a new event.
+    fails_after_storing: bool,
+    clusters: Vec<Value>,
+    proposals: Vec<Value>,
+    /// The clusters, analyst data and proposals that it was given, each with its path.
+    context: Vec<(String, Value)>,
 }
 
 type Shared = Arc<StdMutex<Content>>;
@@ -99,7 +106,7 @@ fn routes(content: Shared) -> Router {
             Ok(stored) => drop(content.events.insert(uuid, json!({ "Event": stored }).to_string())),
             Err(errors) => return (StatusCode::FORBIDDEN, Json(json!({ "errors": errors }))).into_response(),
         }
-        Json(event).into_response()
+        if content.fails_after_storing { StatusCode::NOT_FOUND.into_response() } else { Json(event).into_response() }
     };
     let edit = |State(content): State<Shared>, Path(path): Path<Vec<(String, String)>>, Json(given): Json<Value>| async move {
         let mut content = content.lock().unwrap();
@@ -149,16 +156,18 @@ fn routes(content: Shared) -> Router {
     };
     let user = |State(content): State<Shared>| async move {
         let edits_tags = content.lock().unwrap().role == Role::Sync;
-        Json(json!({ "Role": {
+        Json(json!({ "Organisation": { "id": "2", "uuid": context::HUB_ORGANISATION }, "Role": {
             "perm_add": true, "perm_modify": true, "perm_publish": true, "perm_tagger": true, "perm_tag_editor": edits_tags,
         }}))
     };
-    Router::new()
+    let version = || async {
+        Json(json!({
+            "version": "2.5.1", "perm_sync": true, "perm_sighting": true, "perm_galaxy_editor": true, "perm_analyst_data": true,
+        }))
+    };
+    context::routes()
         .route("/users/view/me", get(user))
-        .route(
-            "/servers/getVersion",
-            get(|| async { Json(json!({ "version": "2.5.1", "perm_sync": true, "perm_sighting": true })) }),
-        )
+        .route("/servers/getVersion", get(version))
         .route("/organisations/index/{*named}", get(organisations))
         .route("/events/index", post(index))
         .route("/events/view/{event}", any(view))
@@ -260,6 +269,7 @@ impl Bench {
             withdraw: true,
             every: 1,
             organisations: Vec::new(),
+            formats: Vec::new(),
         };
         let connector = open_connector(&alone, folder.path(), config.clone());
         Self { alone, _server: server, content, connector, config, folder }

@@ -14,7 +14,7 @@ use super::annotation_event::annotated_event;
 use super::element::{label, uuid_of};
 use super::markings::ElementLabels;
 use super::tree::plain;
-use super::{Element, ElementKind, Fields, ServedEvent, is_true, portable_uuid};
+use super::{Element, ElementKind, Fields, ServedEvent, is_true, members_mut, portable_uuid};
 use crate::misp::Distribution;
 
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};
@@ -67,8 +67,9 @@ impl Annotation {
         modified(self.own.kind, &self.fields)
     }
 
-    /// Its fields for a MISP server, which knows elements under the UUIDs that it accepts.
+    /// Its fields for a MISP server, which knows elements under the UUIDs that it accepts. Replies are annotations of their own.
     pub fn into_portable(mut self) -> Fields {
+        self.fields.retain(|key, _| ElementKind::ANALYST_DATA.iter().all(|kind| kind.key() != key));
         let own = (self.own.kind == ElementKind::Proposal).then_some("uuid");
         for key in ["object_uuid", "related_object_uuid", "event_uuid", "old_uuid"].into_iter().chain(own) {
             if let Some(Value::String(text)) = self.fields.get_mut(key)
@@ -90,6 +91,42 @@ fn modified(kind: ElementKind, fields: &Fields) -> String {
     match kind {
         ElementKind::Proposal => format!("{:0>20}", plain(fields.get("timestamp"))),
         _ => plain(fields.get("modified")).replace('T', " "),
+    }
+}
+
+/// Completes a note, opinion or relationship. `creator` and `timestamp` are its event's.
+fn complete(
+    fields: &mut Fields,
+    kind: ElementKind,
+    about: (ElementKind, ObjectUuid),
+    creator: &Value,
+    timestamp: &str,
+) {
+    let creator = fields.get("Orgc").filter(|named| named.get("uuid").is_some()).unwrap_or(creator).clone();
+    // Without authors, MISP shows the user that stores it.
+    fields.retain(|key, value| key != "authors" || !(value.is_null() || *value == ""));
+    let stated = json!({
+        "object_uuid": about.1.hyphenated(),
+        // MISP fails on a reply that lacks this.
+        "note_type_name": kind.key(),
+        "orgc_uuid": creator.get("uuid"),
+        "Orgc": creator,
+        // A server accepts later versions only of what it knows to be somebody else's.
+        "locked": true,
+    });
+    let defaults = json!({
+        "object_type": about.0.key(),
+        "authors": creator.get("name"),
+        "modified": incoming::date_time(timestamp.parse().unwrap_or(0)),
+    });
+    set(fields, stated, defaults);
+}
+
+fn set(fields: &mut Fields, stated: Value, defaults: Value) {
+    let (Value::Object(stated), Value::Object(defaults)) = (stated, defaults) else { return };
+    fields.extend(stated);
+    for (key, value) in defaults {
+        fields.entry(key).or_insert(value);
     }
 }
 
@@ -121,7 +158,7 @@ impl ServedEvent {
         let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
         let timestamp = plain(self.fields.get("timestamp"));
         let named = |key: &str| ObjectUuid::parse_hyphenated(fields.get(key)?.as_str()?).ok();
-        let (subject, stated, defaults) = if own.kind == ElementKind::Proposal {
+        let subject = if own.kind == ElementKind::Proposal {
             let is_edit = parent.is_some() || !["", "0"].contains(&plain(fields.get("old_id")).as_str());
             let attribute = parent.map(|(_, uuid)| uuid).or(uuid_of(&fields)).filter(|_| is_edit);
             let stated = json!({
@@ -132,32 +169,35 @@ impl ServedEvent {
             });
             let defaults =
                 json!({ "Org": creator, "timestamp": timestamp, "deleted": false, "to_ids": false, "comment": "" });
-            (attribute.unwrap_or(own.event), stated, defaults)
+            set(&mut fields, stated, defaults);
+            attribute.unwrap_or(own.event)
         } else {
             let subject = parent.map(|(_, uuid)| uuid).or(named("object_uuid")).unwrap_or(own.event);
-            let creator = fields.get("Orgc").filter(|named| named.get("uuid").is_some()).cloned().unwrap_or(creator);
-            let stated = json!({
-                "object_uuid": subject.hyphenated(),
-                "note_type_name": own.kind.key(),
-                "distribution": own.labels.level(),
-                "orgc_uuid": creator.get("uuid"),
-                "Orgc": creator,
-                // A server accepts later versions only of what it knows to be somebody else's.
-                "locked": true,
-            });
-            let defaults = json!({
-                "object_type": parent.map_or(ElementKind::Event, |(kind, _)| kind).key(),
-                "authors": creator.get("name"),
-                "modified": incoming::date_time(timestamp.parse().unwrap_or(0)),
-            });
-            (subject, stated, defaults)
+            let about = (parent.map_or(ElementKind::Event, |(kind, _)| kind), subject);
+            complete(&mut fields, own.kind, about, &creator, &timestamp);
+            fields.insert("distribution".into(), own.labels.level().into());
+            subject
         };
-        fields.extend(stated.as_object().cloned().unwrap_or_default());
-        for (key, value) in defaults.as_object().cloned().unwrap_or_default() {
-            fields.entry(key).or_insert(value);
-        }
         label(&mut fields, &own.labels, None);
         Annotation { own, subject, fields }
+    }
+
+    /// Gives nested analyst data all that a server needs to store it.
+    pub(super) fn complete_analyst_data(&mut self) {
+        let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
+        let timestamp = plain(self.fields.get("timestamp"));
+        let complete_children = |kind: ElementKind, uuid: ObjectUuid, parent: &mut Fields| {
+            // MISP takes a note's list `Note` for the note itself. Such replies reach a server separately.
+            if kind.is_analyst_data() {
+                parent.remove(kind.key());
+            }
+            for child in ElementKind::ANALYST_DATA {
+                members_mut(parent, child.key())
+                    .for_each(|fields| complete(fields, child, (kind, uuid), &creator, &timestamp));
+            }
+        };
+        complete_children(ElementKind::Event, self.uuid, &mut self.fields);
+        self.each_element_mut(&mut |kind, uuid, fields| complete_children(kind, uuid, fields));
     }
 
     /// Shows annotations of other organisations under the elements that they are about.

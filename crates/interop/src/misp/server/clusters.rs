@@ -1,5 +1,6 @@
 //! Custom galaxy clusters. MISP servers push and pull them apart from events, which only carry their tags. Between hubs a cluster
 //! travels inside each event that uses it, on the element that has its tag, so that it is marked at least as strictly as that.
+//! The custom clusters that it relates to travel beside it, without a tag.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -19,12 +20,15 @@ use super::{
 };
 use crate::format::ParseError;
 use crate::json::{Value, parse_large};
+use crate::labels::is_restriction;
 use crate::misp::labels::tag_names;
 
 const GALAXY: &str = ElementKind::Galaxy.key();
 const CLUSTER: &str = ElementKind::Cluster.key();
 const ELEMENTS: &str = "GalaxyElement";
 const RELATIONS: &str = "GalaxyClusterRelation";
+/// The field and value that tell a related cluster from one that the element is tagged with.
+const RELATED: (&str, &str) = ("relationship_type", "related-cluster");
 
 /// Largest cluster. The largest ones of MISP's own galaxies take a fifth of this.
 const CLUSTER_BYTES_MAX: usize = 512 << 10;
@@ -129,6 +133,12 @@ impl CustomCluster {
             (RELATIONS, members(given, RELATIONS).map(relation).collect()),
         ];
         fields.extend(stated.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+        // `galaxy_clusters/view` has the analyst data in the cluster or beside it.
+        for key in ElementKind::ANALYST_DATA.map(ElementKind::key) {
+            let list =
+                given.get(key).or(pushed.get(key)).filter(|list| list.as_array().is_some_and(|it| !it.is_empty()));
+            fields.extend(list.map(|list| (key.to_owned(), list.clone())));
+        }
         let cluster = Self::of(&pick(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
         if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
     }
@@ -149,6 +159,35 @@ impl CustomCluster {
     /// MISP's number for how far it may go.
     pub fn distribution(&self) -> String {
         plain(self.fields.get("distribution"))
+    }
+
+    /// Whether it has a relation that takes this cluster along.
+    pub fn relates_to(&self, other: &ObjectUuid) -> bool {
+        self.relations().any(|(target, _)| target == *other)
+    }
+
+    /// The targets of those relations that leave the community, each with the distribution of the relation. That a target is in an
+    /// event tells of the relation, so a restricted cluster or relation takes nothing along.
+    fn relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
+        let own = wide_level(&self.fields).filter(|_| is_true(self.fields.get("published")));
+        members(&self.fields, RELATIONS).filter_map(move |relation| {
+            let target = ObjectUuid::parse_hyphenated(&plain(relation.get("referenced_galaxy_cluster_uuid"))).ok()?;
+            Some((target, wide_level(relation)?.min(own.clone()?)))
+        })
+    }
+
+    /// The same as the target of a relation with this distribution.
+    fn as_related(&self, level: &str) -> Self {
+        let mut related = self.clone();
+        related.fields.insert(RELATED.0.into(), RELATED.1.into());
+        if self.distribution() == "3" {
+            related.fields.insert("distribution".into(), level.into());
+        }
+        related
+    }
+
+    fn is_related(&self) -> bool {
+        plain(self.fields.get(RELATED.0)) == RELATED.1
     }
 
     /// The cluster as `galaxy_clusters/view` has it, with all that a server needs to store it.
@@ -178,7 +217,9 @@ impl CustomCluster {
         let known = galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_it(cluster));
         if let Some(known) = known {
             if version_of(known) < self.version {
-                *known = self.fields.clone();
+                // MISP pushes analyst data apart from its cluster.
+                known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
+                known.extend(self.fields.clone());
             }
             return;
         }
@@ -209,12 +250,12 @@ impl ServedEvent {
     }
 }
 
-/// Finds the newest pushed cluster by the name of its tag.
+/// Finds the newest pushed cluster by the name of its tag, or by its UUID.
 pub type PushedClusters<'p> = &'p dyn Fn(&str) -> Option<Arc<CustomCluster>>;
 
 impl Revision {
     /// Makes the clusters of a document follow its tags: each tag gets the newest cluster that was pushed or that the same element
-    /// had in the `earlier` version, and a cluster goes when its tag does.
+    /// had in the `earlier` version, and a cluster goes when its tag does. Related clusters come and go with it.
     ///
     /// # Errors
     /// A document that is not strict JSON.
@@ -229,15 +270,15 @@ impl Revision {
             each_taggable(earlier, &mut |key, element| {
                 let tags: Vec<String> = tag_names(element).collect();
                 for galaxy in galaxies_of(element).unwrap_or_default() {
-                    let custom = members(&galaxy, CLUSTER).filter_map(|one| CustomCluster::of(&galaxy, one.clone()));
-                    attached.entry(key).or_default().extend(custom.filter(|cluster| tags.contains(&cluster.tag)));
+                    let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_related();
+                    attached.entry(key).or_default().extend(custom_clusters(&galaxy).filter(is_attached));
                 }
             })?;
         }
         if attached.is_empty() && !mentions(document, TAG_PREFIX) {
             return Ok(());
         }
-        let (mut bytes, mut placed) = (0, HashSet::new());
+        let (mut bytes, mut placed, mut targets) = (0, HashSet::new(), HashMap::new());
         each_taggable(document, &mut |key, element| {
             let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
             let had = attached.remove(&key).unwrap_or_default();
@@ -247,7 +288,7 @@ impl Revision {
             let Some(before) = galaxies_of(element) else { return };
             let mut galaxies = before.clone();
             for cluster in &had {
-                if tags.contains(&cluster.tag) {
+                if tags.contains(&cluster.tag) && !cluster.is_related() {
                     cluster.put_into(&mut galaxies)
                 } else {
                     remove(&mut galaxies, cluster)
@@ -260,11 +301,34 @@ impl Revision {
                     cluster.put_into(&mut galaxies);
                 }
             }
+            let tagged = galaxies.iter().flat_map(custom_clusters).filter(|cluster| tags.contains(&cluster.tag));
+            let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.relations())).collect();
+            for (target, level) in relations {
+                let newest = targets.entry(target).or_insert_with(|| pushed(&target.hyphenated()));
+                let earlier = had.iter().find(|cluster| cluster.uuid == target);
+                if placed.insert(target) || earlier.is_some() || bytes < COPIES_BYTES_MAX {
+                    for cluster in earlier.into_iter().chain(newest.as_deref()).filter(|it| !tags.contains(&it.tag)) {
+                        bytes += cluster.bytes;
+                        cluster.as_related(&level).put_into(&mut galaxies);
+                    }
+                }
+            }
             if galaxies != before {
                 self.update(key.0, key.1, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
             }
         })
     }
+}
+
+fn custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> {
+    members(galaxy, CLUSTER).filter_map(|cluster| CustomCluster::of(galaxy, cluster.clone()))
+}
+
+/// The distribution of a cluster or relation, if nothing keeps it within the community.
+fn wide_level(element: &Fields) -> Option<String> {
+    let is_restricted =
+        is_true(element.get("local")) || members(element, "Tag").any(|tag| is_restriction(&plain(tag.get("name"))));
+    Some(plain(element.get("distribution"))).filter(|level| !is_restricted && ["2", "3"].contains(&level.as_str()))
 }
 
 /// Visits the event and each of its attributes.

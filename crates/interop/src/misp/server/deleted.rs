@@ -59,6 +59,17 @@ pub fn nothing_said(list: &str) -> Fields {
     said
 }
 
+/// Whether MISP keeps a file for an attribute of this type.
+pub fn has_file(type_name: &str) -> bool {
+    matches!(type_name, "attachment" | "malware-sample")
+}
+
+/// Makes a deleted attribute overwrite its file. MISP keeps the file when an attribute is deleted or changes its type.
+pub fn empty_file(attribute: &mut Fields) {
+    let stated = [("type", "attachment"), ("category", "External analysis"), ("data", "")];
+    attribute.extend(stated.map(|(key, value)| (key.to_owned(), value.into())));
+}
+
 /// An event without what its deleted elements say.
 ///
 /// # Errors

@@ -19,6 +19,7 @@ impl ServedEvent {
     /// Prepares the event for a MISP server. Call it last: elements may have other UUIDs afterwards.
     pub fn prepare_for_server(&mut self) {
         self.leave_out_own_notes();
+        self.complete_analyst_data();
         let (fields, markings) = (&mut self.fields, &self.markings);
         // MISP stores a protected event only with a PGP signature of its author over the exact response, which no hub can make.
         if is_true(fields.get("protected")) {

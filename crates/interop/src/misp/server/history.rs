@@ -12,10 +12,11 @@ use std::sync::Arc;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
-use super::deleted::{TEMPLATE, nothing_said};
+use super::deleted::{DELETED, TEMPLATE, empty_file, has_file, nothing_said};
 use super::element::uuid_of;
 use super::for_server::unstamp_attributes;
 use super::outline::{Outline, Outlined};
+use super::tree::plain;
 use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut};
 use crate::misp::portions::CONTENT;
 
@@ -38,6 +39,12 @@ pub struct History {
     names: HashSet<Arc<str>>,
     /// Versions read so far.
     versions: usize,
+    /// The last of them.
+    version: u64,
+    /// The event's distribution in it.
+    level: Option<u8>,
+    /// The last version that removed an element or changed a distribution.
+    restricted_in: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -50,6 +57,12 @@ struct Element {
     content: Option<u64>,
     /// Count of the last version that has it.
     seen_in: usize,
+    /// The last version that changed or removed it; 0 for none.
+    changed_in: u64,
+    /// Its distribution.
+    level: Option<u8>,
+    /// Whether it had a file in any version.
+    has_file: bool,
     /// Whether it was deleted or removed in any version.
     was_deleted: bool,
     /// Tags that the reader has fetched with it.
@@ -64,8 +77,13 @@ impl History {
     /// Tags are removed later only if the version `was_fetched` by this reader: a MISP that stores an event for the first time attaches
     /// even the tags that are marked as deleted.
     pub fn add(&mut self, version: ObjectVersion, was_fetched: bool, portions: impl Iterator<Item = ServedEvent>) {
-        self.versions += 1;
+        (self.versions, self.version) = (self.versions + 1, version.0);
         for portion in portions {
+            let level = level_of(&portion.fields);
+            if self.level.is_some() && self.level != level {
+                self.restricted_in = Some(version.0);
+            }
+            self.level = level;
             if was_fetched {
                 remember_tags(&portion.fields, &mut self.event_tags, &mut self.names);
             }
@@ -80,7 +98,7 @@ impl History {
     pub fn add_outline(&mut self, version: ObjectVersion, outline: &Outline) {
         self.versions += 1;
         let mut object = None;
-        for Outlined { uuid, list, is_inner, timestamp } in outline.elements() {
+        for Outlined { uuid, list, is_inner, has_file, timestamp } in outline.elements() {
             let parent = object.filter(|_| is_inner);
             object = parent.or(Some(uuid));
             let before = self.elements.get(&uuid);
@@ -91,6 +109,9 @@ impl History {
                 // Whatever a later version says of it counts as a change.
                 content: Some(0),
                 seen_in: self.versions,
+                changed_in: version.0,
+                level: None,
+                has_file: has_file || before.is_some_and(|before| before.has_file),
                 was_deleted: before.is_some_and(|before| before.was_deleted),
                 tags: Vec::new(),
                 template: None,
@@ -105,7 +126,8 @@ impl History {
         for (uuid, element) in self.elements.iter_mut().filter(|(_, element)| element.seen_in < self.versions) {
             if element.content.take().is_some() {
                 element.timestamp = version.0.max(element.timestamp.saturating_add(1));
-                element.was_deleted = true;
+                (element.was_deleted, element.changed_in) = (true, version.0);
+                self.restricted_in = Some(version.0);
             }
             self.removed.entry(element.parent).or_default().insert(*uuid);
         }
@@ -116,11 +138,37 @@ impl History {
         !self.removed.is_empty()
     }
 
+    /// Whether a version after this one removed an element or changed a distribution.
+    pub fn restricts_after(&self, version: ObjectVersion) -> bool {
+        self.restricted_in > Some(version.0)
+    }
+
+    /// Raises the timestamps of the elements that changed in version `from` or later, or of all if that is 0. A server keeps its own
+    /// copy of an element that somebody has tagged or edited there since.
+    pub fn restamp(&mut self, from: ObjectVersion, timestamp: u64) {
+        for element in self.elements.values_mut().filter(|element| element.changed_in >= from.0) {
+            element.timestamp = element.timestamp.max(timestamp);
+        }
+    }
+
     /// Writes the last version, with tombstones. The portions are the same as were [added](Self::add), if any version was.
     ///
     /// # Errors
     /// Those of `portions` and `out`.
     pub fn write(&self, portions: impl Iterator<Item = io::Result<ServedEvent>>, out: impl Write) -> io::Result<()> {
+        self.write_with(portions, &Fields::new(), out)
+    }
+
+    /// The same, with further fields `beside` the event.
+    ///
+    /// # Errors
+    /// Those of `portions` and `out`.
+    pub fn write_with(
+        &self,
+        portions: impl Iterator<Item = io::Result<ServedEvent>>,
+        beside: &Fields,
+        out: impl Write,
+    ) -> io::Result<()> {
         let mut document = DocumentWriter::new(out)?;
         // Each list is written once, in this order; its tombstones come first.
         let mut unwritten = CONTENT.iter().enumerate().peekable();
@@ -140,7 +188,7 @@ impl History {
             document.add(portion)?;
         }
         unwritten.try_for_each(|(_, list)| self.write_tombstones(list, &mut document))?;
-        document.finish(&Fields::new())
+        document.finish(beside)
     }
 
     fn add_element(&mut self, list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, was_fetched: bool) {
@@ -154,13 +202,21 @@ impl History {
             timestamp: stated,
             content,
             seen_in: 0,
+            changed_in: 0,
+            level: level_of(fields),
+            has_file: false,
             was_deleted: false,
             tags: Vec::new(),
             template: None,
         });
         if element.content != content {
             element.timestamp = stated.max(element.timestamp.saturating_add(1));
+            element.changed_in = self.version;
         }
+        if std::mem::replace(&mut element.level, level_of(fields)) != element.level {
+            self.restricted_in = Some(self.version);
+        }
+        element.has_file |= has_file(&plain(fields.get("type")));
         (element.content, element.seen_in) = (content, self.versions);
         element.was_deleted |= is_true(fields.get("deleted"));
         if was_fetched && list == "Attribute" {
@@ -188,6 +244,9 @@ impl History {
 
     fn add_removals(&self, uuid: &ObjectUuid, element: &Element, fields: &mut Fields) {
         remove_tags(fields, &element.tags);
+        if element.has_file && is_true(fields.get("deleted")) && plain(fields.get("value")) == DELETED {
+            empty_file(fields);
+        }
         if element.list != "Object" {
             return;
         }
@@ -224,6 +283,11 @@ impl History {
 
 pub(super) fn timestamp_of(element: &Fields) -> u64 {
     element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok())).unwrap_or_default()
+}
+
+/// The digit of an element's distribution.
+fn level_of(element: &Fields) -> Option<u8> {
+    plain(element.get("distribution")).bytes().next()
 }
 
 fn tag_names(element: &Fields) -> impl Iterator<Item = String> {

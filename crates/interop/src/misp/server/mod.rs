@@ -11,6 +11,7 @@ mod conform;
 mod contribution;
 mod criteria;
 mod deleted;
+mod distribution;
 mod document;
 mod draft;
 mod edits;
@@ -64,7 +65,8 @@ pub use criteria::{
     Criteria, CriteriaError, EventName, Feature, Order, Page, Scope, Selection, SightingCriteria, SortKey, TagCriteria,
     refuse_unknown,
 };
-pub use deleted::{DELETABLE, DELETED, forget_all, forget_deleted, nothing_said};
+pub use deleted::{DELETABLE, DELETED, empty_file, forget_all, forget_deleted, has_file, nothing_said};
+pub use distribution::lower_distribution;
 pub use document::DocumentWriter;
 pub use edits::{Addition, Edit, Element, ElementList};
 pub use element::is_true;
@@ -75,6 +77,7 @@ pub use galaxies::Galaxies;
 pub use history::History;
 pub use index::{IndexEntry, PackedEntry};
 pub use merge::{MergeError, Merged, Sender, Stamp, merge, merge_packed};
+pub use moment::in_seconds;
 pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
 pub use outline::Outline;
 pub use own_notes::{is_local, is_unexported};

@@ -48,8 +48,8 @@ pub(crate) fn timestamp(value: &Value) -> Option<u64> {
     (0.0..1e19).contains(&number).then(|| in_seconds(number as u64))
 }
 
-/// A time beyond the calendar was written in milliseconds, microseconds or nanoseconds.
-pub(crate) fn in_seconds(mut time: u64) -> u64 {
+/// A time in POSIX seconds. One beyond the calendar was written in milliseconds, microseconds or nanoseconds.
+pub fn in_seconds(mut time: u64) -> u64 {
     while time >= SECONDS_MAX {
         time /= 1_000;
     }

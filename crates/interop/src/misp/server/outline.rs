@@ -2,14 +2,18 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
+use super::deleted::has_file;
 use super::element::uuid_of;
 use super::history::{IN_OBJECT, timestamp_of};
+use super::tree::plain;
 use super::{DELETABLE, Fields, ServedEvent, members};
 
 /// The lists that elements can be in, by the number that is stored.
 const LISTS: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
 /// Added to that number for an element inside the object before it.
 const INNER: u8 = 0x80;
+/// Added to it for an attribute with a file.
+const FILE: u8 = 0x40;
 /// One element: the number of its list, its UUID and its timestamp.
 const ELEMENT_BYTES: usize = 1 + 16 + 8;
 
@@ -22,6 +26,7 @@ pub(super) struct Outlined {
     pub(super) uuid: ObjectUuid,
     pub(super) list: &'static str,
     pub(super) is_inner: bool,
+    pub(super) has_file: bool,
     pub(super) timestamp: u64,
 }
 
@@ -60,7 +65,8 @@ impl Outline {
     fn push(&mut self, list: &str, level: u8, element: &Fields) {
         let number = (0u8..).zip(LISTS).find(|(_, known)| *known == list);
         if let Some((uuid, (number, _))) = uuid_of(element).zip(number) {
-            self.0.extend([number | level].into_iter().chain(uuid.0).chain(timestamp_of(element).to_be_bytes()));
+            let file = if has_file(&plain(element.get("type"))) { FILE } else { 0 };
+            self.0.extend([number | level | file].into_iter().chain(uuid.0).chain(timestamp_of(element).to_be_bytes()));
         }
     }
 
@@ -68,8 +74,9 @@ impl Outline {
         self.0.as_chunks::<ELEMENT_BYTES>().0.iter().filter_map(|[number, rest @ ..]| {
             Some(Outlined {
                 uuid: ObjectUuid(*rest.first_chunk()?),
-                list: LISTS.get(usize::from(number & !INNER))?,
+                list: LISTS.get(usize::from(number & !(INNER | FILE)))?,
                 is_inner: number & INNER != 0,
+                has_file: number & FILE != 0,
                 timestamp: u64::from_be_bytes(*rest.last_chunk()?),
             })
         })

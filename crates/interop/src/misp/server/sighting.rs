@@ -208,6 +208,13 @@ impl ServedSighting {
         self.with_reporter_numbered(&Numbering::default())
     }
 
+    /// As a server takes it apart from its attribute.
+    pub fn for_server(&self) -> Value {
+        let mut fields = self.with_reporter();
+        fields.insert("attribute_uuid".to_owned(), super::portable_uuid(&self.sighting.attribute).hyphenated().into());
+        fields.into()
+    }
+
     /// [`Self::with_reporter`], with the numeric ids of a server.
     pub fn with_reporter_numbered(&self, numbering: &Numbering) -> Fields {
         let mut fields = self.numbered(numbering);

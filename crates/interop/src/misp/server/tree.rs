@@ -75,9 +75,9 @@ impl ElementKind {
             Self::Event => &[Attribute, Object, Report, Galaxy, Proposal, Note, Opinion, Relationship],
             Attribute => &[Galaxy, Proposal, Note, Opinion, Relationship],
             Object => &[Attribute, Reference, Note, Opinion, Relationship],
-            Report | Note | Opinion | Relationship => &Self::ANALYST_DATA,
+            Report | Cluster | Note | Opinion | Relationship => &Self::ANALYST_DATA,
             Galaxy => &[Cluster],
-            Reference | Proposal | Cluster => &[],
+            Reference | Proposal => &[],
         }
     }
 

@@ -132,3 +132,41 @@ async fn what_is_no_custom_cluster_is_refused() {
     let (status, _) = bench.push(&server, "/galaxy_clusters/restSearch", json!({ "elements": { "a": "b" } })).await;
     assert_eq!(status, StatusCode::BAD_REQUEST);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn related_clusters_and_notes_on_a_cluster_travel_with_it() {
+    let bench = Bench::open().await;
+    let (server, puller) = (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&[]));
+    let relating = |version| {
+        let relation =
+            |number, level| json!({ "referenced_galaxy_cluster_uuid": cluster_uuid(number), "distribution": level });
+        let mut tagged = cluster(0, version, 3);
+        tagged[0]["GalaxyCluster"]["GalaxyClusterRelation"] = json!([relation(1, "1"), relation(2, "0")]);
+        tagged
+    };
+    let mut event = event(LAYERED, "Otters", "tlp:green");
+    event["Tag"] = json!([{ "name": "tlp:green" }, tag(0)]);
+    bench.pushed(&server, "/galaxies/pushCluster", relating(7)).await;
+    bench.pushed(&server, "/events/add/metadata:1", json!({ "Event": event })).await;
+    for number in [1, 2] {
+        bench.pushed(&server, "/galaxies/pushCluster", cluster(number, 7, 3)).await;
+    }
+    let note = json!({ "uuid": uuid(70), "note": "words", "object_type": "GalaxyCluster", "object_uuid": cluster_uuid(0), "distribution": "1" });
+    bench.pushed(&server, "/analyst_data/pushAnalystData", json!({ "Note": note })).await;
+
+    // Both outlast the next version of the cluster and of the event.
+    bench.pushed(&server, "/galaxies/pushCluster", relating(8)).await;
+    let edit = format!("/events/edit/{LAYERED}/metadata:1");
+    event["timestamp"] = json!("1790000100");
+    bench.pushed(&server, &edit, json!({ "Event": event })).await;
+    assert_eq!(offered(&bench, &puller).await, [(cluster_uuid(0), "8".to_owned()), (cluster_uuid(1), "7".to_owned())]);
+    let notes = bench.get(&puller, "/analyst_data/index/Note").await.unwrap();
+    assert_eq!(
+        (&notes[0]["Note"]["object_uuid"], &notes[0]["Note"]["note"]),
+        (&json!(cluster_uuid(0)), &json!("words"))
+    );
+
+    (event["timestamp"], event["Tag"]) = (json!("1790000200"), json!([{ "name": "tlp:green" }]));
+    bench.pushed(&server, &edit, json!({ "Event": event })).await;
+    assert!(offered(&bench, &puller).await.is_empty());
+}

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_test_support::misp::{self, Role};
 
 use super::*;
+
+mod formats;
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000e1";
 const PULL: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
@@ -78,7 +82,24 @@ impl Peer {
     }
 }
 
+impl Peer {
+    /// An analyst tags the event and each attribute, which stamps them with the present.
+    fn tag_all(&mut self, bench: &Bench) {
+        let now = json!(bench.alone.node.services.log.now().0.to_string());
+        for event in self.events.values_mut() {
+            event["timestamp"] = now.clone();
+            event["Attribute"].as_array_mut().unwrap().iter_mut().for_each(|one| one["timestamp"] = now.clone());
+        }
+    }
+}
+
 impl Bench {
+    fn withdraw(&self, event: &str) {
+        let uuid = ObjectUuid::parse_hyphenated(event).unwrap();
+        let order = Order { uuid, class: Class::Error, reason: "a test".into(), by: "user 1".into() };
+        tokio::task::block_in_place(|| self.alone.node.services.withdrawals.withdraw(&order)).unwrap();
+    }
+
     /// Pushes a version as MISP does, `seconds` after the first.
     async fn push_version(&self, key: &str, event: &Value, seconds: u64) {
         let mut event = misp::pushed(event.clone()).unwrap();
@@ -103,8 +124,10 @@ async fn connected_communities_is_lowered_once() {
     let bench = Bench::open().await;
     let key = bench.account(AccountKind::Organisation, &["publishes"]);
     bench.push_version(&key, &authored(), 0).await;
-    let held = Peer::new(&bench, AccountKind::Constituent, false).sync(&bench).await;
-    assert_eq!((values_in(&held), &held["distribution"]), (vec![0, 1, 2, 3], &json!("1")));
+    for reads_feed in [false, true] {
+        let held = Peer::new(&bench, AccountKind::Constituent, reads_feed).sync(&bench).await;
+        assert_eq!((values_in(&held), &held["distribution"]), (vec![0, 1, 2, 3], &json!("1")));
+    }
 
     // A script that submits level 1 means it.
     let mut own = event(SECRET, SECRET_TITLE, "tlp:green");
@@ -230,4 +253,87 @@ async fn a_protected_event_without_creator_and_with_uuids_that_misp_rejects_is_s
         assert_eq!((&seen["event_uuid"], &seen["attribute_uuid"]), (&held["uuid"], attribute));
         assert!(misp::is_valid_uuid(&peer.get(&bench, "GET", "/servers/getVersion", Value::Null).await["uuid"]));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_taken_back_overrides_a_copy_that_was_tagged_on_the_server() {
+    let bench = Bench::open().await;
+    let mut peers = [false, true].map(|reads_feed| Peer::new(&bench, AccountKind::Organisation, reads_feed));
+    let mut event = authored();
+    let file = &mut event["Attribute"][0];
+    (file["type"], file["category"], file["data"]) =
+        (json!("attachment"), json!("External analysis"), json!("c2VjcmV0"));
+    let servers =
+        || bench.gateways(&GatewayConfig::default()).misp.copies(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
+    let states = || Vec::from_iter(servers().unwrap().into_iter().map(|copy| copy.state));
+    for expected in [&[0, 1, 2, 3][..], &[0, 2, 3], &[]] {
+        if expected.is_empty() {
+            bench.withdraw(EVENT);
+            assert_eq!(states(), ["pending", "pending"]);
+        } else {
+            bench.publish(event.clone()).await;
+        }
+        (event["timestamp"], event["Attribute"][1]["Tag"]) =
+            (json!((FIRST + 10).to_string()), json!([{ "name": "tlp:red" }]));
+        // Even after the change at the hub.
+        bench.alone.pass(10);
+        peers.iter_mut().for_each(|peer| peer.tag_all(&bench));
+        bench.alone.pass(10);
+        for peer in &mut peers {
+            let held = peer.sync(&bench).await;
+            assert_eq!(values_in(&held), expected, "feed: {}: {held}", peer.reads_feed);
+            assert_eq!(held.to_string().contains("c2VjcmV0"), !expected.is_empty(), "{held}");
+            bench.alone.pass(10);
+            assert_eq!(peer.sync(&bench).await, held, "it is fetched once");
+        }
+    }
+    assert_eq!(states(), ["emptied", "emptied"]);
+    assert!(servers().unwrap()[0].detail.contains("proposals"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_under_embargo_arrives_when_that_ends() {
+    let bench = Bench::open().await;
+    let mut peers = [false, true].map(|reads_feed| Peer::new(&bench, AccountKind::Organisation, reads_feed));
+    let end = cresset_hub::text::time(bench.alone.node.services.log.now().0 + 600);
+    let mut event = authored();
+    event["Attribute"][1]["Tag"] = json!([{ "name": format!("cresset:not-before=\"{end}\"") }]);
+    event["Attribute"][1]["Note"] = json!([{ "uuid": uuid(70), "note": "under embargo too" }]);
+    bench.publish(event).await;
+    for expected in [&[0, 2, 3][..], &[0, 1, 2, 3]] {
+        for peer in &mut peers {
+            assert_eq!(values_in(&peer.sync(&bench).await), expected);
+            let notes = peer.get(&bench, "GET", "/analyst_data/index/Note", Value::Null).await;
+            assert_eq!(notes.as_array().unwrap().len(), expected.len() - 3);
+        }
+        bench.alone.pass(600);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_note_arrives_with_its_replies_and_the_name_of_its_organisation() {
+    let bench = Bench::open().await;
+    let mut event = authored();
+    event["Note"] = json!([{
+        "uuid": uuid(70), "note": "words", "authors": "ann@cert.example",
+        "Opinion": [{ "uuid": uuid(71), "opinion": "80" }], "Note": [{ "uuid": uuid(72), "note": "a reply" }],
+    }]);
+    bench.publish(event).await;
+    let mut peer = Peer::new(&bench, AccountKind::Constituent, false);
+    let note = peer.sync(&bench).await["Note"][0].take();
+    assert_eq!((&note["authors"], &note["Opinion"][0]["object_uuid"]), (&json!("Author"), &json!(uuid(70))));
+    let notes = peer.get(&bench, "GET", "/analyst_data/index/Note", Value::Null).await;
+    assert_eq!((notes[0]["Note"].get("Note"), &notes[1]["Note"]["object_uuid"]), (None, &json!(uuid(70))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_sighting_reaches_a_reader_of_the_feed() {
+    let bench = Bench::open().await;
+    bench.publish(authored()).await;
+    let mut peer = Peer::new(&bench, AccountKind::Organisation, true);
+    peer.sync(&bench).await;
+    peer.get(&bench, "POST", "/sightings/add", json!({ "uuid": uuid(0), "source": "our sensor" })).await;
+    assert_eq!(misp::saved(&peer.sync(&bench).await), FIRST + 1);
+    let file = peer.get(&bench, "GET", &format!("/feed/{EVENT}.json"), Value::Null).await;
+    assert_eq!((&file["Sighting"][0]["attribute_uuid"], &file["Sighting"][0]["source"]), (&json!(uuid(0)), &json!("")));
 }

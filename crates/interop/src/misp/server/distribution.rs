@@ -1,0 +1,43 @@
+//! One hop of MISP's distribution levels.
+
+use serde_json::Value;
+
+use super::Fields;
+use super::tree::plain;
+
+/// Lowers the distribution of an element and of everything in it, as a server does that pulls. For a push and for a feed, the sender
+/// has to do that.
+pub fn lower_distribution(element: &mut Fields) {
+    let lowered = match plain(element.get("distribution")).as_str() {
+        "2" => Some("1"),
+        "1" => Some("0"),
+        _ => None,
+    };
+    element.extend(lowered.map(|level| ("distribution".to_owned(), level.into())));
+    element.values_mut().for_each(lower_inside);
+}
+
+fn lower_inside(value: &mut Value) {
+    match value {
+        Value::Object(element) => lower_distribution(element),
+        Value::Array(members) => members.iter_mut().for_each(lower_inside),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn one_hop_lowers_the_distribution() {
+        let mut event = json!({ "Event": { "distribution": "2", "Attribute": [{ "distribution": "5" }, { "distribution": 1 }],
+            "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
+        lower_inside(&mut event);
+        let expected = json!({ "Event": { "distribution": "1", "Attribute": [{ "distribution": "5" }, { "distribution": "0" }],
+            "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
+        assert_eq!(event, expected);
+    }
+}

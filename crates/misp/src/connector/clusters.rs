@@ -1,0 +1,64 @@
+//! Fetches the custom clusters of a pulled event: the event itself has only their tags.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_interop::misp::server::{CustomCluster, Organisation, Revision};
+use cresset_protocol::ids::ObjectUuid;
+
+use super::ConnectorError;
+use super::server::Server;
+
+/// Clusters that are asked for with one event, tagged ones first. The others stay plain tags.
+const CLUSTERS_MAX: usize = 200;
+
+/// `None` for a cluster that MISP ships, or that the hub's user may not see.
+type Fetched = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
+
+/// Puts the custom clusters that an event is tagged with, and those that these relate to, into its document. `creator` stands in for a
+/// cluster that names none.
+pub(super) async fn attach(
+    server: &Server,
+    mut document: Vec<u8>,
+    creator: &Organisation,
+) -> Result<Vec<u8>, ConnectorError> {
+    let mut fetched = Fetched::new();
+    loop {
+        let attempt = move || {
+            let (document, missing) = attach_fetched(document, &fetched);
+            (document, missing, fetched)
+        };
+        let missing;
+        (document, missing, fetched) =
+            tokio::task::spawn_blocking(attempt).await.map_err(|_| ConnectorError::Stopped)?;
+        if missing.is_empty() {
+            return Ok(document);
+        }
+        for uuid in missing {
+            let cluster = server.cluster(&uuid).await?;
+            let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
+            fetched.insert(uuid, cluster.filter(|cluster| cluster.uuid == uuid).map(Arc::new));
+        }
+    }
+}
+
+/// The document with its clusters, or unchanged with the clusters that have to be fetched first. An invalid document stays as it is, for
+/// the parser to reject.
+fn attach_fetched(document: Vec<u8>, fetched: &Fetched) -> (Vec<u8>, Vec<ObjectUuid>) {
+    let (missing, mut revision) = (RefCell::new(BTreeSet::new()), Revision::default());
+    let find = |name: &str| {
+        let in_tag = name.rsplit('"').nth(1);
+        let uuid = ObjectUuid::parse_hyphenated(in_tag.unwrap_or(name)).ok()?;
+        if !fetched.contains_key(&uuid) {
+            missing.borrow_mut().insert(uuid);
+        }
+        fetched.get(&uuid)?.clone().filter(|cluster| in_tag.is_none() || cluster.tag == name)
+    };
+    let is_valid = revision.attach_clusters(&document, None, &find).is_ok();
+    let missing: Vec<_> = missing.into_inner().into_iter().take(CLUSTERS_MAX.saturating_sub(fetched.len())).collect();
+    match is_valid && missing.is_empty() && !revision.is_empty() {
+        true => (revision.apply(&document).unwrap_or(document), missing),
+        false => (document, missing),
+    }
+}

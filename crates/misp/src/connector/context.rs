@@ -1,0 +1,107 @@
+//! Pushes what MISP does not take from inside an event: custom clusters, analyst data and proposals.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::misp::server::{ElementKind, Fields, lower_distribution};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::failures::FailureCounter;
+use super::server::{Server, Version};
+use super::sync_state::Marks;
+use super::{Connector, ConnectorError, Entry, SyncState, proposals};
+use crate::reader::{EventContext, Fingerprint};
+
+/// Events without any context whose progress is recorded together.
+const MARKED_MAX: usize = 1_000;
+
+/// Whether the server may lack some of an event's context.
+pub(super) fn is_due(entry: &Entry, fingerprint: &Fingerprint) -> bool {
+    entry.outcome.is_on_both_sides() && entry.marks().context != digest(entry, fingerprint)
+}
+
+/// Of an event that came from the server, only what others have added counts.
+fn digest(entry: &Entry, fingerprint: &Fingerprint) -> u64 {
+    match entry.outcome.is_from_there() {
+        true => fingerprint.annotations,
+        false => fingerprint.annotations ^ fingerprint.view ^ fingerprint.version,
+    }
+}
+
+/// Pushes the context of the events that both sides have.
+pub(super) async fn push(
+    connector: &Connector,
+    (server, version): (&Server, &Version),
+    state: &mut SyncState,
+    shown: &BTreeMap<ObjectUuid, Fingerprint>,
+    failures: &mut FailureCounter,
+) -> Result<(), ConnectorError> {
+    let mut done = Vec::new();
+    for (&event, fingerprint) in shown {
+        let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
+        let (marks, with_own) =
+            (Marks { context: digest(entry, fingerprint), ..entry.marks() }, !entry.outcome.is_from_there());
+        let context = connector.read(move |reader| Ok(reader.context(&event, with_own))).await??;
+        let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
+        match push_event_context(server, version, &event, context).await {
+            Ok(()) => {
+                done.push((event, marks));
+                failures.record_success();
+            }
+            Err(error) => failures.record_failure(error)?,
+        }
+        if !is_empty || done.len() >= MARKED_MAX {
+            state.mark_events(std::mem::take(&mut done))?;
+        }
+    }
+    Ok(state.mark_events(done)?)
+}
+
+async fn push_event_context(
+    server: &Server,
+    version: &Version,
+    event: &ObjectUuid,
+    EventContext { clusters, annotations }: EventContext,
+) -> Result<(), ConnectorError> {
+    // Related clusters come last, and MISP links a relation only to a target that it has.
+    let clusters = if version.takes_clusters { clusters } else { Vec::new() };
+    for cluster in clusters.into_iter().rev() {
+        let mut fields = cluster.to_fields();
+        lower_distribution(&mut fields);
+        let cluster = json!([{ "GalaxyCluster": fields }]);
+        log_refusal(server, event, server.push("galaxies/pushCluster", None, &cluster).await).await?;
+    }
+    let (proposals, analyst_data): (Vec<_>, Vec<_>) =
+        annotations.into_iter().partition(|one| one.own.kind == ElementKind::Proposal);
+    if version.takes_analyst_data && !analyst_data.is_empty() {
+        let mut offered = BTreeMap::<&str, Fields>::new();
+        for one in &analyst_data {
+            offered.entry(one.own.kind.key()).or_default().insert(one.own.uuid.hyphenated(), one.modified().into());
+        }
+        let wanted = server.wanted_analyst_data(&json!(offered)).await?;
+        for one in analyst_data.into_iter().filter(|one| wanted.contains(&one.own.uuid)) {
+            let (kind, mut fields) = (one.own.kind, one.into_portable());
+            lower_distribution(&mut fields);
+            let body = json!({ kind.key(): fields });
+            log_refusal(server, event, server.push("analyst_data/pushAnalystData", None, &body).await).await?;
+        }
+    }
+    let proposals = proposals::missing(server, event, proposals).await?;
+    if !proposals.is_empty() {
+        let body = Value::from(proposals);
+        log_refusal(server, event, server.push("events/pushProposals", Some(event), &body).await).await?;
+    }
+    Ok(())
+}
+
+/// A server refuses what it has created itself, or has on a block list. That must not keep the rest from it.
+async fn log_refusal(
+    server: &Server,
+    event: &ObjectUuid,
+    response: Result<(), ConnectorError>,
+) -> Result<(), ConnectorError> {
+    if let Some(reason) = server.refusal(response).await? {
+        tracing::warn!(event = %event.hyphenated(), reason, "a MISP server refuses a cluster, note or proposal");
+    }
+    Ok(())
+}

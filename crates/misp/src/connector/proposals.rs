@@ -1,0 +1,94 @@
+//! Syncs proposals on events that both sides have. MISP does not advance an event's timestamp for a proposal, so they are listed apart.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{Annotation, Fields, is_true};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
+
+use super::server::{PROPOSALS_PAGE, Server};
+use super::source::Source;
+use super::sync_state::IndexMark;
+use super::{Connector, ConnectorError, SyncState};
+use crate::api::import_proposals;
+
+/// How far a first run looks back: as far as MISP's own pull.
+const FIRST_RUN_S: u64 = 90 * 86_400;
+/// How far the server's clock may be behind.
+const CLOCK_SKEW_S: u64 = 300;
+/// Pages that one run reads.
+const PAGES_MAX: usize = 20;
+
+/// Shares the proposals of the server's local organisations. Others arrive through their own hubs.
+pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+    let Source::Server(server) = source else { return Ok(()) };
+    let now = connector.hub.now().0;
+    let since = state.mark().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
+    let mut listed = Vec::new();
+    for page in 1..=PAGES_MAX {
+        let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
+        let before = listed.len();
+        listed.extend(server.proposals(&filter).await?);
+        if listed.len() - before < PROPOSALS_PAGE {
+            break;
+        }
+    }
+    let Some(newest) = listed.iter().filter_map(|one| text(one, "timestamp").parse::<u64>().ok()).max() else {
+        return Ok(());
+    };
+    let mut creators = source.local_creators(&connector.config).await?.unwrap_or_default();
+    // The server books the proposals that this hub pushes under the organisation of the hub's user.
+    creators.remove(&server.own_organisation().await?.1);
+    let mut by_event = BTreeMap::<ObjectUuid, Vec<Fields>>::new();
+    for proposal in listed {
+        let uuid = |value: Option<&Value>| ObjectUuid::parse_hyphenated(value?.as_str()?).ok();
+        let is_local = uuid(proposal.get("Org").and_then(|it| it.get("uuid"))).is_some_and(|it| creators.contains(&it));
+        if let Some(event) = uuid(proposal.get("event_uuid")).filter(|_| is_local) {
+            by_event.entry(connector.events.stored_uuid(&event)?).or_default().push(proposal);
+        }
+    }
+    for (event, proposals) in by_event {
+        if state.get(&event).is_some_and(|entry| entry.outcome.is_on_both_sides()) {
+            let caller = Caller::new(connector.account.clone(), None);
+            import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
+        }
+    }
+    let is_cut_short = newest < now.saturating_sub(CLOCK_SKEW_S);
+    let next = if is_cut_short { newest.saturating_add(1) } else { now.saturating_sub(CLOCK_SKEW_S) };
+    Ok(state.set_mark(IndexMark { proposals_since: Some(next.max(since)), ..state.mark().clone() })?)
+}
+
+/// Those of an event's proposals that the server lacks, or has open although they are closed, as `events/pushProposals` takes them.
+pub(super) async fn missing(
+    server: &Server,
+    event: &ObjectUuid,
+    proposals: Vec<Annotation>,
+) -> Result<Vec<Fields>, ConnectorError> {
+    if proposals.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Servers store some values in lower case.
+    let identity = |one: &Fields| ["uuid", "type", "value"].map(|key| text(one, key).to_lowercase());
+    let is_closed = |one: &Fields| is_true(one.get("deleted"));
+    let listed = server.proposals(&super::server::name(event)).await?;
+    let closed_there: HashMap<_, _> = listed.iter().map(|one| (identity(one), is_closed(one))).collect();
+    let is_news = |one: &Fields| match closed_there.get(&identity(one)) {
+        Some(is_closed_there) => is_closed(one) && !is_closed_there,
+        None => !is_closed(one),
+    };
+    let mut missing: Vec<Fields> = proposals.into_iter().map(Annotation::into_portable).filter(is_news).collect();
+    if !missing.is_empty() {
+        // MISP stores these numbers as they come, and takes no organisation by name.
+        let (organisation, _) = server.own_organisation().await?;
+        for proposal in &mut missing {
+            proposal.extend(["org_id", "event_org_id"].map(|key| (key.to_owned(), organisation.clone().into())));
+        }
+    }
+    Ok(missing)
+}
+
+/// A field that MISP writes as a string or as a number.
+fn text(fields: &Fields, key: &str) -> String {
+    fields.get(key).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned)).unwrap_or_default()
+}

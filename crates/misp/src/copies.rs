@@ -1,0 +1,57 @@
+//! What the MISP servers of this hub still have of a withdrawn object.
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+use crate::connector::{Connectors, Outcome};
+use crate::reader::Events;
+
+const AFTER_PULL: &str =
+    "its proposals, notes, tags and custom clusters stay there with their values: delete them and the event by hand";
+const AFTER_PUSH: &str =
+    "its notes and custom clusters stay there, and so do discarded proposals unless the event is deleted";
+
+/// The copy of a withdrawn object on one MISP server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerCopy {
+    /// Hyphenated UUID of the object.
+    pub object: String,
+    /// The name of the server's connector or account.
+    pub server: String,
+    /// `pending`, `emptied` (the server fetched an emptied copy), `taken-back` (by a connector) or `still-there`.
+    pub state: String,
+    /// What stays there, or what to do.
+    pub detail: String,
+}
+
+/// The servers that got an object before it was withdrawn.
+pub(crate) fn of(events: &Events, connectors: &Connectors, object: &ObjectUuid) -> Result<Vec<ServerCopy>, StoreError> {
+    let withdrawn = events.withdrawals.cases_of(object)?.into_iter().filter_map(|case| case.object);
+    let Some(withdrawn) = withdrawn.map(|copy| copy.version).max() else { return Ok(Vec::new()) };
+    let copy = |server: &str, state: &str, detail: &str| ServerCopy {
+        object: object.hyphenated(),
+        server: server.to_owned(),
+        state: state.to_owned(),
+        detail: detail.to_owned(),
+    };
+    let mut copies = Vec::new();
+    for (account, version) in events.holders(object)? {
+        copies.push(match version > withdrawn {
+            true => copy(&account, "emptied", AFTER_PULL),
+            false => copy(&account, "pending", &format!("its next pull empties the event; {AFTER_PULL}")),
+        });
+    }
+    for connector in connectors.all() {
+        let (name, Some(entry)) = (connector.name(), connector.pushed_entry(object)?) else { continue };
+        copies.push(match entry.outcome {
+            Outcome::StillThere => copy(name, "still-there", &format!("`cresset misp status {name}` says why")),
+            Outcome::Retracted => copy(name, "taken-back", AFTER_PUSH),
+            Outcome::Pushed | Outcome::Incomplete if entry.version > withdrawn.0 => {
+                copy(name, "taken-back", AFTER_PUSH)
+            }
+            _ => copy(name, "pending", &format!("`cresset misp push {name}` takes it back now")),
+        });
+    }
+    Ok(copies)
+}

@@ -1,0 +1,226 @@
+//! The timestamps under which a MISP server that pulls, or reads the feed, gets each event.
+//!
+//! A server ignores an event that is not newer than its own copy, and tagging that copy stamps it with the present. So the hub remembers
+//! what each account fetched last, and serves what takes something back under the time of the fetch. An ordinary update keeps its author's
+//! timestamp: a later one could override what the server has learnt from the author directly.
+
+use std::collections::HashMap;
+
+use cresset_hub::access::{AccountId, Grant, ObjectHandle};
+use cresset_interop::misp::server::in_seconds;
+use cresset_policy::Surface;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use minicbor::{Decode, Encode};
+
+use super::{EventReader, Events};
+
+/// Rows that are read at a time.
+const PAGE: usize = 4_096;
+const ROW_BYTES_MAX: usize = 128;
+/// The view of a fetch that release 0.2.0 recorded, by its version alone.
+const UNKNOWN_VIEW: u64 = 0;
+
+/// What an account gets of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct State {
+    /// The newest version; one more if that is withdrawn.
+    #[n(0)]
+    pub(super) version: u64,
+    /// Digest of what policy shows of it; `None` for an empty stand-in.
+    #[n(1)]
+    view: Option<u64>,
+    /// Digest of its sightings, which only the feed has inside events.
+    #[n(2)]
+    sightings: u64,
+}
+
+/// What an account has fetched last of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Served {
+    #[n(0)]
+    pub(super) state: State,
+    /// The event's timestamp.
+    #[n(1)]
+    pub(super) timestamp: u64,
+    /// The elements that changed in this version or later get this timestamp.
+    #[n(2)]
+    pub(super) restamp: Option<(u64, u64)>,
+}
+
+/// What an account has fetched last of each event, for one list.
+#[derive(Default)]
+pub(crate) struct Fetches(HashMap<ObjectUuid, Served>);
+
+impl Served {
+    fn first(state: State) -> Self {
+        Self { state, timestamp: in_seconds(state.version), restamp: None }
+    }
+
+    fn of_version(version: u64) -> Self {
+        Self::first(State { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
+    }
+
+    /// The fetch after `previous`. `restricts_after` tells whether a version after the given one takes something back.
+    pub(super) fn next(
+        previous: Option<Self>,
+        state: State,
+        now: u64,
+        restricts_after: impl FnOnce(ObjectVersion) -> bool,
+    ) -> Self {
+        let Some(previous) = previous else { return Self::first(state) };
+        let (before, after) = (previous.state, previous.timestamp.saturating_add(1));
+        let is_same_view = before.view == state.view || (before.view == Some(UNKNOWN_VIEW) && state.view.is_some());
+        if before.version == state.version && is_same_view {
+            let timestamp = if before.sightings == state.sightings { previous.timestamp } else { after };
+            return Self { state, timestamp, ..previous };
+        }
+        let (version, fetched) = (in_seconds(state.version), in_seconds(before.version));
+        let overrides = state.view.is_none() || version < after || restricts_after(ObjectVersion(fetched));
+        let timestamp = if overrides { version.max(after).max(now) } else { version };
+        // No version tells which elements the server has emptied, or lacks, because policy hid them.
+        let from = if before.view.is_none() || before.version == state.version { 0 } else { fetched };
+        // Elements that were restamped once are ahead of their author's timestamps.
+        Self { state, timestamp, restamp: (overrides || previous.restamp.is_some()).then_some((from, timestamp)) }
+    }
+}
+
+impl EventReader<'_> {
+    /// What the account has fetched of all events.
+    pub(crate) fn fetches(&self) -> Result<Fetches, StoreError> {
+        let mut all = HashMap::new();
+        let by_version = |bytes: &[u8]| Some(Served::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
+        let tables: [(_, _, fn(&[u8]) -> Option<Served>); 2] = [
+            (&self.events.pulled, format!("{}/", self.account.id), by_version),
+            (&self.events.served, self.served_prefix(), decode),
+        ];
+        for (table, prefix, read) in tables {
+            let mut from = String::new();
+            loop {
+                let rows = table.range(&prefix, &from, PAGE)?;
+                let entry =
+                    |(event, bytes): &(String, Vec<u8>)| ObjectUuid::parse_hyphenated(event).ok().zip(read(bytes));
+                all.extend(rows.iter().filter_map(entry));
+                match rows.last() {
+                    Some((last, _)) if rows.len() == PAGE => from.clone_from(last),
+                    _ => break,
+                }
+            }
+        }
+        Ok(Fetches(all))
+    }
+
+    /// The timestamp for an event's line in a list; `None` if the account has never fetched it. Whether a change takes something back
+    /// shows only in the event itself, so any change makes the server fetch it.
+    pub(crate) fn listed_timestamp(&self, fetches: &Fetches, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
+        let Some(previous) = fetches.0.get(event) else { return Ok(None) };
+        let Some(newest) = self.objects.versions(event)?.pop() else { return Ok(None) };
+        let grant = if newest.is_withdrawn { None } else { self.visibility(&newest)?.grant() };
+        let state = self.state(&newest, grant.as_ref())?;
+        Ok(Some(Served::next(Some(*previous), state, self.now().0, |_| true).timestamp))
+    }
+
+    /// The latest timestamp under which the account has got an event.
+    pub(crate) fn served_timestamp(&self, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
+        Ok(self.events.last_served(&self.account.id, event)?.iter().map(|served| served.timestamp).max())
+    }
+
+    /// Changes whenever a fetch changes the timestamps in the account's lists.
+    pub(super) fn fetch_mark(&self) -> Result<Vec<u8>, StoreError> {
+        Ok(self.events.served.get(&self.served_prefix())?.unwrap_or_default())
+    }
+
+    pub(super) fn state(&self, newest: &ObjectHandle, grant: Option<&Grant>) -> Result<State, StoreError> {
+        let has_sightings = grant.is_some() && self.objects.surface() == Surface::Feed;
+        Ok(State {
+            version: newest.object.version.0.saturating_add(newest.is_withdrawn.into()),
+            view: grant.map(Grant::digest),
+            sightings: if has_sightings { self.sightings_digest(newest)? } else { 0 },
+        })
+    }
+
+    /// The account's last fetch of an event, of which it has `fetched` these versions.
+    pub(super) fn previous_fetch(
+        &self,
+        event: &ObjectUuid,
+        fetched: &[ObjectVersion],
+    ) -> Result<Option<Served>, StoreError> {
+        let row = self.events.served.get(&(self.served_prefix() + &event.hyphenated()))?;
+        Ok(row.as_deref().and_then(decode).or_else(|| Some(Served::of_version(fetched.last()?.0))))
+    }
+
+    pub(super) fn record_served(&self, event: &ObjectUuid, previous: Option<Served>, served: Served) {
+        if previous == Some(served) {
+            return;
+        }
+        let (table, row) = (&self.events.served, codec::encode(&served));
+        let mark = previous.map(|_| (self.served_prefix(), Some([&event.0[..], &row].concat())));
+        let rows = [(self.served_prefix() + &event.hyphenated(), Some(row))].into_iter().chain(mark);
+        if let Err(error) = table.apply(rows)
+            && !table.is_read_only()
+        {
+            // A full disk must not stop reads.
+            tracing::warn!(%error, "cannot record a pull: the server will fetch this event again");
+        }
+    }
+
+    fn served_prefix(&self) -> String {
+        prefix(&self.account.id, self.objects.surface())
+    }
+}
+
+impl Events {
+    /// An account's last pull of an event, and its last read of it from the feed.
+    pub(super) fn last_served(&self, account: &AccountId, event: &ObjectUuid) -> Result<Vec<Served>, StoreError> {
+        let mut found = Vec::new();
+        for surface in [Surface::Misp, Surface::Feed] {
+            found.extend(
+                self.served.get(&(prefix(account, surface) + &event.hyphenated()))?.as_deref().and_then(decode),
+            );
+        }
+        Ok(found)
+    }
+}
+
+fn prefix(account: &AccountId, surface: Surface) -> String {
+    format!("{account}/{}/", if surface == Surface::Feed { "feed" } else { "pull" })
+}
+
+fn decode(row: &[u8]) -> Option<Served> {
+    codec::decode(row, ROW_BYTES_MAX).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 1_000;
+
+    fn state(version: u64, view: Option<u64>) -> State {
+        State { version, view, sightings: 0 }
+    }
+
+    #[test]
+    fn only_what_takes_something_back_overrides_the_servers_copy() {
+        let first = Served::next(None, state(10, Some(7)), NOW, |_| true);
+        let next = |previous, state, restricts| {
+            let served = Served::next(Some(previous), state, NOW, |_| restricts);
+            (served.timestamp, served.restamp)
+        };
+        assert_eq!(next(first, first.state, true), (10, None));
+        assert_eq!(next(first, State { sightings: 3, ..first.state }, true), (11, None));
+        assert_eq!(next(first, state(20, Some(7)), false), (20, None));
+        assert_eq!(next(first, state(20, Some(7)), true), (NOW, Some((10, NOW))));
+        assert_eq!(next(first, state(10, Some(8)), false), (NOW, Some((0, NOW))));
+        assert_eq!(next(Served::of_version(10), first.state, true), (10, None));
+
+        let emptied = Served::next(Some(first), state(11, None), NOW, |_| false);
+        assert_eq!(Served::next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
+        assert_eq!(next(emptied, state(12, Some(7)), false), (NOW + 1, Some((0, NOW + 1))));
+        assert_eq!(decode(&codec::encode(&emptied)), Some(emptied));
+        assert_eq!(decode(&codec::encode(&Served::first(state(5, None)))), Some(Served::first(state(5, None))));
+    }
+}
