@@ -18,6 +18,7 @@ pub mod blocklist;
 pub mod convert;
 mod correction;
 pub mod csaf;
+pub mod extract;
 pub mod fields;
 pub mod files;
 mod format;

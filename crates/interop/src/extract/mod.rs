@@ -1,0 +1,202 @@
+//! The text and metadata of a file, for finding labels and people in it: PDF, Office Open XML, OpenDocument and plain text.
+//!
+//! Reading never fails. It gives what it found, and says why the rest could not be read. All parts of a file share one budget
+//! for decompressed bytes and one for text, so no file costs more than these.
+
+mod office;
+mod pdf;
+#[cfg(test)]
+pub(crate) mod samples;
+#[cfg(test)]
+mod tests;
+mod text;
+mod xml;
+
+use thiserror::Error;
+
+pub use text::decode_text;
+
+/// Text of one file.
+const TEXT_BYTES_MAX: usize = 64 << 20;
+/// All that one file decompresses to. A spreadsheet of 500,000 rows has about 100 MiB of XML.
+const INFLATED_BYTES_MAX: usize = 256 << 20;
+/// Documents inside documents, such as the workbook of a chart.
+const EMBEDDING_DEPTH_MAX: usize = 2;
+
+const ARCHIVES: [&[u8]; 6] = [b"\x1f\x8b", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh", b"7z\xbc\xaf", b"Rar!"];
+const IMAGES: [&[u8]; 5] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"II*\0", b"MM\0*"];
+
+/// What was read of a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Extracted {
+    /// Its texts.
+    pub pieces: Vec<Piece>,
+    /// Why some or all of it could not be read.
+    pub unread: Option<Unread>,
+}
+
+impl Extracted {
+    /// The text of each piece.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        self.pieces.iter().map(|piece| piece.text.as_str())
+    }
+
+    /// All pieces as one text with an empty line between them, and properties as `name: value`.
+    pub fn text(&self) -> String {
+        let mut text = String::new();
+        for piece in &self.pieces {
+            if let Place::Property(name) = &piece.place {
+                text.extend([name, ": "]);
+            }
+            text.extend([&piece.text, "\n\n"]);
+        }
+        text
+    }
+}
+
+/// A text of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Where it stands.
+    pub place: Place,
+    /// With line breaks between paragraphs and rows, and tabs between cells.
+    pub text: String,
+}
+
+/// Where a text stands in a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// The content. In a PDF it includes headers and footers.
+    Body,
+    /// A header, a footer or a watermark.
+    Margin,
+    /// A comment, or a speaker's note.
+    Comment,
+    /// A property with its name: `title`, `MSIP_Label_…_Name`, `sheet`.
+    Property(String),
+}
+
+/// Why a file, or a part of it, could not be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum Unread {
+    /// It needs a password or a key.
+    #[error("it is encrypted")]
+    Encrypted,
+    /// A picture or a scan.
+    #[error("it is an image, or has a page without text")]
+    Image,
+    /// A PDF whose glyphs cannot be mapped to characters.
+    #[error("it has a font that does not map to text")]
+    Font,
+    /// ZIP, gzip and the like.
+    #[error("it is an archive")]
+    Archive,
+    /// An attachment, a macro or an embedded object.
+    #[error("it has an embedded file that cannot be read")]
+    Embedded,
+    /// Anything else that is not text.
+    #[error("its format cannot be read")]
+    Binary,
+    /// It violates its format.
+    #[error("it is damaged")]
+    Damaged,
+    /// It exceeds a limit on size, count or depth.
+    #[error("it is too large or nested too deeply to read")]
+    TooLarge,
+}
+
+/// Reads a file of any kind. Of a format that it does not know, it gives the runs of printable characters.
+pub fn read(file: &[u8]) -> Extracted {
+    let mut sink = Sink::new();
+    read_into(&mut sink, file);
+    sink.found
+}
+
+/// All of an `.xlsx` or `.ods` file that is not a cell: headers, footers, comments, text boxes and properties. It decompresses
+/// each part within the limits, so a library that opens the file afterwards meets no decompression bomb.
+///
+/// # Errors
+/// A file that is encrypted, damaged, beyond a limit, or not an office document.
+pub fn outside_cells(file: &[u8]) -> Result<Vec<Piece>, Unread> {
+    let mut sink = Sink::new();
+    office::read(&mut sink, file, xml::Cells::Skip)?;
+    Ok(sink.found.pieces)
+}
+
+fn read_into(sink: &mut Sink, file: &[u8]) {
+    let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
+    let outcome = if pdf::is_pdf(file) {
+        pdf::read(sink, file)
+    } else if file.starts_with(b"PK\x03\x04") {
+        office::read(sink, file, xml::Cells::Read)
+    } else if let Some(text) = decode_text(file) {
+        return text::read(sink, &text).unwrap_or_else(|reason| sink.note(reason));
+    } else if begins_with(&ARCHIVES) {
+        Err(Unread::Archive)
+    } else if begins_with(&IMAGES) {
+        Err(Unread::Image)
+    } else {
+        Err(Unread::Binary)
+    };
+    if let Err(reason) = outcome {
+        sink.note(reason);
+        sink.push(Place::Body, &text::printable_runs(file)).unwrap_or_else(|reason| sink.note(reason));
+    }
+}
+
+/// Collects the pieces of one file within the limits.
+struct Sink {
+    found: Extracted,
+    text_left: usize,
+    inflated_left: usize,
+    depth: usize,
+}
+
+impl Sink {
+    fn new() -> Self {
+        Self { found: Extracted::default(), text_left: TEXT_BYTES_MAX, inflated_left: INFLATED_BYTES_MAX, depth: 0 }
+    }
+
+    /// Adds a text, or as much of it as fits.
+    fn push(&mut self, place: Place, text: &str) -> Result<(), Unread> {
+        let text = text.trim_end();
+        if text.is_empty() {
+            return Ok(());
+        }
+        let name = if let Place::Property(name) = &place { name.len() } else { 0 };
+        let room = self.text_left.checked_sub(2 * size_of::<Piece>() + name).ok_or(Unread::TooLarge)?;
+        let (kept, rest) = text.split_at(text.floor_char_boundary(room));
+        self.text_left = room - kept.len();
+        self.found.pieces.push(Piece { place, text: kept.to_owned() });
+        if rest.is_empty() { Ok(()) } else { Err(Unread::TooLarge) }
+    }
+
+    /// Accounts for decompressed bytes, or for work and memory that are worth as much.
+    fn spend(&mut self, bytes: usize) -> Result<(), Unread> {
+        let left = self.inflated_left.checked_sub(bytes);
+        self.inflated_left = left.unwrap_or(0);
+        left.map(drop).ok_or(Unread::TooLarge)
+    }
+
+    /// Records that something was not read. The first reason is kept.
+    fn note(&mut self, reason: Unread) {
+        self.found.unread.get_or_insert(reason);
+    }
+
+    /// Reads a file inside the file.
+    fn embedded(&mut self, file: &[u8]) {
+        if self.depth == EMBEDDING_DEPTH_MAX {
+            return self.note(Unread::Embedded);
+        }
+        let before = self.found.unread.take();
+        self.depth += 1;
+        read_into(self, file);
+        self.depth -= 1;
+        self.found.unread = before.or(self.found.unread.map(|_| Unread::Embedded));
+    }
+}
+
+fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
+    bytes.windows(wanted.len()).position(|window| window.first() == wanted.first() && window == wanted)
+}

@@ -1,0 +1,184 @@
+//! From the codes in a PDF's strings to characters and their widths (ISO 32000, 9.10).
+
+use std::collections::BTreeMap;
+
+use lopdf::{Dictionary, Document, Object};
+
+use super::objects::{Objects, decode};
+use super::syntax::{Lexer, Token, integer};
+use crate::extract::{Sink, Unread};
+
+/// What an entry of a font's tables takes of the file's budget.
+const ENTRY_COST: usize = 256;
+/// Values in the arrays of one character map.
+const MAP_VALUES_MAX: usize = 1 << 17;
+/// UTF-16 units that one code stands for: a ligature has three.
+const UNITS_MAX: usize = 8;
+/// Entries of `/Differences`: a code and a name for each of 256 codes.
+const DIFFERENCES_MAX: usize = 512;
+/// Longer than the name of any glyph or encoding.
+const NAME_BYTES_MAX: usize = 64;
+/// For the standard fonts, which need not state their widths.
+const USUAL_WIDTH: f32 = 0.5;
+
+/// Values for ranges of codes, by the first code.
+struct Ranges<T>(BTreeMap<u32, (u32, T)>);
+
+impl<T> Ranges<T> {
+    fn insert(&mut self, sink: &mut Sink, first: u32, last: u32, value: T) -> Result<(), Unread> {
+        self.0.insert(first, (last, value));
+        sink.spend(ENTRY_COST)
+    }
+
+    /// The value for a code, and how far the code is into its range.
+    fn get(&self, code: u32) -> Option<(&T, u32)> {
+        let (first, (last, value)) = self.0.range(..=code).next_back()?;
+        (code <= *last).then_some((value, code - first))
+    }
+}
+
+pub(super) struct Font {
+    pub(super) code_bytes: usize,
+    /// `/ToUnicode`.
+    mapped: Ranges<Vec<u16>>,
+    /// `/Encoding` of a font with one byte a code.
+    encoded: Vec<String>,
+    /// As fractions of the font size.
+    widths: Ranges<f32>,
+    default_width: f32,
+}
+
+impl Font {
+    pub(super) fn read(sink: &mut Sink, objects: &Objects, members: &Dictionary) -> Result<Self, Unread> {
+        let (mapped, widths) = (Ranges(BTreeMap::new()), Ranges(BTreeMap::new()));
+        let mut font = Self { code_bytes: 1, mapped, encoded: Vec::new(), widths, default_width: USUAL_WIDTH };
+        let descendant = objects.items(members, b"DescendantFonts").first();
+        match descendant.and_then(|font| objects.resolve(font).as_dict().ok()) {
+            Some(descendant) => font.read_composite(sink, objects, descendant)?,
+            None => font.read_simple(sink, objects, members)?,
+        }
+        if let Some(Object::Stream(map)) = objects.get(members, b"ToUnicode") {
+            let map = decode(sink, map)?;
+            font.read_map(sink, &map)?;
+        }
+        Ok(font)
+    }
+
+    /// Appends the text of a code, and says whether it has one.
+    pub(super) fn write(&self, code: u32, text: &mut String) -> bool {
+        let before = text.len();
+        match self.mapped.get(code).and_then(|(units, offset)| Some((units.split_last()?, offset))) {
+            Some(((last, units), offset)) => {
+                let units = units.iter().copied().chain([last.wrapping_add(offset as u16)]);
+                let is_text = |c: &char| !matches!(c, '\0' | '\u{e000}'..='\u{f8ff}' | '\u{fffd}');
+                text.extend(char::decode_utf16(units).flatten().filter(is_text));
+            }
+            None => text.push_str(self.encoded.get(code as usize).map_or("", String::as_str)),
+        }
+        text.len() > before
+    }
+
+    pub(super) fn width(&self, code: u32) -> f32 {
+        self.widths.get(code).map_or(self.default_width, |(width, _)| *width)
+    }
+
+    fn read_simple(&mut self, sink: &mut Sink, objects: &Objects, members: &Dictionary) -> Result<(), Unread> {
+        let scale = objects.items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
+        let first = objects.get(members, b"FirstChar").and_then(integer).unwrap_or(0);
+        for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.items(members, b"Widths")) {
+            let width = objects.resolve(width).as_float().unwrap_or(0.0) * scale.unwrap_or(0.001);
+            self.widths.insert(sink, code, code, width)?;
+        }
+        let stated = objects.dictionary(members, b"Encoding");
+        let base = stated.map_or_else(|| objects.get(members, b"Encoding"), |it| objects.get(it, b"BaseEncoding"));
+        let base = base.and_then(|base| base.as_name().ok()).filter(|base| base.ends_with(b"Encoding"));
+        self.encoded = characters(Object::Name(short(base.unwrap_or(b"StandardEncoding"))), u8::MAX);
+        let mut code = 0usize;
+        for item in stated.map_or(&[][..], |it| objects.items(it, b"Differences")).iter().take(DIFFERENCES_MAX) {
+            match item {
+                Object::Name(name) => {
+                    self.encoded.get_mut(code).into_iter().for_each(|text| *text = glyph(name));
+                    code += 1;
+                }
+                number => code = integer::<u8>(number).map_or(code, usize::from),
+            }
+            sink.spend(ENTRY_COST)?;
+        }
+        sink.spend(64 * ENTRY_COST)
+    }
+
+    /// `/W` has entries `first [width …]` and `first last width`.
+    fn read_composite(&mut self, sink: &mut Sink, objects: &Objects, members: &Dictionary) -> Result<(), Unread> {
+        let width = |object: Option<&Object>| object.and_then(|it| it.as_float().ok()).unwrap_or(1000.0) / 1000.0;
+        (self.code_bytes, self.default_width) = (2, width(objects.get(members, b"DW")));
+        let mut items = objects.items(members, b"W").iter().map(|item| objects.resolve(item));
+        while let (Some(first), Some(next)) = (items.next().and_then(integer), items.next()) {
+            sink.spend(ENTRY_COST)?;
+            match next {
+                Object::Array(widths) => (first..=u32::MAX)
+                    .zip(widths)
+                    .try_for_each(|(code, each)| self.widths.insert(sink, code, code, width(Some(each))))?,
+                last => self.widths.insert(sink, first, integer(last).unwrap_or(first), width(items.next()))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn read_map(&mut self, sink: &mut Sink, map: &[u8]) -> Result<(), Unread> {
+        let (mut lexer, mut entry, mut length) = (Lexer { rest: map, values_left: MAP_VALUES_MAX }, Vec::new(), 0);
+        while let Some(token) = lexer.token()? {
+            match token {
+                Token::Keyword(b"beginbfchar") => length = 2,
+                Token::Keyword(b"beginbfrange") => length = 3,
+                Token::Keyword(_) => (entry, length) = (Vec::new(), 0),
+                Token::Value(value) if length > 0 => entry.push(value),
+                Token::Value(_) | Token::Comment(_) => {}
+            }
+            let code = |object: &Object| code_of(object.as_str().unwrap_or_default());
+            match entry.as_slice() {
+                entry if entry.len() < length => continue,
+                [first, last, Object::Array(texts)] => (code(first)..=code(last))
+                    .zip(texts)
+                    .try_for_each(|(code, text)| self.mapped.insert(sink, code, code, units(text)))?,
+                [first, last, text] | [first @ last, text] => {
+                    self.mapped.insert(sink, code(first), code(last), units(text))?
+                }
+                _ => {}
+            }
+            entry.clear();
+        }
+        Ok(())
+    }
+}
+
+/// The characters of the first codes of an encoding. The library gets nothing else of a font, so it follows no reference.
+fn characters(encoding: Object, last: u8) -> Vec<String> {
+    let (mut font, document) = (Dictionary::new(), Document::new());
+    font.set("Type", "Font");
+    font.set("Encoding", encoding);
+    let Ok(encoding) = font.get_font_encoding(&document) else { return Vec::new() };
+    (0..=last).map(|code| encoding.bytes_to_string(&[code]).unwrap_or_default()).collect()
+}
+
+/// The character of a glyph's name. Names are looked up one by one: the library drops an encoding that has an unknown one.
+fn glyph(name: &[u8]) -> String {
+    if let Some(digits @ [_, _, _, _]) = name.strip_prefix(b"uni") {
+        let code = std::str::from_utf8(digits).ok().and_then(|digits| u32::from_str_radix(digits, 16).ok());
+        return code.and_then(char::from_u32).into_iter().collect();
+    }
+    let mut encoding = Dictionary::new();
+    encoding.set("Differences", vec![Object::Integer(0), Object::Name(short(name))]);
+    characters(Object::Dictionary(encoding), 0).concat()
+}
+
+fn short(name: &[u8]) -> Vec<u8> {
+    name.iter().copied().take(NAME_BYTES_MAX).collect()
+}
+
+pub(super) fn code_of(bytes: &[u8]) -> u32 {
+    bytes.iter().take(4).fold(0, |code, byte| (code << 8) | u32::from(*byte))
+}
+
+fn units(text: &Object) -> Vec<u16> {
+    text.as_str().unwrap_or_default().chunks(2).take(UNITS_MAX).map(|unit| code_of(unit) as u16).collect()
+}

@@ -1,0 +1,70 @@
+//! The text of a PDF: its pages, forms, annotations, properties and attachments, those of earlier revisions included.
+//!
+//! `lopdf` decodes streams and font encodings. Its loader is not used: it follows `/Length` references recursively, and limits
+//! neither the number of objects nor the sum of its object streams.
+
+mod font;
+mod objects;
+mod page;
+mod syntax;
+
+use lopdf::{Object, decode_text_string};
+
+use super::xml::{self, Cells, SharedStrings};
+use super::{Place, Sink, Unread, decode_text, find};
+use objects::Objects;
+
+/// Readers look this far for the header.
+const HEADER_BYTES_MAX: usize = 1024;
+
+pub(super) fn is_pdf(file: &[u8]) -> bool {
+    let start = file.get(..HEADER_BYTES_MAX).unwrap_or(file);
+    find(start, b"%PDF-").is_some_and(|at| at == 0 || file.trim_ascii_end().ends_with(b"%%EOF"))
+}
+
+pub(super) fn read(sink: &mut Sink, file: &[u8]) -> Result<(), Unread> {
+    let objects = Objects::read(sink, file)?;
+    for object in objects.iter() {
+        strings(sink, &objects, b"", object)?;
+        let Object::Stream(stream) = object else { continue };
+        if stream.dict.has_type(b"Metadata") {
+            let bytes = objects::decode(sink, stream)?;
+            let (text, place) = (decode_text(&bytes).unwrap_or_default(), Place::Property(String::new()));
+            let outcome = xml::read(sink, &text, place, Cells::Read, &mut SharedStrings::default());
+            outcome.unwrap_or_else(|reason| sink.note(reason));
+        } else if stream.dict.has_type(b"EmbeddedFile") {
+            let bytes = objects::decode(sink, stream)?;
+            sink.embedded(&bytes);
+        }
+    }
+    page::read_all(sink, &objects)
+}
+
+/// Each string in an object that is text, as a property with its key. References are followed to strings only, so the depth is
+/// that of the object.
+fn strings(sink: &mut Sink, objects: &Objects, key: &[u8], object: &Object) -> Result<(), Unread> {
+    let members = match object {
+        Object::Dictionary(members) => members,
+        Object::Stream(stream) => &stream.dict,
+        Object::Array(items) => return items.iter().try_for_each(|item| strings(sink, objects, key, item)),
+        _ => {
+            let object = objects.resolve(object);
+            let Ok(bytes) = object.as_str() else { return Ok(()) };
+            sink.spend(bytes.len() + key.len())?;
+            let text = decode_text_string(object).unwrap_or_default();
+            return match key {
+                // Identifiers, signatures and colour tables.
+                _ if !bytes.starts_with(b"\xfe\xff") && decode_text(bytes).is_none() => Ok(()),
+                b"Contents" | b"RC" => sink.push(Place::Comment, &text),
+                _ => sink.push(Place::Property(String::from_utf8_lossy(key).into_owned()), &text),
+            };
+        }
+    };
+    // Dynamic forms, and attachments whose streams have no type.
+    let is_untyped =
+        |file: &Object| objects.resolve(file).as_stream().is_ok_and(|it| !it.dict.has_type(b"EmbeddedFile"));
+    if members.has(b"XFA") || (key == b"EF" && members.iter().any(|(_, file)| is_untyped(file))) {
+        sink.note(Unread::Embedded);
+    }
+    members.iter().try_for_each(|(key, value)| strings(sink, objects, key, value))
+}

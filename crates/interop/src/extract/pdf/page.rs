@@ -1,0 +1,269 @@
+//! The text that the content streams of a PDF draw (ISO 32000, 9.4). A PDF has no words or lines, only glyphs at positions.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use lopdf::{Dictionary, Object, Stream};
+
+use super::font::{Font, code_of};
+use super::objects::{Objects, decode};
+use super::syntax::{Lexer, Token, is_space};
+use crate::extract::{Place, Sink, TEXT_BYTES_MAX, Unread};
+
+/// Forms inside forms, and levels of the page tree.
+const DEPTH_MAX: usize = 32;
+const SAVED_STATES_MAX: usize = 1_024;
+/// Operands of one operator, and the values in them.
+const OPERANDS_MAX: usize = 64;
+const OPERAND_VALUES_MAX: usize = 20_000;
+/// What looking up a stream takes of the file's budget.
+const VISIT_COST: usize = 64;
+/// So many glyphs in a row without a character could be a label. Bullets and icons come alone.
+const UNKNOWN_GLYPHS_MAX: usize = 6;
+
+/// `[a b c d e f]`.
+type Matrix = [f32; 6];
+const IDENTITY: Matrix = [1.0, 0.0, 0.0, 1.0, 0.0, 0.0];
+
+/// What a stream draws.
+#[derive(Clone, Copy, Default)]
+struct Drawn {
+    text: bool,
+    image: bool,
+}
+
+impl std::ops::BitOrAssign for Drawn {
+    fn bitor_assign(&mut self, other: Self) {
+        *self = Self { text: self.text || other.text, image: self.image || other.image };
+    }
+}
+
+/// The part of the graphics state that places text.
+#[derive(Clone)]
+struct State {
+    transform: Matrix,
+    font: Option<Rc<Font>>,
+    size: f32,
+    character_spacing: f32,
+    leading: f32,
+}
+
+/// What is carried from one content stream of a page to the next.
+struct Canvas<'o> {
+    resources: Option<&'o Dictionary>,
+    state: State,
+    saved: Vec<State>,
+    line: Matrix,
+    cursor: Matrix,
+    depth: usize,
+}
+
+impl<'o> Canvas<'o> {
+    fn new(resources: Option<&'o Dictionary>, depth: usize) -> Self {
+        let state = State { transform: IDENTITY, font: None, size: 1.0, character_spacing: 0.0, leading: 0.0 };
+        Self { resources, state, saved: Vec::new(), line: IDENTITY, cursor: IDENTITY, depth }
+    }
+
+    fn move_line(&mut self, x: f32, y: f32) {
+        self.line = multiply([1.0, 0.0, 0.0, 1.0, x, y], self.line);
+        self.cursor = self.line;
+    }
+
+    fn advance(&mut self, distance: f32) {
+        self.cursor = multiply([1.0, 0.0, 0.0, 1.0, distance, 0.0], self.cursor);
+    }
+}
+
+struct Reader<'r> {
+    sink: &'r mut Sink,
+    objects: &'r Objects,
+    /// Each font and stream is read once, however often it is used.
+    fonts: HashMap<*const Dictionary, Rc<Font>>,
+    streams: HashMap<*const Stream, Drawn>,
+    /// Of the current page.
+    text: String,
+    /// Where the last glyph ended.
+    end: (f32, f32),
+    unknown_glyphs: usize,
+}
+
+pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread> {
+    let (fonts, streams, text) = (HashMap::new(), HashMap::new(), String::new());
+    let mut reader = Reader { sink, objects, fonts, streams, text, end: (0.0, 0.0), unknown_glyphs: 0 };
+    let (mut has_text, mut resources) = (false, None);
+    for page in objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page")) {
+        let ancestors = std::iter::successors(Some(page), |node| objects.dictionary(node, b"Parent"));
+        resources = ancestors.take(DEPTH_MAX).find_map(|node| objects.dictionary(node, b"Resources"));
+        let drawn = reader.page(objects.items(page, b"Contents"), resources)?;
+        has_text |= drawn.text;
+        if drawn.image && !drawn.text {
+            reader.sink.note(Unread::Image);
+        }
+    }
+    if !has_text {
+        reader.sink.note(Unread::Image);
+    }
+    // Stamps, form fields, patterns, and the pages of earlier revisions.
+    for object in objects.iter() {
+        let Object::Stream(Stream { dict, .. }) = object else { continue };
+        if dict.has(b"BBox") {
+            reader.page(std::slice::from_ref(object), objects.dictionary(dict, b"Resources").or(resources))?;
+        } else if dict.iter().all(|(key, _)| key == b"Length" || key == b"Filter") {
+            // It may be a table of colours, or anything else that is not content.
+            let before = reader.sink.found.unread;
+            match reader.page(std::slice::from_ref(object), resources) {
+                Err(Unread::TooLarge) if reader.sink.inflated_left == 0 => return Err(Unread::TooLarge),
+                Err(Unread::TooLarge) => reader.sink.note(Unread::TooLarge),
+                _ => reader.sink.found.unread = before,
+            }
+        }
+    }
+    Ok(())
+}
+
+impl<'r> Reader<'r> {
+    fn page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<Drawn, Unread> {
+        let (objects, mut canvas, mut drawn) = (self.objects, Canvas::new(resources, 0), Drawn::default());
+        let outcome = contents.iter().try_for_each(|content| {
+            self.sink.spend(VISIT_COST)?;
+            let Object::Stream(stream) = objects.resolve(content) else { return Err(Unread::Damaged) };
+            drawn |= self.stream(stream, &mut canvas)?;
+            Ok(())
+        });
+        self.sink.push(Place::Body, std::mem::take(&mut self.text).trim_start())?;
+        match outcome {
+            Err(Unread::Damaged) => self.sink.note(Unread::Damaged),
+            outcome => outcome?,
+        }
+        Ok(drawn)
+    }
+
+    fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<Drawn, Unread> {
+        let key = std::ptr::from_ref(stream);
+        if let Some(drawn) = self.streams.get(&key) {
+            return Ok(*drawn);
+        }
+        let mut drawn = Drawn::default();
+        self.streams.insert(key, drawn);
+        let content = decode(self.sink, stream)?;
+        let (mut lexer, mut operands) = (Lexer { rest: &content, values_left: OPERAND_VALUES_MAX }, Vec::new());
+        while let Some(token) = lexer.token()? {
+            match token {
+                Token::Value(value) if operands.len() < OPERANDS_MAX => operands.push(value),
+                Token::Value(_) | Token::Comment(_) => {}
+                Token::Keyword(operator) => {
+                    if operator == b"ID" {
+                        let is_end = |bytes: &[u8]| matches!(bytes, [a, b'E', b'I', b] if is_space(*a) && is_space(*b));
+                        lexer.take(lexer.rest.windows(4).position(is_end).unwrap_or(usize::MAX));
+                        drawn.image = true;
+                    }
+                    drawn |= self.operate(operator, &operands, canvas)?;
+                    operands.clear();
+                    lexer.values_left = OPERAND_VALUES_MAX;
+                }
+            }
+        }
+        self.streams.insert(key, drawn);
+        Ok(drawn)
+    }
+
+    fn operate(&mut self, operator: &[u8], operands: &[Object], canvas: &mut Canvas<'r>) -> Result<Drawn, Unread> {
+        let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
+        let (objects, resources) = (self.objects, canvas.resources);
+        let named = |kind: &[u8]| objects.get(objects.dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
+        match operator {
+            b"q" if canvas.saved.len() < SAVED_STATES_MAX => canvas.saved.push(canvas.state.clone()),
+            b"Q" => canvas.saved.pop().into_iter().for_each(|state| canvas.state = state),
+            b"cm" => canvas.state.transform = multiply(std::array::from_fn(number), canvas.state.transform),
+            b"BT" => (canvas.line, canvas.cursor) = (IDENTITY, IDENTITY),
+            b"Tm" => (canvas.line, canvas.cursor) = (std::array::from_fn(number), std::array::from_fn(number)),
+            b"Tc" => canvas.state.character_spacing = number(0),
+            b"TL" => canvas.state.leading = number(0),
+            b"Td" => canvas.move_line(number(0), number(1)),
+            b"TD" => {
+                canvas.state.leading = -number(1);
+                canvas.move_line(number(0), number(1));
+            }
+            b"Tf" => {
+                let font = named(b"Font").and_then(|font| font.as_dict().ok());
+                (canvas.state.font, canvas.state.size) = (font.map(|font| self.font(font)).transpose()?, number(1));
+            }
+            b"T*" | b"'" | b"\"" | b"Tj" | b"TJ" => {
+                if !matches!(operator, b"Tj" | b"TJ") {
+                    canvas.move_line(0.0, -canvas.state.leading);
+                }
+                let items = match operands.last() {
+                    Some(Object::Array(items)) => items.as_slice(),
+                    last => last.map_or(&[][..], std::slice::from_ref),
+                };
+                return self.show(items, canvas);
+            }
+            b"Do" => match named(b"XObject") {
+                Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => return Err(Unread::TooLarge),
+                Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
+                    let resources = objects.dictionary(&form.dict, b"Resources").or(resources);
+                    let mut inner = Canvas { state: canvas.state.clone(), ..Canvas::new(resources, canvas.depth + 1) };
+                    return self.stream(form, &mut inner);
+                }
+                _ => return Ok(Drawn { text: false, image: true }),
+            },
+            _ => {}
+        }
+        Ok(Drawn::default())
+    }
+
+    fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>, Unread> {
+        let key = std::ptr::from_ref(members);
+        if let Some(font) = self.fonts.get(&key) {
+            return Ok(font.clone());
+        }
+        let font = Rc::new(Font::read(self.sink, self.objects, members)?);
+        self.fonts.insert(key, font.clone());
+        Ok(font)
+    }
+
+    /// Draws strings, between which numbers move the cursor back.
+    fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<Drawn, Unread> {
+        let (State { font, size, character_spacing, transform, .. }, before) = (canvas.state.clone(), self.text.len());
+        for item in items {
+            let Object::String(codes, _) = item else {
+                canvas.advance(-item.as_float().unwrap_or(0.0) / 1000.0 * size);
+                continue;
+            };
+            let Some(font) = &font else {
+                self.sink.note(Unread::Font);
+                break;
+            };
+            self.text.extend(separator(self.end, multiply(canvas.cursor, transform), size));
+            for code in codes.chunks(font.code_bytes).map(code_of) {
+                self.unknown_glyphs = if font.write(code, &mut self.text) { 0 } else { self.unknown_glyphs + 1 };
+                if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
+                    self.sink.note(Unread::Font);
+                }
+                if self.text.len() > TEXT_BYTES_MAX {
+                    return Err(Unread::TooLarge);
+                }
+                canvas.advance(font.width(code) * size + character_spacing);
+            }
+            let [.., x, y] = multiply(canvas.cursor, transform);
+            self.end = (x, y);
+        }
+        Ok(Drawn { text: self.text.get(before..).is_some_and(|text| !text.trim().is_empty()), image: false })
+    }
+}
+
+/// What a reader sees between the end of one glyph and the start of the next, from their distance in font sizes.
+fn separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Option<char> {
+    let (dx, dy, unit) = (x - end.0, y - end.1, (a * a + b * b) * size);
+    let (along, across) = ((dx * a + dy * b) / unit, (dy * a - dx * b) / unit);
+    match along {
+        _ if !across.is_finite() || across.abs() > 0.5 => Some('\n'),
+        -1.0..0.15 => None,
+        0.15..1.5 => Some(' '),
+        _ => Some('\t'),
+    }
+}
+
+fn multiply([a, b, c, d, e, f]: Matrix, [g, h, i, j, k, l]: Matrix) -> Matrix {
+    [a * g + b * i, a * h + b * j, c * g + d * i, c * h + d * j, e * g + f * i + k, e * h + f * j + l]
+}

@@ -1,0 +1,279 @@
+//! The text of one XML part of a document. Elements are known by their local names, which the office formats mostly share.
+
+use std::borrow::Cow;
+
+use quick_xml::Reader;
+use quick_xml::escape::{resolve_predefined_entity, unescape};
+use quick_xml::events::{BytesStart, Event};
+
+use super::{Place, Sink, TEXT_BYTES_MAX, Unread};
+
+const DEPTH_MAX: usize = 256;
+const SHARED_STRINGS_MAX: usize = 2_000_000;
+/// Longest name of a property.
+const NAME_BYTES_MAX: usize = 256;
+/// Empty cells that are written out in a row, so that a value stays below its heading.
+const EMPTY_CELLS_MAX: usize = 64;
+/// Elements that hold the value of the property around them.
+const VALUES: [&str; 10] = ["Alt", "Bag", "Seq", "li", "lpstr", "lpwstr", "bstr", "bool", "i4", "value"];
+/// Elements whose text is a number or a formula for the layout.
+const LAYOUT: [&str; 7] = ["posOffset", "align", "pctWidth", "pctHeight", "ClientData", "from", "to"];
+
+/// Whether the cells of spreadsheets are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cells {
+    Read,
+    Skip,
+}
+
+/// The texts that the cells of a workbook refer to by number, and whether one does.
+#[derive(Default)]
+pub(super) struct SharedStrings(Vec<(Box<str>, bool)>);
+
+impl SharedStrings {
+    pub(super) fn unused(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|(_, is_used)| !is_used).map(|(text, _)| &**text)
+    }
+}
+
+/// What becomes of the text in an element.
+enum Target {
+    Piece(Place),
+    /// A header or footer of a worksheet, which has formatting codes.
+    SheetMargin,
+    SharedString,
+    /// A cell that holds the number of a shared string.
+    StringNumber,
+    Nothing,
+}
+
+/// An element whose text is collected apart from that around it.
+struct Scope {
+    depth: usize,
+    target: Target,
+    text: String,
+}
+
+/// Reads a part whose text stands in `place`. In a part of properties, each element is a property.
+pub(super) fn read(
+    sink: &mut Sink,
+    xml: &str,
+    place: Place,
+    cells: Cells,
+    strings: &mut SharedStrings,
+) -> Result<(), Unread> {
+    let is_properties = matches!(place, Place::Property(_));
+    let scopes = vec![Scope { depth: 0, target: Target::Piece(place), text: String::new() }];
+    let mut walk = Walk { sink, strings, cells, is_properties, scopes, depth: 0, column: 0, repeats: 1 };
+    let outcome = walk.all(xml);
+    // What was read before a fault still counts.
+    while !walk.scopes.is_empty() {
+        walk.close_scope()?;
+    }
+    outcome
+}
+
+struct Walk<'w> {
+    sink: &'w mut Sink,
+    strings: &'w mut SharedStrings,
+    cells: Cells,
+    is_properties: bool,
+    scopes: Vec<Scope>,
+    depth: usize,
+    /// Cells so far in this row.
+    column: usize,
+    /// Columns that the current cell stands for.
+    repeats: usize,
+}
+
+impl Walk<'_> {
+    fn all(&mut self, xml: &str) -> Result<(), Unread> {
+        let mut reader = Reader::from_str(xml);
+        let config = reader.config_mut();
+        // Excel's VML has unclosed `<br>`.
+        (config.expand_empty_elements, config.check_end_names) = (true, false);
+        loop {
+            match reader.read_event().map_err(|_| Unread::Damaged)? {
+                Event::Start(element) => self.start(&element)?,
+                Event::End(element) => self.end(element.local_name().into_inner())?,
+                // Line breaks between elements only indent the XML.
+                Event::Text(text) if text.contains('\n') && text.trim().is_empty() => {}
+                Event::Text(text) => self.write(&text)?,
+                Event::CData(text) => self.write(&text)?,
+                Event::GeneralRef(name) => match name.resolve_char_ref() {
+                    Ok(Some(character)) => self.write(character.encode_utf8(&mut [0; 4]))?,
+                    // Entities of a DTD are not expanded: a few can stand for gigabytes.
+                    _ => self.write(resolve_predefined_entity(&name).ok_or(Unread::Damaged)?)?,
+                },
+                Event::Comment(text) => self.sink.push(Place::Comment, &text)?,
+                Event::Eof => return Ok(()),
+                Event::Empty(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
+            }
+        }
+    }
+
+    fn start(&mut self, element: &BytesStart<'_>) -> Result<(), Unread> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return Err(Unread::TooLarge);
+        }
+        let name = element.local_name().into_inner();
+        self.read_attributes(name, element)?;
+        let target = match name {
+            "encryption-data" => return Err(Unread::Encrypted),
+            _ if self.is_properties && VALUES.contains(&name) => None,
+            _ if self.is_properties => {
+                Some(Target::Piece(property(attribute(element, "name").as_deref().unwrap_or(name))))
+            }
+            "oddHeader" | "oddFooter" | "evenHeader" | "evenFooter" | "firstHeader" | "firstFooter" => {
+                Some(Target::SheetMargin)
+            }
+            "annotation" | "notes" => Some(Target::Piece(Place::Comment)),
+            "frame" | "custom-shape" => Some(Target::Piece(Place::Body)),
+            "sst" | "sheetData" | "table-row" if self.cells == Cells::Skip => Some(Target::Nothing),
+            "si" | "c" if self.cells == Cells::Skip => None,
+            "si" => Some(Target::SharedString),
+            "c" => {
+                let column = attribute(element, "r").map_or(0, |reference| column_of(&reference));
+                self.end_cells(column.saturating_sub(self.column))?;
+                attribute(element, "t").filter(|kind| kind == "s").map(|_| Target::StringNumber)
+            }
+            "table-cell" | "covered-table-cell" => {
+                let repeats = attribute(element, "number-columns-repeated").and_then(|count| count.parse().ok());
+                self.repeats = repeats.unwrap_or(1);
+                None
+            }
+            _ => LAYOUT.contains(&name).then_some(Target::Nothing),
+        };
+        self.scopes.extend(target.map(|target| Scope { depth: self.depth, target, text: String::new() }));
+        Ok(())
+    }
+
+    /// The attributes that hold text for people.
+    fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<(), Unread> {
+        let own_name = attribute(element, "name").map(|name| property(&name));
+        for (key, value) in attributes(element) {
+            let place = match (name, key) {
+                ("textpath", "string") => Place::Margin,
+                ("sheet" | "table", "name") => property("sheet"),
+                (_, "descr" | "alt" | "title" | "tooltip" | "prompt" | "author" | "displayName") => property(key),
+                ("Relationship", "Target") | ("a", "href") if value.contains(':') => property("link"),
+                ("docVar" | "tag" | "user-field-decl", "val" | "string-value") => {
+                    own_name.clone().unwrap_or_else(|| property(name))
+                }
+                (_, "name") => continue,
+                (_, "val" | "value") if self.is_properties => own_name.clone().unwrap_or_else(|| property(name)),
+                _ if self.is_properties && !value.starts_with("http") => property(key),
+                _ => continue,
+            };
+            self.sink.push(place, &value)?;
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, name: &str) -> Result<(), Unread> {
+        if self.depth > 0 && self.scopes.last().is_some_and(|scope| scope.depth == self.depth) {
+            self.close_scope()?;
+        }
+        self.depth = self.depth.saturating_sub(1);
+        match name {
+            "c" | "tc" | "table-cell" | "covered-table-cell" => {
+                if let Some(scope) = self.scopes.last_mut().filter(|scope| !scope.text.ends_with("\t\n")) {
+                    // The last paragraph of a cell does not end the row.
+                    scope.text.truncate(scope.text.strip_suffix('\n').map_or(scope.text.len(), str::len));
+                }
+                let count = std::mem::replace(&mut self.repeats, 1);
+                self.end_cells(count)
+            }
+            "row" | "tr" | "table-row" => {
+                self.column = 0;
+                self.write("\n")
+            }
+            "p" | "h" | "br" | "cr" | "line-break" | "li" | "comment" | "text" | "author" | "creator" | "date"
+            | "definedName" | "instrText" | "lpstr" | "lpwstr" => self.write("\n"),
+            "s" | "f" | "tab" => self.write(" "),
+            "noBreakHyphen" => self.write("-"),
+            _ => Ok(()),
+        }
+    }
+
+    fn end_cells(&mut self, count: usize) -> Result<(), Unread> {
+        self.column = self.column.saturating_add(count);
+        self.write(&"\t".repeat(count.min(EMPTY_CELLS_MAX)))
+    }
+
+    fn write(&mut self, text: &str) -> Result<(), Unread> {
+        match self.scopes.last_mut() {
+            None | Some(Scope { target: Target::Nothing, .. }) => Ok(()),
+            Some(scope) if scope.text.len() > TEXT_BYTES_MAX => Err(Unread::TooLarge),
+            Some(scope) => {
+                scope.text.push_str(text);
+                // A shared string or a repeated cell is larger than its XML.
+                self.sink.spend(text.len())
+            }
+        }
+    }
+
+    fn close_scope(&mut self) -> Result<(), Unread> {
+        let Some(Scope { target, text, .. }) = self.scopes.pop() else { return Ok(()) };
+        match target {
+            Target::Piece(place) => self.sink.push(place, &text),
+            Target::SheetMargin => self.sink.push(Place::Margin, &without_codes(&text)),
+            Target::SharedString if self.strings.0.len() == SHARED_STRINGS_MAX => Err(Unread::TooLarge),
+            Target::SharedString => {
+                self.strings.0.push((text.into(), false));
+                Ok(())
+            }
+            Target::StringNumber => {
+                let string = text.trim().parse().ok().and_then(|number: usize| self.strings.0.get_mut(number));
+                let Some((text, is_used)) = string else { return Ok(()) };
+                *is_used = true;
+                let text = text.replace(['\n', '\t'], " ");
+                self.write(&text)
+            }
+            Target::Nothing => Ok(()),
+        }
+    }
+}
+
+fn property(name: &str) -> Place {
+    Place::Property(name.split_at(name.floor_char_boundary(NAME_BYTES_MAX)).0.to_owned())
+}
+
+/// Local names and values.
+fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {
+    let mut all = element.attributes();
+    // The check for duplicates would keep every name.
+    all.with_checks(false);
+    all.map_while(Result::ok).filter(|attribute| attribute.key.as_namespace_binding().is_none()).map(|attribute| {
+        let unescaped = attribute.value.contains('&').then(|| unescape(&attribute.value).ok().map(Cow::into_owned));
+        (attribute.key.local_name().into_inner(), unescaped.flatten().map_or(attribute.value, Cow::Owned))
+    })
+}
+
+fn attribute<'e>(element: &'e BytesStart<'_>, name: &str) -> Option<Cow<'e, str>> {
+    attributes(element).find(|(key, _)| *key == name).map(|(_, value)| value)
+}
+
+/// 0 for `A7`, 27 for `AB7`.
+fn column_of(reference: &str) -> usize {
+    let letters = reference.bytes().take_while(u8::is_ascii_uppercase).take(3);
+    letters.fold(0, |column, letter| column * 26 + usize::from(letter - b'A') + 1).saturating_sub(1)
+}
+
+/// `&C&"Arial,Bold"&12&KFF0000TLP:RED` reads `TLP:RED`.
+fn without_codes(margin: &str) -> String {
+    let (mut text, mut rest) = (String::new(), margin.chars().peekable());
+    while let Some(character) = rest.next() {
+        match (character, rest.next_if(|_| character == '&')) {
+            (_, Some('"')) => while rest.next().is_some_and(|next| next != '"') {},
+            (_, Some('0'..='9')) => while rest.next_if(char::is_ascii_digit).is_some() {},
+            (_, Some('K')) => drop(rest.nth(5)),
+            (_, Some('L' | 'C' | 'R')) => text.push('\n'),
+            (_, Some('B' | 'I' | 'U' | 'E' | 'S' | 'X' | 'Y')) => {}
+            (character, None | Some('&')) => text.push(character),
+            (_, Some(_)) => text.push(' '),
+        }
+    }
+    text.replace("_x000D_", "").trim().to_owned()
+}
