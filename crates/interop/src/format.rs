@@ -11,6 +11,7 @@ use cresset_protocol::object::view::VerifiedView;
 use thiserror::Error;
 
 use crate::correction::{CorrectError, Corrected, Correction};
+use crate::extract::Unread;
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
 use crate::json::JsonError;
 use crate::signs::Fingerprint;
@@ -445,6 +446,45 @@ pub enum Warning {
         rule: String,
         /// A name that is neither a module nor an earlier rule of the file.
         name: String,
+    },
+    /// A rule that its tools would not load, in a file that has valid ones.
+    #[error("rule `{rule}` stays at this hub: {fault}; {}", fault.hint)]
+    InvalidRule {
+        /// Its name or title, control characters escaped.
+        rule: String,
+        /// What is wrong, and where.
+        fault: IntakeError,
+    },
+    /// More such rules than are listed.
+    #[error("{0} further invalid rules stay at this hub")]
+    MoreInvalidRules(usize),
+    /// A Sigma filter that would change what the rules of others detect.
+    #[error("filter `{rule}` applies to rules of other files: it is shared, but left out of rule sets")]
+    FilterOfOtherFiles {
+        /// Its title, control characters escaped.
+        rule: String,
+    },
+    /// A Sigma rule that only older tools can convert.
+    #[error(
+        "rule `{rule}` needs `|` in a condition, which pySigma cannot convert: it is shared, but left out of rule sets; write it as a correlation rule"
+    )]
+    SigmaAggregation {
+        /// Its title, control characters escaped.
+        rule: String,
+    },
+    /// A sign that only the structure of a signed file shows.
+    #[error("a column or property of the file may restrict it or name victims: held for review")]
+    UnclearSignInFile,
+    /// A signed file that could not be read for labels.
+    #[error("the file was not inspected for labels, because {reason}: {}", match is_accepted {
+        true => "it is shared as its publisher labelled it",
+        false => "it is held until you have read it yourself and pass `--not-inspected`",
+    })]
+    NotInspected {
+        /// Why not.
+        reason: Unread,
+        /// Whether the publisher has accepted that.
+        is_accepted: bool,
     },
     /// No usable version.
     #[error("event has no usable `timestamp`: version 0")]

@@ -1,6 +1,7 @@
 //! From a file of any kind, as an analyst saved it, to a document of a registered format.
 
-use crate::files::FileKind;
+use crate::extract;
+use crate::files::{FileKind, intended_kind};
 use crate::format::Format;
 use crate::intake::{IntakeError, decode};
 use crate::list::{self, List};
@@ -11,7 +12,8 @@ use crate::registry::Formats;
 const LIST: &str = "list";
 /// Longest title.
 const TITLE_CHARS_MAX: usize = 1_000;
-const AS_FILE: &str = "to share it unchanged as a signed file, add `--format file`";
+const AS_FILE: &str =
+    "`--format file` reads it for labels and shares it unchanged; what cannot be read also needs `--not-inspected`";
 const AS_CSV: &str =
     "save the indicators as CSV and publish that; `--format file` shares it unchanged as a signed file";
 /// Files that are named by their first bytes.
@@ -50,7 +52,7 @@ pub struct Imported<'f> {
     pub document: Vec<u8>,
     /// What of the file is not in the document.
     pub notes: Vec<String>,
-    /// The whole text of a list, whose comments and title rows can carry a classification mark.
+    /// The whole text of a list or a signed file. What of it is in no unit can carry a classification mark too.
     pub list_text: Option<String>,
 }
 
@@ -100,16 +102,24 @@ impl Formats {
                     }
                     Some(format) => (format, text),
                     None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
-                    None => return self.as_list(&text, title),
+                    None => match self.as_list(&text, title) {
+                        // A damaged rule file gets the fault of its rule.
+                        Err(error) => (
+                            intended_kind(&text, about.file_name).and_then(|it| self.named(it.name())).ok_or(error)?,
+                            text,
+                        ),
+                        list => return list,
+                    },
                 }
             }
         };
+        let list_text = (format.media_type() == FileKind::File.media_type()).then(|| extract::read(&text).text());
         match format.wrap(text, title)? {
             (_, false) if about.title.is_some() => {
                 let cause = format!("a document of the format `{}` has its own title", format.name());
                 Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"))
             }
-            (document, _) => Ok(Imported::of(format, document)),
+            (document, _) => Ok(Imported { list_text, ..Imported::of(format, document) }),
         }
     }
 
@@ -188,7 +198,10 @@ fn refuse_known_binaries(file: &[u8]) -> Result<(), IntakeError> {
     if file.starts_with(b"PK\x03\x04") {
         return Err(match has(b"xl/workbook") || has(b"opendocument.spreadsheet") {
             true => IntakeError::new("it is a spreadsheet", AS_CSV),
-            false => IntakeError::new("it is a ZIP archive", "unpack it and publish the files, or add `--format file`"),
+            false => IntakeError::new(
+                "it is a ZIP archive",
+                "unpack it and publish the files; `--format file` takes an office document, and with `--not-inspected` any archive",
+            ),
         });
     }
     if file.starts_with(b"\xd0\xcf\x11\xe0") {

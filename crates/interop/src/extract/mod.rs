@@ -15,6 +15,7 @@ mod xml;
 use thiserror::Error;
 
 pub use text::decode_text;
+pub(crate) use text::windows_1252;
 
 /// Text of one file.
 const TEXT_BYTES_MAX: usize = 64 << 20;

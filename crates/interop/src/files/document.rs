@@ -1,15 +1,14 @@
 //! The JSON document that a file is wrapped in.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::intake::IntakeError;
-use crate::labels::Label;
 
 /// Largest file. The largest public YARA collections have about 20 MiB.
 pub const FILE_BYTES_MAX: usize = 32 << 20;
@@ -66,6 +65,12 @@ pub(super) struct Document {
     /// A reviewer's `cresset:identifier` tags, by the UUID of the object or of a part.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) answers: BTreeMap<String, String>,
+    /// The publisher accepts that the hub cannot read all of a signed file for labels.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) not_inspected: bool,
+    /// A reviewer has read a signed file and given its label.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) reviewed: bool,
     /// The file, if it is text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) text: Option<String>,
@@ -83,6 +88,8 @@ impl Document {
             title: None,
             tlp: None,
             answers: BTreeMap::new(),
+            not_inspected: false,
+            reviewed: false,
             text: None,
             base64: None,
         }
@@ -92,14 +99,12 @@ impl Document {
     pub(super) fn of(kind: FileKind, title: &str, bytes: Vec<u8>) -> Result<Self, IntakeError> {
         let mut document = Self { title: Some(title.to_owned()), ..Self::empty(kind) };
         check_size(bytes.len())?;
-        match (String::from_utf8(bytes), kind) {
-            (Ok(text), FileKind::File) if text.contains('\0') => document.base64 = Some(BASE64.encode(text.as_bytes())),
-            (Ok(text), _) => document.text = Some(text),
-            (Err(error), FileKind::File) => document.base64 = Some(BASE64.encode(error.as_bytes())),
-            (Err(error), _) => {
-                let refusal = IntakeError::new("invalid UTF-8", "save the file as UTF-8");
-                return Err(refusal.at(error.as_bytes(), error.utf8_error().valid_up_to()));
+        match String::from_utf8(bytes) {
+            Ok(text) if kind == FileKind::File && text.contains('\0') => {
+                document.base64 = Some(BASE64.encode(text.as_bytes()))
             }
+            Ok(text) => document.text = Some(text),
+            Err(error) => document.base64 = Some(BASE64.encode(error.as_bytes())),
         }
         Ok(document)
     }
@@ -126,16 +131,10 @@ impl Document {
         }
     }
 
-    /// The strictest TLP in its name, or in content that is not UTF-8 and not compressed.
-    pub(super) fn colour_outside_text(&self) -> Option<Tlp> {
-        let bytes = self.base64.as_ref().and_then(|encoded| BASE64.decode(encoded.as_bytes()).ok());
-        let in_title = self.title.as_deref().and_then(Label::colour_in_prose);
-        in_title.max(bytes.and_then(|bytes| Label::colour_in_bytes(&bytes)))
-    }
-
     /// The file itself, unless it is withheld.
-    pub(super) fn into_file(self) -> Option<Vec<u8>> {
-        self.text.map(String::into_bytes).or_else(|| BASE64.decode(self.base64?.as_bytes()).ok())
+    pub(super) fn file(&self) -> Option<Cow<'_, [u8]>> {
+        let text = self.text.as_ref().map(|text| text.as_bytes().into());
+        text.or_else(|| Some(BASE64.decode(self.base64.as_ref()?.as_bytes()).ok()?.into()))
     }
 
     /// Appends it to a sequence.
@@ -144,6 +143,19 @@ impl Document {
         // Strings and numbers always serialise, and a vector takes all that is written.
         let _ = serde_json::to_writer(out, self);
     }
+}
+
+/// Records in wrapped files that their publisher accepts what the hub cannot read for labels. Without that, such a file is held.
+///
+/// # Errors
+/// A document that is not a signed file.
+pub fn accept_uninspected(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
+    let not_a_file = |_| IntakeError::new("only a signed file can go uninspected", "add `--format file`");
+    let mut accepted = Vec::new();
+    for document in Document::each(FileKind::File, native) {
+        Document { not_inspected: true, ..document.map_err(not_a_file)?.0 }.write(&mut accepted);
+    }
+    Ok(accepted)
 }
 
 fn check_size(bytes: usize) -> Result<(), IntakeError> {

@@ -10,11 +10,12 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
 
-use super::document::{Document, FileKind, KIND_KEY, derived_uuid, digest, invalid};
+use super::document::{Document, FILE_BYTES_MAX, FileKind, KIND_KEY, derived_uuid, digest, invalid};
+use super::marked::{self, Marked};
 use super::part::PartKind;
-use super::units::{self, Marked};
-use super::{needs, sigma, yara};
+use super::{needs, saved, sigma, units, yara};
 use crate::correction::{CorrectError, Corrected, Correction};
+use crate::fields;
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
 
@@ -62,10 +63,10 @@ impl Format for FileFormat {
         if sample.json().is_some() {
             return sample.text_of(KIND_KEY).is_some_and(|kind| kind == self.0.name());
         }
-        let text = sample.text.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        let text = || String::from_utf8_lossy(sample.text);
         match self.0 {
-            FileKind::Sigma => sigma::is_sigma(text),
-            FileKind::Yara => yara::is_yara(text),
+            FileKind::Sigma => sigma::is_sigma(&text()),
+            FileKind::Yara => yara::is_yara(saved::without_fence(&text())),
             FileKind::File => false,
         }
     }
@@ -78,20 +79,22 @@ impl Format for FileFormat {
         if self.0 != FileKind::File && file.trim_ascii_start().starts_with(b"{") {
             return Ok((file, false));
         }
-        let mut wrapped = Vec::new();
+        let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
+        let (file, mut wrapped) =
+            (if is_rules { saved::rule_text(self.0, file).into_bytes() } else { file }, Vec::new());
         Document::of(self.0, title, file)?.write(&mut wrapped);
         Ok((wrapped, true))
     }
 
     fn file_in(&self, document: &serde_json::Value) -> Option<Vec<u8>> {
-        Some(Document::deserialize(document).ok()?.into_file().unwrap_or_default())
+        Some(Document::deserialize(document).ok()?.file().unwrap_or_default().into_owned())
     }
 
     fn normalise(&self, text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
         let mut normalised = Normalised { document: Vec::new(), lacks_timestamp: false };
         for document in Document::each(self.0, &text) {
             let (mut document, _) = document?;
-            let identity = identity(&document, &Marked::of(&document)?);
+            let identity = identity(&document)?;
             document.uuid.get_or_insert_with(|| derived_uuid(&[hub.secret, &identity]).hyphenated());
             normalised.lacks_timestamp |= document.version.is_none();
             document.write(&mut normalised.document);
@@ -133,8 +136,8 @@ impl Format for FileFormat {
                 media_type: self.media_type().to_owned(),
                 kind: ObjectKind::Intelligence,
                 source: None,
-                marking: marked.container.marking()?,
-                units: marked.units(uuid)?,
+                marking: marked.marking(&marked.container)?,
+                units: units::of(&document, &marked, uuid)?,
                 native_digest: NATIVE.digest(&[line]),
             };
             Ok(Parsed { object, warnings: marked.warnings })
@@ -144,6 +147,12 @@ impl Format for FileFormat {
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
         needs::restrict(&mut object.units)
+    }
+
+    fn speaks_for_document(&self, unit: &Unit) -> bool {
+        let mut texts = fields::texts(self, unit, FieldRoles::BODY);
+        ["header", "file"].contains(&unit.type_name.as_str())
+            || texts.any(|text| marked::has_unclear_comment(self.0, &text))
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
@@ -169,13 +178,15 @@ impl Format for FileFormat {
             Document::each(self.0, native).next().and_then(Result::ok).ok_or(CorrectError::Unsupported)?;
         let at_the_source = match correction {
             Correction::Label(tlp) => {
-                match Marked::of(&document).map(|marked| stated_label(&marked)) {
-                    Ok(StatedLabel::Absent) => {}
-                    Ok(StatedLabel::InText(stated)) if *tlp >= stated => {}
-                    Ok(StatedLabel::Tag(_) | StatedLabel::InText(_)) => return Err(CorrectError::Labelled),
-                    Ok(StatedLabel::Unreadable) | Err(_) => return Err(CorrectError::Unsupported),
+                let marked = Marked::of(&document).map_err(|_| CorrectError::Unsupported)?;
+                match stated_label(&marked) {
+                    StatedLabel::Unreadable => return Err(CorrectError::Unsupported),
+                    _ if marked.has_question => document.reviewed = true,
+                    StatedLabel::Absent => {}
+                    StatedLabel::InText(stated) if *tlp >= stated => {}
+                    StatedLabel::Tag(_) | StatedLabel::InText(_) => return Err(CorrectError::Labelled),
                 }
-                document.tlp = Some(tlp.label().to_owned());
+                document.tlp = Some(marked.container.tlp.map_or(*tlp, |given| given.max(*tlp)).label().to_owned());
                 format!("publish it with `--label {tlp}`")
             }
             Correction::Role { elements, role } => {
@@ -199,20 +210,21 @@ impl FileFormat {
 }
 
 /// A rule file replaces an earlier one with the same title and first rule. Any other file is known by its content.
-fn identity(document: &Document, marked: &Marked<'_>) -> [u8; 32] {
+fn identity(document: &Document) -> Result<[u8; 32], IntakeError> {
+    let parts = marked::parts(document)?;
     let content = match (document.kind, &document.text, &document.base64) {
         (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
-        _ => marked.parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
+        _ => parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
     };
     let [title, content] = [document.title.as_ref(), content].map(|text| text.map_or(&[][..], |text| text.as_bytes()));
-    digest(&[document.kind.name().as_bytes(), title, content])
+    Ok(digest(&[document.kind.name().as_bytes(), title, content]))
 }
 
 fn uuid_of(document: &Document) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(document.uuid.as_deref()?).ok()
 }
 
-fn stated_label(marked: &Marked<'_>) -> StatedLabel {
+fn stated_label(marked: &Marked) -> StatedLabel {
     let stated = &marked.container;
     match (stated.held, stated.tlp, stated.floor) {
         (Some(_), ..) => StatedLabel::Unreadable,

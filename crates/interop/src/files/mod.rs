@@ -2,12 +2,15 @@
 //!
 //! A file is wrapped in a small JSON document that adds identity, version, title and label
 //! (`protocol-spec/15-files.md`). A rule file is linted and cut into one unit per rule; the texts of the units, one after another,
-//! are the file again. [`RuleSet`] joins the rule files of many objects into one that their tools load.
+//! are the file again. Any other file is inspected for labels. [`RuleSet`] joins the rule files of many objects into one that their tools load.
 
 mod document;
 mod format;
+mod inspect;
+mod marked;
 mod needs;
 mod part;
+mod saved;
 mod set;
 mod sigma;
 #[cfg(test)]
@@ -15,9 +18,9 @@ mod tests;
 mod units;
 mod yaml;
 mod yara;
-mod yara_tokens;
 
-pub use document::{FILE_BYTES_MAX, FileKind};
+pub use document::{FILE_BYTES_MAX, FileKind, accept_uninspected};
 pub use format::FileFormat;
+pub(crate) use saved::intended_kind;
 pub use set::RuleSet;
 pub use units::file_of;

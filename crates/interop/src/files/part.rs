@@ -2,10 +2,15 @@
 
 use std::ops::Range;
 
+use super::document::FILE_BYTES_MAX;
 use crate::intake::IntakeError;
+use crate::labels::printable;
+use crate::signs::{self, FieldKind, Signs};
 
 /// Rules of one file. The largest public collections have about 12,000.
 pub(super) const PARTS_MAX: usize = 100_000;
+/// One rule. A parser's tree of it can be fifty times as large.
+const RULE_BYTES_MAX: usize = 2 << 20;
 /// References between the rules of one file, with wildcards expanded.
 pub(super) const REFERENCES_MAX: usize = 1_000_000;
 
@@ -15,9 +20,22 @@ pub(super) enum PartKind {
     Header,
     /// A YARA `import`.
     Import,
+    /// A Sigma document with `action: global` or `action: reset`.
+    Template,
     /// A rule with the comments above it, or all of a file that is not interpreted.
     #[default]
     Content,
+}
+
+/// What a rule needs that a rule set does not have.
+#[derive(Clone, Debug)]
+pub(super) enum External {
+    /// A variable or module that a plain YARA scanner does not have.
+    Name(String),
+    /// The rules that a Sigma filter applies to.
+    Rules,
+    /// A converter for the aggregations of Sigma 1. pySigma loads such a rule, and then fails to convert the set.
+    Aggregation,
 }
 
 /// The parts of a file follow each other without a gap.
@@ -30,19 +48,97 @@ pub(super) struct Part {
     pub(super) name: String,
     /// What identifies a rule across versions of its file.
     pub(super) identity: String,
-    /// The values of its TLP fields and tags.
-    pub(super) labels: Vec<String>,
+    /// What its fields and tags say about handling.
+    pub(super) signs: Signs,
+    /// The value of a TLP field that is not a colour.
+    pub(super) unreadable_label: Option<String>,
     /// Positions of the parts that it does not work without.
     pub(super) needs: Vec<usize>,
-    /// The texts that it looks for, and the ids that other rules know it by.
-    pub(super) values: Vec<String>,
-    /// A variable or module that a plain scanner does not have.
-    pub(super) external: Option<String>,
+    /// The texts that it looks for, and the ids that other rules know it by, one a line.
+    pub(super) values: String,
+    pub(super) external: Option<External>,
+    /// Why its tools would not load it.
+    pub(super) fault: Option<Fault>,
 }
 
 impl Part {
     pub(super) fn header(range: Range<usize>) -> Self {
         Self { kind: PartKind::Header, body: range.clone(), range, ..Self::default() }
+    }
+
+    /// Reads a field of its metadata, if the field's name is about handling.
+    pub(super) fn add_field(&mut self, name: &str, value: &str) {
+        let Some(kind) = signs::field_kind(name) else { return };
+        let found = signs::in_field(name, value);
+        if kind == FieldKind::Tlp && found.tlp.is_none() && found.suspected.is_some() {
+            self.unreadable_label = Some(printable(value));
+        }
+        self.signs = self.signs.and(found);
+    }
+
+    pub(super) fn add_value(&mut self, value: &str) {
+        self.values.extend([value, "\n"]);
+    }
+}
+
+/// A fault in a rule file. Its line is found only when it is shown, because that takes a pass over the file.
+#[derive(Clone, Debug)]
+pub(super) struct Fault {
+    at: usize,
+    cause: String,
+    hint: &'static str,
+}
+
+impl Fault {
+    pub(super) fn new(at: usize, cause: impl Into<String>, hint: &'static str) -> Self {
+        Self { at, cause: cause.into(), hint }
+    }
+
+    pub(super) fn in_file(&self, text: &str) -> IntakeError {
+        IntakeError::new(self.cause.clone(), self.hint).at(text.as_bytes(), self.at)
+    }
+}
+
+pub(super) fn check_rule_size(rule: &Range<usize>) -> Result<(), Fault> {
+    if rule.len() <= RULE_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Fault::new(rule.start, format!("the rule has more than {} MiB", RULE_BYTES_MAX >> 20), "split the rule"))
+}
+
+/// For each part, the positions of the parts that need it.
+pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p Part>) -> Vec<Vec<usize>> {
+    let mut users = vec![Vec::new(); parts.len()];
+    for (position, part) in parts.enumerate() {
+        for needed in &part.needs {
+            users.get_mut(*needed).into_iter().for_each(|users| users.push(position));
+        }
+    }
+    users
+}
+
+/// A rule fails with the rules that it needs. A file fails if no rule is left, with its first fault.
+pub(super) fn spread_faults(text: &str, mut parts: Vec<&mut Part>, no_rule: &str) -> Result<(), IntakeError> {
+    for part in &mut parts {
+        part.needs.sort_unstable();
+        part.needs.dedup();
+    }
+    let first = parts.iter().find_map(|part| part.fault.clone());
+    let users = users(parts.iter().map(|part| &**part));
+    let mut failed: Vec<usize> = (0..).zip(&parts).filter(|(_, it)| it.fault.is_some()).map(|(at, _)| at).collect();
+    while let Some(position) = failed.pop() {
+        let name = parts.get(position).map(|part| printable(&part.name)).unwrap_or_default();
+        for user in users.get(position).into_iter().flatten() {
+            let Some(part) = parts.get_mut(*user).filter(|part| part.fault.is_none()) else { continue };
+            let cause = format!("it needs the invalid rule `{name}`");
+            part.fault = Some(Fault::new(part.body.start, cause, "correct that rule"));
+            failed.push(*user);
+        }
+    }
+    match first {
+        _ if parts.iter().any(|part| part.kind == PartKind::Content && part.fault.is_none()) => Ok(()),
+        Some(fault) => Err(fault.in_file(text)),
+        None => Err(IntakeError::new(no_rule, "publish a file that has one")),
     }
 }
 
@@ -57,18 +153,18 @@ pub(super) fn header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -
     gaps.filter_map(blank_line).last().unwrap_or(0)
 }
 
-/// A fault in a rule file.
-pub(super) fn fault(text: &str, offset: usize, cause: impl Into<String>, hint: &'static str) -> IntakeError {
-    IntakeError::new(cause, hint).at(text.as_bytes(), offset)
-}
-
-/// Refuses characters that tools disagree about: what one takes for the end of a comment, another does not.
-pub(super) fn check_characters(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
+/// Refuses a text that is too large, or has characters that tools disagree about: what one takes for the end of a comment,
+/// another does not.
+pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
+    // Another hub can send more than intake accepts.
+    if text.len() > FILE_BYTES_MAX {
+        return Err(too_many("MiB", FILE_BYTES_MAX >> 20));
+    }
     let is_lone_return = |at: usize, c: char| c == '\r' && text.as_bytes().get(at + 1) != Some(&b'\n');
     match text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c)) {
         Some((at, c)) => {
             let cause = format!("invalid character U+{:04X}", u32::from(c));
-            Err(fault(text, at, cause, "remove it, and save the file with Unix or Windows line ends"))
+            Err(Fault::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
         }
         None => Ok(()),
     }
@@ -81,6 +177,8 @@ pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {
 /// Replaces ranges of a text, which must not overlap, and appends the stretch `within` to `out`.
 pub(super) fn splice(out: &mut String, text: &str, within: Range<usize>, mut edits: Vec<(Range<usize>, String)>) {
     edits.sort_by_key(|(range, _)| (range.start, range.end));
+    // A YAML alias gives the place of its anchor again.
+    edits.dedup();
     let mut at = within.start;
     for (range, replacement) in edits {
         out.push_str(text.get(at..range.start).unwrap_or_default());

@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 
 use super::document::{FileKind, derived_uuid, digest};
-use super::part::{PartKind, splice};
+use super::part::{External, Part, PartKind, splice};
 use super::{sigma, units, yara};
 use crate::labels::printable;
 
@@ -71,6 +71,15 @@ impl RuleSet {
                 header = text.get(item.part.range.clone()).unwrap_or_default();
                 continue;
             }
+            let external = item.part.external.as_ref().map(|external| match external {
+                // No hub may filter the rules of another.
+                External::Rules => "filters rules of other files",
+                _ => "needs an aggregation of Sigma 1",
+            });
+            if let Some(reason) = fault(&item.part).or(external) {
+                out.push_str(&format!("# Left out: {} {reason}.\n", printable(&item.part.name)));
+                continue;
+            }
             let names = item.names.iter().chain(&item.references);
             let edits = names.filter_map(|name| Some((name.range.clone(), renamed.get(name.text.as_str())?.clone())));
             let mut rule = String::new();
@@ -82,12 +91,15 @@ impl RuleSet {
             }
             out.extend((!out.ends_with('\n')).then_some('\n'));
         }
+        if items.iter().any(|item| item.part.kind == PartKind::Template) {
+            out.push_str("---\naction: reset\n");
+        }
         out
     }
 
     fn yara(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::Item]) -> String {
         let is_rule = |item: &yara::Item| item.part.kind == PartKind::Content;
-        let name_of = |item: &yara::Item| match is_rule(item) {
+        let name_of = |item: &yara::Item| match is_rule(item) && item.part.fault.is_none() {
             true => self.take(&item.part.name, |attempt| with_suffix(&item.part.name, uuid, attempt)),
             false => String::new(),
         };
@@ -108,13 +120,17 @@ impl RuleSet {
         }
         let mut order: Vec<_> = items.iter().zip(&names).zip(is_early).enumerate().collect();
         order.sort_by_key(|(_, (_, is_early))| !is_early);
-        let (mut out, mut lacking) = (format!("\n// {source}\n"), BTreeMap::<usize, &String>::new());
+        let (mut out, mut lacking) = (format!("\n// {source}\n"), BTreeMap::<usize, &External>::new());
         for (position, ((item, name), is_early)) in order {
             let part = &item.part;
+            if let Some(reason) = fault(part) {
+                out.push_str(&format!("// Left out: {} {reason}.\n", printable(&part.name)));
+                continue;
+            }
             let external = part.external.as_ref().or_else(|| part.needs.iter().find_map(|at| lacking.get(at).copied()));
-            if let Some(external) = external.filter(|_| !self.with_externals) {
+            if let Some(external @ External::Name(needed)) = external.filter(|_| !self.with_externals) {
                 lacking.insert(position, external);
-                out.extend(is_rule(item).then(|| format!("// Left out: {name} needs `{}`.\n", printable(external))));
+                out.extend(is_rule(item).then(|| format!("// Left out: {name} needs `{}`.\n", printable(needed))));
                 continue;
             }
             let mut edits: Vec<_> =
@@ -133,6 +149,10 @@ impl RuleSet {
         }
         out
     }
+}
+
+fn fault(part: &Part) -> Option<&'static str> {
+    part.fault.as_ref().map(|_| "is invalid")
 }
 
 /// `name_1a2b3c4d`, after the object that it is in.

@@ -1,14 +1,22 @@
 //! Cuts a Sigma file into its YAML documents, and finds the rules that correlations and filters refer to.
 
+mod condition;
+mod detection;
 mod lint;
+mod regex;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::part::{PARTS_MAX, Part, check_characters, fault, header_end, too_many};
-use super::yaml::{self, Node};
+use super::part::{
+    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_text, header_end, spread_faults, too_many,
+};
+use super::yaml::{self, Budget, Node, Value};
 use crate::intake::IntakeError;
 use crate::labels::printable;
+
+/// Keys of which a rule has several.
+const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
 
 /// A part of a Sigma file with the places that [`RuleSet`](super::RuleSet) rewrites.
 #[derive(Default)]
@@ -18,6 +26,7 @@ pub(super) struct Item {
     pub(super) names: Vec<Name>,
     /// The ids and names of the rules that it refers to.
     pub(super) references: Vec<Name>,
+    is_filter: bool,
 }
 
 /// An id or a name, in the form that is compared, and where it is written.
@@ -32,37 +41,129 @@ pub(super) fn is_sigma(text: &str) -> bool {
     has("logsource:") || (has("title:") && (has("detection:") || has("correlation:")))
 }
 
-/// The parts of a file, or its first fault.
+/// Whether a text has some keys of a Sigma rule, however they are indented.
+pub(super) fn has_rule(text: &str) -> bool {
+    KEYS.iter().filter(|key| value_of(text, key).is_some()).count() > 1
+}
+
+/// What follows a key in the first line that has it, in a text that need not be valid YAML.
+fn value_of<'t>(text: &'t str, key: &str) -> Option<&'t str> {
+    let mut members = text.lines().filter_map(|line| line.split_once(':'));
+    members
+        .find(|(name, _)| name.trim_matches([' ', '\t', '-', '"']).eq_ignore_ascii_case(key))
+        .map(|(_, it)| it.trim())
+}
+
+/// The parts of a file. A rule with a fault is among them, unless no valid one is left.
 pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
-    check_characters(text, |c| {
-        (c.is_control() && !"\t\r\n".contains(c)) || "\u{2028}\u{2029}\u{fffe}\u{ffff}".contains(c)
-    })?;
-    let (mut items, mut start) = (Vec::<Item>::new(), header(text));
-    items.extend((start > 0).then(|| Item { part: Part::header(0..start), ..Item::default() }));
+    check_text(text, |c| (c.is_control() && !"\t\r\n".contains(c)) || "\u{2028}\u{2029}\u{fffe}\u{ffff}".contains(c))?;
+    if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
+        return Err(too_many("rules", PARTS_MAX));
+    }
+    let (mut start, mut references) = (header(text), 0);
+    let mut file = File { text, items: Vec::new(), budget: Budget::new(), template: None, previous: None };
+    file.items.extend((start > 0).then(|| Item { part: Part::header(0..start), ..Item::default() }));
     for document in documents(text, start) {
         // A document of comments belongs to the next rule.
-        let Some(root) = yaml::parse(text, document.clone())? else { continue };
-        if items.len() == PARTS_MAX {
-            return Err(too_many("rules", PARTS_MAX));
+        let Some(root) = yaml::parse(text, document.clone(), &mut file.budget).transpose() else { continue };
+        let code = lines(text, document.start).find(|(_, line)| !is_comment(line) && !is_separator(line));
+        let body = root.as_ref().map_or_else(|_| code.map_or(start, |(at, _)| at.min(document.end)), |root| root.at);
+        let part = Part { range: start..document.end, body: body..document.end, ..Part::default() };
+        let item = file.item(part, root).map_err(|fault| fault.in_file(text))?;
+        references += item.references.len();
+        if references > REFERENCES_MAX {
+            return Err(too_many("references between rules", REFERENCES_MAX));
         }
-        lint::rule(&root).map_err(|(at, cause)| {
-            fault(
-                text,
-                at,
-                format!("invalid Sigma rule: {cause}"),
-                "correct the rule there; `sigma check FILE` says more",
-            )
-        })?;
-        let part = Part { range: start..document.end, body: root.at..document.end, ..Part::default() };
-        items.push(item(text, part, &root)?);
+        file.items.push(item);
         start = document.end;
     }
-    match items.last_mut().filter(|last| !last.part.name.is_empty()) {
-        Some(last) => last.part.range.end = text.len(),
-        None => return Err(IntakeError::new("it holds no Sigma rule", "publish a file that has one")),
-    }
-    resolve(text, &mut items)?;
+    let mut items = file.items;
+    items.last_mut().into_iter().for_each(|last| last.part.range.end = text.len());
+    resolve(&mut items);
+    spread_faults(text, items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
     Ok(items)
+}
+
+fn invalid(at: usize, cause: &str) -> Fault {
+    Fault::new(at, format!("invalid Sigma rule: {cause}"), "correct the rule there; `sigma check FILE` says more")
+}
+
+struct File<'t> {
+    text: &'t str,
+    items: Vec<Item>,
+    budget: Budget,
+    /// The last `action: global` or `reset` with its position, and what it adds to each rule.
+    template: Option<(usize, Option<Node>)>,
+    /// The last rule with its position, for `action: repeat`.
+    previous: Option<(usize, Node)>,
+}
+
+impl File<'_> {
+    /// Fails only for a template, and for what is not a rule, because those can be about other rules.
+    fn item(&mut self, part: Part, root: Result<Node, Fault>) -> Result<Item, Fault> {
+        let mut item = Item { part, ..Item::default() };
+        let source = self.text.get(item.part.range.clone()).unwrap_or_default();
+        let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
+        let is_parsed = root.is_ok();
+        match root.and_then(|root| self.document(&mut item, root)) {
+            Err(fault) if is_template || item.part.kind == PartKind::Template || !has_rule(source) => {
+                return Err(fault);
+            }
+            Err(fault) => {
+                self.previous = None;
+                item.part.fault = Some(fault);
+            }
+            Ok(()) => {}
+        }
+        if !is_parsed {
+            item.part.name = value_of(source, "title").unwrap_or_default().to_owned();
+            item.part.add_value(source.split_once("detection:").map_or(source, |(_, detection)| detection));
+        }
+        item.part.identity = item.names.first().map_or(&item.part.name, |name| &name.text).clone();
+        Ok(item)
+    }
+
+    fn document(&mut self, item: &mut Item, mut root: Node) -> Result<(), Fault> {
+        let (position, at) = (self.items.len(), root.at);
+        describe(&mut item.part, &root);
+        lint::document(&root)?;
+        let names = ["id", "name"].into_iter().filter_map(|key| root.get(key));
+        item.names = names.map(|node| name(self.text, node)).collect::<Result<_, _>>()?;
+        let action = root.get("action").map(|action| (action.at, action.text().unwrap_or_default().to_owned()));
+        match action.as_ref().map(|(at, action)| (*at, action.as_str())) {
+            Some((_, action @ ("global" | "reset"))) => {
+                item.part.kind = PartKind::Template;
+                (self.template, self.previous) = (Some((position, (action == "global").then_some(root))), None);
+                return Ok(());
+            }
+            Some((at, "repeat")) => {
+                let no_rule = || invalid(at, "`action: repeat` needs a valid rule before it");
+                let (needed, previous) = self.previous.as_ref().ok_or_else(no_rule)?;
+                item.part.needs.push(*needed);
+                item.part.external = self.items.get(*needed).and_then(|repeated| repeated.part.external.clone());
+                let changes = std::mem::replace(&mut root, self.budget.copy(previous, at)?);
+                root.update(changes);
+            }
+            Some((at, _)) => return Err(invalid(at, "`action` must be one of global, reset, repeat")),
+            None if root.get("correlation").or(root.get("filter")).is_some() => {
+                lint::rule(&root)?;
+                return refer(self.text, item, &root);
+            }
+            None => {
+                item.part.needs.extend(self.template.as_ref().map(|(needed, _)| *needed));
+                if let Some((_, Some(template))) = &self.template {
+                    root.update(self.budget.copy(template, at)?);
+                }
+            }
+        }
+        lint::rule(&root)?;
+        root.get("title").and_then(Node::text).unwrap_or_default().clone_into(&mut item.part.name);
+        if detection::has_aggregation(&root) {
+            item.part.external = Some(External::Aggregation);
+        }
+        self.previous = Some((position, root));
+        Ok(())
+    }
 }
 
 /// Each line with its offset.
@@ -110,71 +211,100 @@ fn documents(text: &str, start: usize) -> Vec<Range<usize>> {
     documents
 }
 
-fn item(text: &str, mut part: Part, root: &Node) -> Result<Item, IntakeError> {
-    let names = ["id", "name"].into_iter().filter_map(|key| root.get(key));
-    let names = names.map(|node| name(text, node)).collect::<Result<Vec<_>, _>>()?;
-    let section = root.get("correlation").or_else(|| root.get("filter"));
-    let rules = section.and_then(|section| section.get("rules")).into_iter().flat_map(Node::items);
-    let aliases = section.and_then(|section| section.get("aliases")).into_iter().flat_map(Node::members);
-    let aliased = aliases.flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule);
-    let references = rules.chain(aliased).map(|node| name(text, node)).collect::<Result<_, _>>()?;
-    part.name = root.get("title").and_then(Node::text).unwrap_or_default().to_owned();
-    part.identity = names.first().map_or(&part.name, |name| &name.text).clone();
-    let tags = root.get("tags").into_iter().flat_map(Node::items).filter_map(Node::text);
-    let tags = tags.filter(|tag| tag.to_ascii_lowercase().starts_with("tlp."));
-    let field = ["tlp", "TLP"].into_iter().filter_map(|key| root.get(key)).map(|node| node.text().unwrap_or_default());
-    part.labels = tags.chain(field).map(str::to_owned).collect();
-    root.get("detection").into_iter().for_each(|detection| scalars(detection, &mut part.values));
-    part.values.extend(root.get("id").and_then(Node::text).map(str::to_owned));
-    Ok(Item { part, names, references })
+/// Reads the title, labels and values of a document.
+fn describe(part: &mut Part, root: &Node) {
+    root.get("title").and_then(Node::text).unwrap_or_default().clone_into(&mut part.name);
+    for (key, value) in root.members() {
+        let texts = value.items().iter().filter_map(Node::text);
+        match key.text().unwrap_or_default() {
+            "tags" => texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.add_field(name, tag)),
+            "id" | "detection" => add_values(part, value),
+            key => texts.for_each(|text| part.add_field(key, text)),
+        }
+    }
 }
 
-fn name(text: &str, node: &Node) -> Result<Name, IntakeError> {
+fn add_values(part: &mut Part, node: &Node) {
+    match &node.value {
+        Value::Null => {}
+        Value::Scalar(text, _) => part.add_value(text.trim_matches('*')),
+        Value::List(items) => items.iter().for_each(|item| add_values(part, item)),
+        Value::Map(members) => members.iter().for_each(|(_, value)| add_values(part, value)),
+    }
+}
+
+/// Finds the rules that a correlation or filter names.
+fn refer(text: &str, item: &mut Item, root: &Node) -> Result<(), Fault> {
+    item.is_filter = root.get("correlation").is_none();
+    let Some(section) = root.get("correlation").or(root.get("filter")) else { return Ok(()) };
+    let rules = section.get("rules").map_or(&[][..], Node::items);
+    if item.is_filter && rules.iter().all(|rule| rule.text().is_some_and(|rule| rule.eq_ignore_ascii_case("any"))) {
+        item.part.external = Some(External::Rules);
+        return Ok(());
+    }
+    let aliases = section.get("aliases").filter(|_| !item.is_filter).into_iter().flat_map(Node::members);
+    let aliased = aliases.flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule);
+    item.references = rules.iter().chain(aliased).map(|node| name(text, node)).collect::<Result<_, _>>()?;
+    // A condition such as `a and not b`.
+    if let Some(node) = section.get("condition").filter(|node| !item.is_filter && node.is_string()) {
+        let mut at = node.at;
+        for word in condition::words(node.text().unwrap_or_default()) {
+            let found = text.get(at..item.part.range.end).and_then(|rest| rest.find(word));
+            let start = at + found.ok_or_else(|| not_plain(node))?;
+            at = start + word.len();
+            let name = || Name { text: word.to_owned(), range: start..at };
+            item.references.extend(condition::is_operand(word).then(name));
+        }
+    }
+    Ok(())
+}
+
+fn not_plain(node: &Node) -> Fault {
+    Fault::new(node.at, "invalid Sigma rule: expected a plain name", "write it on one line, without escapes")
+}
+
+fn name(text: &str, node: &Node) -> Result<Name, Fault> {
     let written = node.text().unwrap_or_default();
     let rest = text.get(node.at..).unwrap_or_default();
     let start = node.at + usize::from(rest.starts_with(['"', '\'']));
     if written.is_empty() || text.get(start..start + written.len()) != Some(written) {
-        return Err(fault(
-            text,
-            node.at,
-            "invalid Sigma rule: expected a plain name",
-            "write it on one line, without escapes",
-        ));
+        return Err(not_plain(node));
     }
-    let compared = uuid::Uuid::try_parse(written).map_or_else(|_| written.to_owned(), |id| id.to_string());
+    let compared = lint::uuid(written).map_or_else(|| written.to_owned(), |id| id.to_string());
     Ok(Name { text: compared, range: start..start + written.len() })
 }
 
-fn scalars(node: &Node, found: &mut Vec<String>) {
-    match &node.value {
-        yaml::Value::Null => {}
-        yaml::Value::Scalar { text, .. } => found.push(text.trim_matches('*').to_owned()),
-        yaml::Value::List(items) => items.iter().for_each(|item| scalars(item, found)),
-        yaml::Value::Map(members) => members.iter().for_each(|(_, value)| scalars(value, found)),
-    }
-}
-
-/// A rule may refer to rules of its own file only: other hubs need not have the rest, and no hub may filter another's rules.
-fn resolve(text: &str, items: &mut [Item]) -> Result<(), IntakeError> {
-    let mut positions = BTreeMap::new();
-    for (position, item) in items.iter().enumerate() {
+/// A correlation needs its rules in its own file, because other hubs need not have the rest. A filter may name others.
+fn resolve(items: &mut [Item]) {
+    // `None` for a name that several rules have.
+    let mut positions = BTreeMap::<String, Option<usize>>::new();
+    let is_served = |item: &Item| !item.is_filter && item.part.external.is_none();
+    let is_served: Vec<bool> = items.iter().map(is_served).collect();
+    for (position, item) in items.iter().enumerate().filter(|(_, item)| item.part.kind == PartKind::Content) {
         for name in &item.names {
-            if positions.insert(name.text.clone(), position).is_some_and(|other| other != position) {
-                let cause = format!("two rules are called `{}`", printable(&name.text));
-                return Err(fault(text, name.range.start, cause, "give each rule its own id and name"));
+            let known = positions.entry(name.text.clone()).or_insert(Some(position));
+            *known = known.filter(|known| *known == position);
+        }
+    }
+    for (position, Item { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
+        for Name { text, range } in references.iter() {
+            match positions.get(text) {
+                Some(Some(needed)) if is_served.get(*needed) == Some(&false) => {
+                    let cause = format!("`{}` is a filter or has `|` in its condition", printable(text));
+                    part.fault.get_or_insert(invalid(range.start, &cause));
+                }
+                Some(Some(needed)) if *needed != position => part.needs.push(*needed),
+                Some(None) => {
+                    let cause = format!("two rules are called `{}`", printable(text));
+                    part.fault.get_or_insert(Fault::new(range.start, cause, "give each rule its own id and name"));
+                }
+                _ if *is_filter => part.external = Some(External::Rules),
+                _ => {
+                    let cause = format!("the rule `{}` is not among the other rules of this file", printable(text));
+                    let hint = "put both in one file, with `---` between them";
+                    part.fault.get_or_insert(Fault::new(range.start, cause, hint));
+                }
             }
         }
     }
-    for (position, item) in items.iter_mut().enumerate() {
-        for name in &item.references {
-            let Some(needed) = positions.get(&name.text).filter(|needed| **needed != position) else {
-                let cause = format!("the rule `{}` is not among the other rules of this file", printable(&name.text));
-                return Err(fault(text, name.range.start, cause, "put both in one file, with `---` between them"));
-            };
-            item.part.needs.push(*needed);
-        }
-        item.part.needs.sort_unstable();
-        item.part.needs.dedup();
-    }
-    Ok(())
 }

@@ -1,3 +1,7 @@
+mod limits;
+mod sigma_rules;
+mod signed_files;
+
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{CtiObject, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -5,7 +9,7 @@ use cresset_protocol::object::units::Units;
 
 use super::*;
 use crate::intake::{Amendment, Context, IntakeError};
-use crate::{About, Format, Formats};
+use crate::{About, Format, Formats, Parsed};
 
 const YARA: &str = r#"/* Licence: DRL 1.1
    TLP:GREEN */
@@ -47,13 +51,37 @@ correlation:
 ";
 
 fn take_in(file: &[u8], format: Option<&str>, label: Option<Tlp>) -> Result<CtiObject, IntakeError> {
+    parse(file, format, label).map(|parsed| parsed.object)
+}
+
+fn parse(file: &[u8], format: Option<&str>, label: Option<Tlp>) -> Result<Parsed, IntakeError> {
     let formats = Formats::default();
-    let imported = formats.import(file.to_vec(), About { format, title: None, file_name: Some("file") }, usize::MAX)?;
-    let document = imported.format.normalise(imported.document, &Context { secret: &[0; 32], groups: &[] })?.document;
-    let takes = imported.format.summarise(&document)?.remove(0);
+    let about = About { format, file_name: Some("file"), ..About::default() };
+    let imported = formats.import(file.to_vec(), about, usize::MAX)?;
+    Ok(imported.format.parse_one(&amended(imported.format, imported.document, label)?).unwrap())
+}
+
+fn amended(format: &dyn Format, document: Vec<u8>, label: Option<Tlp>) -> Result<Vec<u8>, IntakeError> {
+    let document = format.normalise(document, &Context { secret: &[0; 32], groups: &[] })?.document;
+    let takes = format.summarise(&document)?.remove(0);
     let amendment =
         Amendment { label: label.filter(|label| takes.takes_label(*label)), timestamp: Some(1), distribution: None };
-    Ok(imported.format.parse(&imported.format.amend(document, &[amendment])?).unwrap())
+    format.amend(document, &[amendment])
+}
+
+/// Why a file is refused, or else its warnings.
+fn complaints(text: &str) -> String {
+    match parse(text.as_bytes(), None, Some(Tlp::Green)) {
+        Ok(parsed) => parsed.warnings.iter().map(|warning| format!("{warning}\n")).collect(),
+        Err(error) => error.to_string(),
+    }
+}
+
+/// The file as other hubs get it at TLP:GREEN.
+fn shared(kind: FileKind, text: &str) -> String {
+    let object = object(text);
+    let units = object.units.iter().filter(|unit| unit.marking.tlp <= Tlp::Green && unit.marking.groups.is_none());
+    String::from_utf8(file_of(kind, &units.map(|unit| unit.into_owned()).collect())).unwrap()
 }
 
 fn object(text: &str) -> CtiObject {
@@ -143,22 +171,103 @@ fn faults_are_named_with_their_line() {
         (YARA.replace("import \"pe\"", ""), "module `pe` is not imported (line 6,"),
         (YARA.replace("import \"pe\"", "include \"x.yar\""), "other hubs do not have (line 4, column 1)"),
         (YARA.replace("any_secret", "loader"), "two rules named `loader` (line 11, column 6)"),
-        (format!("rule a {{ condition: 1{} }}", "+1".repeat(100_000)), "more than 4000 operators (line 1,"),
-        (YARA.replace('\n', "\r"), "invalid character U+000D (line 1,"),
+        (format!("rule a {{ condition: 1{} }}", "+1".repeat(100_000)), "more than 4000 operators in a row (line 1,"),
+        (YARA.replacen('\n', "\r", 1), "invalid character U+000D (line 1,"),
         (sigma("red-canary", "a\u{2028}title: b"), "invalid character U+2028 (line 10,"),
         (sigma("contains", "contians"), "unknown modifier `contians` (line 8, column 35)"),
         (sigma("selection_*", "filter_*"), "no selection matches `filter_*` (line 9,"),
         (sigma("condition: keywords", "condition: keywords and"), "incomplete (line 16,"),
         (sigma("[failed,", "[other,"), "`other` is not among the other rules of this file (line 22,"),
-        (sigma("name: failed", "title: Again"), "`title` stands twice (line 4, column 1)"),
+        (sigma("name: failed", "title: Again"), "`title` stands twice; put `---` between rules (line 4, column 1)"),
         (sigma("    condition: 1", "  condition: 1"), "invalid YAML"),
-        (sigma("[x]", "[&a x, *a]"), "aliases and tags are not supported (line 16,"),
+        (sigma("[x]", "[!run x]"), "tags are not supported (line 16,"),
         (sigma("title: Many", "level: severe\ntitle: Many"), "`level` must be one of informational"),
     ];
     for (text, expected) in cases {
-        let error = take_in(text.as_bytes(), None, None).unwrap_err().to_string();
+        let error = complaints(&text);
         assert!(error.contains(expected), "{error}, not {expected}");
     }
+}
+
+#[test]
+fn any_field_about_handling_restricts_its_rule() {
+    let restricted = |meta: &str| {
+        let text = format!("rule a {{ condition: true }}\nrule b {{ meta: {meta} condition: true }}\n");
+        labels(&object(&text))[1..].to_vec()
+    };
+    for meta in [r#"sharing = "RED""#, r#"tlp_level = "rot""#, r#"traffic_light_protocol = "red""#, "tlp = 3"] {
+        assert_eq!(restricted(meta), [Tlp::Green, Tlp::Red], "{meta}");
+    }
+    assert_eq!(restricted(r#"rule_tlp = "amber""#), [Tlp::Green, Tlp::Amber]);
+    assert_eq!(restricted(r#"author = "Red Team" classification = "Red Hat rootkit""#), [Tlp::Green; 2]);
+    assert_eq!(labels(&object(&SIGMA.replace("tags: [tlp.red]", "sharing: RED")))[2], Tlp::Red);
+}
+
+#[test]
+fn an_unclear_comment_outside_a_rule_speaks_for_the_file() {
+    let object = object(
+        "// Licence\n\nrule a { meta: note = \"do not share\" condition: true }\n// Do not share.\nrule b { condition: true }\n",
+    );
+    let speaks = object.units.iter().map(|unit| FileFormat(FileKind::Yara).speaks_for_document(&unit));
+    assert_eq!(speaks.collect::<Vec<_>>(), [false, true, false, true]);
+}
+
+#[test]
+fn an_invalid_yara_rule_fails_alone_with_those_that_need_it() {
+    let (first, last) = ("rule first { condition: true }\n", "private rule last { condition: first }\n");
+    let invalid = [
+        "rule bad { condition: $a }\n",
+        "rule bad { strings: $a = \"x condition: $a }\n",
+        "rule bad { strings: $a = { 4d 5a } condition: $a\n",
+        "rule bad strings: $a = { 4d 5a } condition: $a }\n",
+    ];
+    for bad in invalid {
+        let text = format!("{first}{bad}rule user {{ condition: bad }}\n{last}");
+        assert_eq!(shared(FileKind::Yara, &text), format!("{first}{last}"));
+        let complaints = complaints(&text);
+        assert!(
+            complaints.contains("rule `bad` stays at this hub: ") && complaints.contains("(line 2,"),
+            "{complaints}"
+        );
+        assert!(complaints.contains("rule `user` stays at this hub: it needs the invalid rule `bad`"), "{complaints}");
+        let set = set(FileKind::Yara, false, &[&text]);
+        assert!(set.ends_with(&format!("{first}// Left out: bad is invalid.\n// Left out: user is invalid.\n{last}")));
+    }
+}
+
+#[test]
+fn a_fault_that_could_restrict_other_rules_does_not_fail_alone() {
+    let rule = |name: &str| format!("rule {name} {{ condition: true }}\n");
+    let (a, b) = (rule("a"), rule("b"));
+    for text in
+        [format!("{a}TLP:RED\n{b}"), format!("{a}global rule g {{ condition: $x }}"), format!("TLP:RED\n---\n{SIGMA}")]
+    {
+        assert!(take_in(text.as_bytes(), None, Some(Tlp::Green)).is_err(), "{text}");
+    }
+    assert_eq!(shared(FileKind::Yara, &format!("{a}rule open {{ condition: true\nTLP:RED\n{b}")), a);
+}
+
+#[test]
+fn a_rule_file_is_read_however_it_was_saved() {
+    let text = |file: &[u8], kind| String::from_utf8(file_of(kind, &take_in(file, None, None).unwrap().units)).unwrap();
+    for (kind, clean) in [(FileKind::Yara, YARA), (FileKind::Sigma, SIGMA)] {
+        for saved in [clean.replace('\n', "\r"), format!("```{}\n{clean}```\n", kind.name()), format!("{clean}\u{1a}")]
+        {
+            assert_eq!(text(saved.as_bytes(), kind), clean);
+        }
+    }
+    assert_eq!(
+        text(b"// M\xfcller\nrule a { strings:\n$a = \"f\xfcr\" condition: $a }", FileKind::Yara),
+        "// Müller\nrule a { strings:\n$a = \"f\\xfcr\" condition: $a }"
+    );
+}
+
+#[test]
+fn a_rebuilt_file_keeps_its_answers() {
+    let object = object("// cresset:identifier=\"attacker\"\nrule a { condition: true }");
+    let answers = units::rebuild(FileKind::Yara, &object.units).unwrap().0.answers;
+    let rule = object.units.get(1).unwrap().uuid.unwrap().hyphenated();
+    assert_eq!(Vec::from_iter(answers), [(rule, "cresset:identifier=\"attacker\"".to_owned())]);
 }
 
 #[test]

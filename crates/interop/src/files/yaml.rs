@@ -1,39 +1,70 @@
 //! One YAML document as a tree that knows where each value stands.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use cresset_protocol::limits::NESTING_DEPTH_MAX;
+use regex::Regex;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
 
-use super::part::fault;
-use crate::intake::IntakeError;
-use crate::labels::printable;
+use super::part::{Fault, check_rule_size};
 
+/// Lines and commas of one document, which bound its values. The parser may buffer a whole `[…]` before its first event.
+const SEPARATORS_MAX: usize = 200_000;
+/// All that the aliases and templates of one file may copy, by [`Node::weight`].
+const COPIED_BYTES_MAX: usize = 32 << 20;
 const CORRECT: &str = "correct the file there; check the indentation, and quote values with `:`, `*` or `%`";
 
+#[derive(Clone)]
 pub(super) struct Node {
     /// Its offset in the file.
     pub(super) at: usize,
     pub(super) value: Value,
 }
 
+#[derive(Clone)]
 pub(super) enum Value {
     Null,
-    /// A string, number, date or Boolean. `is_plain`: without quotes.
-    Scalar {
-        text: String,
-        is_plain: bool,
-    },
+    Scalar(String, Type),
     List(Vec<Node>),
-    /// Keys are scalars, and distinct.
+    /// Keys are scalars. Of equal keys the last one counts.
     Map(Vec<(Node, Node)>),
+}
+
+/// What a scalar is in YAML 1.1, which pySigma reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Type {
+    String,
+    Number,
+    Boolean,
+    Date,
+}
+
+/// What a file may still copy. A few aliases can stand for gigabytes.
+pub(super) struct Budget(usize);
+
+impl Budget {
+    pub(super) const fn new() -> Self {
+        Self(COPIED_BYTES_MAX)
+    }
+
+    /// A copy of a node, for use at an offset.
+    pub(super) fn copy(&mut self, node: &Node, at: usize) -> Result<Node, Fault> {
+        // Once it is used up, not even weighing may take time.
+        self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.weight()) };
+        if self.0 == 0 {
+            let cause = format!("aliases and templates expand to more than {} MiB", COPIED_BYTES_MAX >> 20);
+            return Err(Fault::new(at, cause, "write the values out, or split the file"));
+        }
+        Ok(node.clone())
+    }
 }
 
 impl Node {
     /// A member of a map, unless it is null.
     pub(super) fn get(&self, key: &str) -> Option<&Self> {
-        let member = self.members().iter().find(|(name, _)| name.text() == Some(key));
+        let member = self.members().iter().rfind(|(name, _)| name.text() == Some(key));
         member.map(|(_, value)| value).filter(|node| !matches!(node.value, Value::Null))
     }
 
@@ -46,36 +77,79 @@ impl Node {
         if let Value::List(items) = &self.value { items } else { std::slice::from_ref(self) }
     }
 
-    pub(super) fn text(&self) -> Option<&str> {
-        if let Value::Scalar { text, .. } = &self.value { Some(text) } else { None }
+    /// The members of a map that count, by their keys.
+    pub(super) fn distinct_members(&self) -> BTreeMap<&str, (&Self, &Self)> {
+        self.members().iter().map(|(key, value)| (key.text().unwrap_or_default(), (key, value))).collect()
     }
 
-    /// Whether YAML reads it as a string, and not as a number or Boolean.
+    pub(super) fn text(&self) -> Option<&str> {
+        if let Value::Scalar(text, _) = &self.value { Some(text) } else { None }
+    }
+
+    pub(super) fn is(&self, wanted: Type) -> bool {
+        matches!(self.value, Value::Scalar(_, found) if found == wanted)
+    }
+
     pub(super) fn is_string(&self) -> bool {
-        let is_typed = |text: &str| {
-            let is_number = text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok();
-            is_number || ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word))
-        };
-        matches!(&self.value, Value::Scalar { text, is_plain } if !(*is_plain && is_typed(text)))
+        self.is(Type::String)
+    }
+
+    /// Adds the members of another map, also to the maps inside this one. Any other value replaces this one.
+    pub(super) fn update(&mut self, other: Self) {
+        match (&mut self.value, other.value) {
+            (Value::Map(members), Value::Map(others)) => {
+                let keys = members.iter().map(|(key, _)| key.text().unwrap_or_default().to_owned());
+                let positions: BTreeMap<String, usize> = keys.zip(0..).collect();
+                for (key, value) in others {
+                    match positions.get(key.text().unwrap_or_default()).and_then(|at| members.get_mut(*at)) {
+                        Some((_, known)) => known.update(value),
+                        None => members.push((key, value)),
+                    }
+                }
+            }
+            (_, value) => *self = Self { at: other.at, value },
+        }
+    }
+
+    /// The items of a list, or the keys and values of a map.
+    fn children(&self) -> impl Iterator<Item = &Self> {
+        let items = if let Value::List(items) = &self.value { items.as_slice() } else { &[] };
+        items.iter().chain(self.members().iter().flat_map(|(key, value)| [key, value]))
+    }
+
+    /// About the memory that it takes.
+    fn weight(&self) -> usize {
+        2 * size_of::<Self>() + self.text().map_or(0, str::len) + self.children().map(Self::weight).sum::<usize>()
+    }
+
+    fn height(&self) -> usize {
+        self.children().map(|child| child.height() + 1).max().unwrap_or(0)
     }
 }
 
 /// Parses the one document in a stretch of a file; `None` if there are only comments.
-pub(super) fn parse(text: &str, within: Range<usize>) -> Result<Option<Node>, IntakeError> {
+pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut Budget) -> Result<Option<Node>, Fault> {
+    check_rule_size(&within)?;
     let source = text.get(within.clone()).unwrap_or_default();
-    let mut reader =
-        Reader { text, parser: Parser::new_from_str(source), start: within.start, last: (0, within.start) };
+    if source.bytes().filter(|byte| b",\n".contains(byte)).count() > SEPARATORS_MAX {
+        let cause = format!("the rule has more than {SEPARATORS_MAX} lines and commas");
+        return Err(Fault::new(within.start, cause, "split the rule"));
+    }
+    let (parser, start) = (Parser::new_from_str(source), within.start);
+    let mut reader = Reader { text, parser, start, last: (0, start), anchors: BTreeMap::new(), budget };
     let mut root = None;
     loop {
         match reader.next()? {
             (Event::StreamEnd, _) => return Ok(root.filter(|root: &Node| !matches!(root.value, Value::Null))),
             (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
-            (_, at) if root.is_some() => {
-                return Err(fault(text, at, "invalid YAML: a rule must begin with `---`", CORRECT));
-            }
+            (_, at) if root.is_some() => return Err(invalid(at, "a rule must begin with `---`")),
             (event, at) => root = Some(reader.node(event, at, 0)?),
         }
     }
+}
+
+fn invalid(at: usize, cause: &str) -> Fault {
+    Fault::new(at, format!("invalid YAML: {cause}"), CORRECT)
 }
 
 struct Reader<'t> {
@@ -84,16 +158,15 @@ struct Reader<'t> {
     start: usize,
     /// The last place that was looked up, in characters and as an offset: the parser counts characters.
     last: (usize, usize),
+    anchors: BTreeMap<usize, Node>,
+    budget: &'t mut Budget,
 }
 
 impl<'t> Reader<'t> {
-    fn next(&mut self) -> Result<(Event<'t>, usize), IntakeError> {
+    fn next(&mut self) -> Result<(Event<'t>, usize), Fault> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => Ok((event, self.offset(&span.start))),
-            Some(Err(error)) => {
-                let at = self.offset(error.marker());
-                Err(fault(self.text, at, format!("invalid YAML: {}", error.info().escape_debug()), CORRECT))
-            }
+            Some(Err(error)) => Err(invalid(self.offset(error.marker()), &error.info().escape_debug().to_string())),
             None => Ok((Event::StreamEnd, self.start)),
         }
     }
@@ -109,44 +182,92 @@ impl<'t> Reader<'t> {
         offset
     }
 
-    fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<Node, IntakeError> {
-        let value = match event {
-            _ if depth > NESTING_DEPTH_MAX => {
-                return Err(fault(self.text, at, format!("nested deeper than {NESTING_DEPTH_MAX}"), CORRECT));
+    fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<Node, Fault> {
+        let too_deep = || invalid(at, &format!("nested deeper than {NESTING_DEPTH_MAX}"));
+        let (value, anchor) = match event {
+            _ if depth > NESTING_DEPTH_MAX => return Err(too_deep()),
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => (plain(text.into_owned(), at)?, anchor),
+            Event::Scalar(text, _, anchor, tag)
+                if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
+            {
+                (Value::Scalar(text.into_owned(), Type::String), anchor)
             }
-            Event::Scalar(text, ScalarStyle::Plain, _, None) if ["", "~", "null"].contains(&&*text) => Value::Null,
-            Event::Scalar(text, style, _, None) => {
-                Value::Scalar { text: text.into_owned(), is_plain: style == ScalarStyle::Plain }
+            Event::SequenceStart(anchor, None) => (Value::List(self.children(depth)?), anchor),
+            Event::MappingStart(anchor, None) => (Value::Map(self.members(depth)?), anchor),
+            Event::Alias(anchor) => {
+                let original = self.anchors.get(&anchor).ok_or_else(|| invalid(at, "an alias refers to itself"))?;
+                let copy = self.budget.copy(original, at)?;
+                return if depth + copy.height() > NESTING_DEPTH_MAX { Err(too_deep()) } else { Ok(copy) };
             }
-            Event::SequenceStart(_, None) => Value::List(self.children(depth)?),
-            Event::MappingStart(_, None) => Value::Map(self.members(depth)?),
-            // A few aliases can stand for gigabytes, and a tag can ask a careless loader to run code.
-            _ => return Err(fault(self.text, at, "YAML aliases and tags are not supported", "write the value out")),
+            // A tag can ask a careless loader to run code.
+            _ => {
+                return Err(Fault::new(
+                    at,
+                    "YAML tags are not supported",
+                    "put a value that begins with `!` in quotes",
+                ));
+            }
         };
-        Ok(Node { at, value })
+        let node = Node { at, value };
+        if anchor > 0 {
+            self.anchors.insert(anchor, self.budget.copy(&node, at)?);
+        }
+        Ok(node)
     }
 
-    fn children(&mut self, depth: usize) -> Result<Vec<Node>, IntakeError> {
+    fn children(&mut self, depth: usize) -> Result<Vec<Node>, Fault> {
         let mut children = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd | Event::MappingEnd, _) => return Ok(children),
+                (Event::SequenceEnd | Event::MappingEnd, _) => {
+                    children.shrink_to_fit();
+                    return Ok(children);
+                }
                 (event, at) => children.push(self.node(event, at, depth + 1)?),
             }
         }
     }
 
-    fn members(&mut self, depth: usize) -> Result<Vec<(Node, Node)>, IntakeError> {
-        let (mut children, mut members, mut keys) = (self.children(depth)?.into_iter(), Vec::new(), BTreeSet::new());
+    /// What `<<` merges in comes first, so that the map's own members count.
+    fn members(&mut self, depth: usize) -> Result<Vec<(Node, Node)>, Fault> {
+        let (mut children, mut merged, mut members) = (self.children(depth)?.into_iter(), Vec::new(), Vec::new());
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
-            let name =
-                key.text().ok_or_else(|| fault(self.text, key.at, "invalid YAML: a key must be a name", CORRECT))?;
-            if !keys.insert(name.to_owned()) {
-                let cause = format!("invalid YAML: `{}` stands twice", printable(name));
-                return Err(fault(self.text, key.at, cause, "keep one of the two, and put `---` between rules"));
+            match key.text().ok_or_else(|| invalid(key.at, "a key must be a name"))? {
+                "<<" if value.items().iter().all(|map| matches!(map.value, Value::Map(_))) => {
+                    merged.extend(value.items().iter().rev().flat_map(Node::members).cloned());
+                }
+                "<<" => return Err(invalid(value.at, "`<<` needs a map")),
+                _ => members.push((key, value)),
             }
-            members.push((key, value));
         }
-        Ok(members)
+        merged.append(&mut members);
+        Ok(merged)
     }
+}
+
+/// A scalar without quotes, typed as <https://yaml.org/type/> says.
+fn plain(text: String, at: usize) -> Result<Value, Fault> {
+    const WORDS: &str = "yes Yes YES no No NO true True TRUE false False FALSE on On ON off Off OFF";
+    static NUMBER_OR_DATE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        let integer = "0b[01_]+|0[0-7_]*|0x[0-9a-fA-F_]+|[1-9][0-9_]*(:[0-5]?[0-9])*";
+        let float = r"([0-9][0-9_]*\.[0-9_]*|\.[0-9][0-9_]*)([eE][-+][0-9]+)?";
+        let time = r"([Tt]| +)[0-9]{1,2}:[0-9]{2}:[0-9]{2}(\.[0-9]*)? *(Z|[-+][0-9:]+)?";
+        Regex::new(&format!("^([-+]?({integer}|{float})|[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}({time})?)$")).ok()
+    });
+    let is_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first))
+        && NUMBER_OR_DATE.as_ref().is_some_and(|pattern| pattern.is_match(&text));
+    let kind = match text.as_bytes() {
+        b"" | b"~" | b"null" | b"Null" | b"NULL" => return Ok(Value::Null),
+        b"=" => return Err(invalid(at, "`=` needs quotes")),
+        [_, _, _, _, b'-', _, _, b'-', ..] if is_typed => {
+            text.get(..10)
+                .and_then(|date| date.parse::<jiff::civil::Date>().ok())
+                .ok_or_else(|| invalid(at, "invalid date"))?;
+            Type::Date
+        }
+        _ if is_typed => Type::Number,
+        _ if text.len() <= 5 && WORDS.split(' ').any(|word| word == text) => Type::Boolean,
+        _ => Type::String,
+    };
+    Ok(Value::Scalar(text, kind))
 }

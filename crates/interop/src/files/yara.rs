@@ -1,14 +1,23 @@
 //! Lints a YARA file and cuts it into rules. `boreal-parser` checks the syntax; names are checked here, types are not.
 
+mod cut;
+mod tokens;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use boreal_parser::Params;
 use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
-use super::part::{PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_characters, fault, header_end, too_many};
-use super::yara_tokens::{Kind, Token, tokens};
+use super::part::{
+    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_rule_size, check_text, header_end, spread_faults,
+    too_many,
+};
 use crate::intake::IntakeError;
+use crate::labels::printable;
+use cut::{Extent, NESTING_MAX};
+use tokens::{Kind, Token, tokens};
 
 /// The modules that YARA-X has in every build.
 pub(super) const MODULES: [&str; 10] =
@@ -16,8 +25,10 @@ pub(super) const MODULES: [&str; 10] =
 const KEYWORDS: &str = "all and any at contains defined endswith entrypoint false filesize for icontains iendswith iequals in \
                         int16 int16be int32 int32be int8 int8be istartswith matches none not of or startswith them true uint16 \
                         uint16be uint32 uint32be uint8 uint8be";
-/// The parser nests a chain of arithmetic operators without limit, and its tree is dropped recursively.
-const OPERATORS_MAX: usize = 4_000;
+/// Groups of a regular expression, or alternatives of a hex string, inside each other.
+const PATTERN_NESTING_MAX: u8 = 30;
+/// YARA's own limit. Rule sets repeat a name for each wildcard that matches it.
+const NAME_BYTES_MAX: usize = 128;
 const CORRECT: &str = "correct the rule there; `yr check FILE` says more";
 
 /// A part of a YARA file with the places that [`RuleSet`](super::RuleSet) rewrites.
@@ -44,22 +55,40 @@ pub(super) fn is_yara(text: &str) -> bool {
     }
 }
 
-/// The parts of a file, or its first fault.
+/// Whether a text has a YARA rule somewhere.
+pub(super) fn has_rule(text: &str) -> bool {
+    let begins_rule =
+        |line: &str| line.split_whitespace().find(|word| !["private", "global"].contains(word)) == Some("rule");
+    text.contains("condition") && text.contains('{') && text.lines().any(begins_rule)
+}
+
+/// The text before and after the first rule of a text.
+pub(super) fn comments_around(text: &str) -> String {
+    let code = cut::next_item(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
+    [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
+}
+
+/// The parts of a file. A rule with a fault is among them, unless no valid one is left.
 pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
-    check_characters(text, |c| c == '\0')?;
+    check_text(text, |c| c == '\0')?;
     let comments = tokens(text, 0).take_while(|token| !token.is_code());
     let mut at = header_end(text, comments.filter(|token| token.kind == Kind::Space).map(|token| token.range()));
     let mut file = File { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
     file.items.extend((at > 0).then(|| Item { part: Part::header(0..at), ..Item::default() }));
-    loop {
-        let code = next_item(text, at);
-        let (Some(first), Some(last)) = (code.first(), code.last()) else { break };
+    while let Some(extent) = cut::next_item(text, at) {
         // A comment on the line of the closing brace is about this rule.
-        let line = tokens(text, last.range().end).take_while(|token| !token.is_code());
+        let line = tokens(text, extent.code.end).take_while(|token| !token.is_code());
         let end =
             line.filter(|token| token.kind == Kind::Space).find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1));
-        let end = end.unwrap_or(last.range().end);
-        file.add(Part { range: at..end, body: first.start..end, ..Part::default() }, &code)?;
+        let end = end.unwrap_or(extent.code.end);
+        let part = Part { range: at..end, body: extent.code.start..end, ..Part::default() };
+        file.add(part, &extent).map_err(|fault| fault.in_file(text))?;
+        if file.items.len() > PARTS_MAX {
+            return Err(too_many("rules", PARTS_MAX));
+        }
+        if file.references > REFERENCES_MAX {
+            return Err(too_many("references between rules", REFERENCES_MAX));
+        }
         at = end;
     }
     if let Some(last) = file.items.last_mut() {
@@ -68,21 +97,8 @@ pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
     file.finish()
 }
 
-/// The code of the next rule, import or include.
-fn next_item(text: &str, at: usize) -> Vec<Token<'_>> {
-    let (mut code, mut depth) = (Vec::<Token<'_>>::new(), 0usize);
-    for token in tokens(text, at).filter(Token::is_code) {
-        let is_directive = matches!(code.as_slice(), [first] if ["import", "include"].contains(&first.text));
-        code.push(token);
-        match token.text {
-            _ if is_directive => break,
-            "{" => depth += 1,
-            "}" if depth <= 1 => break,
-            "}" => depth -= 1,
-            _ => {}
-        }
-    }
-    code
+fn syntax_error(at: usize) -> Fault {
+    Fault::new(at, "invalid YARA: syntax error", CORRECT)
 }
 
 struct File<'t> {
@@ -94,82 +110,105 @@ struct File<'t> {
     references: usize,
 }
 
-impl File<'_> {
-    fn add(&mut self, mut part: Part, code: &[Token<'_>]) -> Result<(), IntakeError> {
-        if self.items.len() == PARTS_MAX {
-            return Err(too_many("rules", PARTS_MAX));
-        }
-        let start = part.body.start;
-        let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
-        let condition = keyword.and_then(|keyword| code.get(keyword + 2..code.len() - 1)).unwrap_or_default();
-        let is_operator = |token: &&Token<'_>| token.kind == Kind::Mark && "+-*\\%&|^<>~".contains(token.text);
-        if condition.iter().filter(is_operator).count() > OPERATORS_MAX {
-            let cause = format!("the condition has more than {OPERATORS_MAX} operators");
-            return Err(fault(self.text, start, cause, "split the rule"));
-        }
-        let parsed = boreal_parser::parse(self.text.get(part.body.clone()).unwrap_or_default()).map_err(|error| {
-            let diagnostic = error.to_diagnostic();
-            let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
-            fault(self.text, start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
-        })?;
-        let item = match parsed.components.as_slice() {
-            [YaraFileComponent::Rule(rule)] => self.rule(part, rule, code, condition)?,
-            [YaraFileComponent::Import(import)] => {
-                self.imports.entry(import.name.clone()).or_insert(self.items.len());
-                part.external = (!MODULES.contains(&import.name.as_str())).then(|| import.name.clone());
-                Item { part: Part { kind: PartKind::Import, name: import.name.clone(), ..part }, ..Item::default() }
-            }
-            [YaraFileComponent::Include(_)] => {
-                let hint = "publish the included files themselves, or paste their rules in";
-                return Err(fault(self.text, start, "`include` names a file that other hubs do not have", hint));
-            }
-            _ => return Err(fault(self.text, start, "invalid YARA: syntax error", CORRECT)),
+impl<'t> File<'t> {
+    /// Fails only for what is not a rule, because nobody knows which rules that is about.
+    fn add(&mut self, part: Part, extent: &Extent<'t>) -> Result<(), Fault> {
+        let Some(name) = extent.name else {
+            return match self.items.last_mut().filter(|last| last.part.fault.is_some()) {
+                _ if extent.is_directive => self.directive(part, extent),
+                // The rest of a rule that a brace ended early.
+                Some(Item { part: last, .. }) => {
+                    (last.range.end, last.body) = (part.range.end, part.range.end..part.range.end);
+                    add_literals(last, self.text, &extent.code);
+                    Ok(())
+                }
+                None => Err(syntax_error(extent.code.start)),
+            };
         };
+        let part = Part { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
+        let mut item = Item { part, name: name.range(), global: extent.global.clone(), ..Item::default() };
+        if let Err(fault) = self.rule(&mut item, extent) {
+            let part = &mut item.part;
+            (part.fault, part.external) = (Some(fault), None);
+            add_literals(part, self.text, &extent.code);
+            // Without its brace, any of its text may be meant for the rules that follow, as a comment above them is.
+            if !extent.is_closed {
+                part.body.start = part.body.end;
+            }
+        }
+        self.rules.entry(name.text.to_owned()).or_insert(self.items.len());
         self.items.push(item);
         Ok(())
     }
 
-    fn rule(
-        &mut self,
-        mut part: Part,
-        rule: &Rule,
-        code: &[Token<'_>],
-        condition: &[Token<'_>],
-    ) -> Result<Item, IntakeError> {
-        let name = part.body.start + rule.name_span.start;
-        if self.rules.contains_key(&rule.name) {
-            return Err(fault(self.text, name, format!("there are two rules named `{}`", rule.name), "rename one"));
-        }
-        self.check_patterns(rule, part.body.start, condition)?;
-        (part.name, part.identity) = (rule.name.clone(), rule.name.clone());
-        (part.labels, part.values) = (labels(rule), values(rule));
-        let mut item = Item {
-            part,
-            name: name..name + rule.name.len(),
-            global: code
-                .iter()
-                .take_while(|token| token.start < name)
-                .find(|token| token.text == "global")
-                .map(Token::range),
-            condition: condition.first().map_or(0, |first| first.start)
-                ..condition.last().map_or(0, |last| last.range().end),
-            references: Vec::new(),
+    fn parse(&self, code: &Range<usize>) -> Result<YaraFileComponent, Fault> {
+        check_rule_size(code)?;
+        // The parser counts each bracket twice.
+        let limits = Params::default()
+            .expression_recursion_limit(2 * NESTING_MAX + 2)
+            .string_recursion_limit(PATTERN_NESTING_MAX);
+        let source = self.text.get(code.clone()).unwrap_or_default();
+        let mut parsed = boreal_parser::parse_with_params(source, limits).map_err(|error| {
+            let diagnostic = error.to_diagnostic();
+            let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
+            Fault::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
+        })?;
+        parsed.components.pop().filter(|_| parsed.components.is_empty()).ok_or_else(|| syntax_error(code.start))
+    }
+
+    fn directive(&mut self, part: Part, extent: &Extent<'t>) -> Result<(), Fault> {
+        let YaraFileComponent::Import(import) = self.parse(&extent.code)? else {
+            let hint = "publish the included files themselves, or paste their rules in";
+            return Err(Fault::new(extent.code.start, "`include` names a file that other hubs do not have", hint));
         };
-        self.resolve(&mut item, condition)?;
-        self.rules.insert(rule.name.clone(), self.items.len());
-        Ok(item)
+        self.imports.entry(import.name.clone()).or_insert(self.items.len());
+        let external = (!MODULES.contains(&import.name.as_str())).then(|| External::Name(import.name.clone()));
+        let part = Part { kind: PartKind::Import, name: import.name, external, ..part };
+        self.items.push(Item { part, ..Item::default() });
+        Ok(())
+    }
+
+    fn rule(&mut self, item: &mut Item, extent: &Extent<'t>) -> Result<(), Fault> {
+        check_rule_size(&extent.code)?;
+        let code: Vec<Token<'_>> = code(self.text, &extent.code).collect();
+        // The limits hold only if the parser sees the same strings as the tokens do.
+        if let Some(open) = code.iter().find(|token| token.kind == Kind::Literal && token.text.ends_with('\n')) {
+            return Err(Fault::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
+        }
+        let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
+        let condition = keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default();
+        cut::check_condition(condition)?;
+        let YaraFileComponent::Rule(rule) = self.parse(&extent.code)? else {
+            return Err(syntax_error(extent.code.start));
+        };
+        describe(&mut item.part, &rule);
+        if rule.name.len() > NAME_BYTES_MAX {
+            let cause = format!("the rule's name has more than {NAME_BYTES_MAX} characters");
+            return Err(Fault::new(item.name.start, cause, "shorten it"));
+        }
+        if self.rules.contains_key(&rule.name) {
+            return Err(Fault::new(
+                item.name.start,
+                format!("there are two rules named `{}`", rule.name),
+                "rename one",
+            ));
+        }
+        let condition = condition.split_last().map_or(&[][..], |(_brace, condition)| condition);
+        item.condition =
+            condition.first().map_or(0, |first| first.start)..condition.last().map_or(0, |last| last.range().end);
+        Self::check_patterns(&rule, extent.code.start, condition)?;
+        self.resolve(item, condition)
     }
 
     /// Scanners refuse a rule with a string that is undefined, defined twice or never used.
-    fn check_patterns(&self, rule: &Rule, start: usize, condition: &[Token<'_>]) -> Result<(), IntakeError> {
+    fn check_patterns(rule: &Rule, start: usize, condition: &[Token<'_>]) -> Result<(), Fault> {
         let mut defined = BTreeMap::new();
         for variable in &rule.variables {
             let at = start + variable.span.start;
             if defined.insert(variable.name.as_str(), at).is_some() && !variable.name.is_empty() {
-                return Err(fault(
-                    self.text,
+                return Err(Fault::new(
                     at,
-                    format!("there are two strings named `${}`", variable.name),
+                    format!("there are two strings named `${}`", printable(&variable.name)),
                     "rename one",
                 ));
             }
@@ -186,10 +225,9 @@ impl File<'_> {
             let mut matching =
                 from.take_while(|known| prefix.map_or(*known == name, |it| known.starts_with(it))).peekable();
             if matching.peek().is_none() {
-                return Err(fault(
-                    self.text,
+                return Err(Fault::new(
                     token.start,
-                    format!("`{}` names no string of the rule", token.text),
+                    format!("`{}` names no string of the rule", printable(token.text)),
                     CORRECT,
                 ));
             }
@@ -199,21 +237,21 @@ impl File<'_> {
         }
         match unused.into_iter().find(|(name, _)| !name.starts_with('_')) {
             Some((name, at)) => {
-                Err(fault(self.text, at, format!("the condition does not use `${name}`"), "use or remove it"))
+                Err(Fault::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
             }
             None => Ok(()),
         }
     }
 
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
-    fn resolve(&mut self, item: &mut Item, condition: &[Token<'_>]) -> Result<(), IntakeError> {
+    fn resolve(&mut self, item: &mut Item, condition: &[Token<'_>]) -> Result<(), Fault> {
         let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
-        let mut locals = BTreeSet::new();
+        let (mut locals, mut modules) = (BTreeSet::new(), BTreeSet::new());
         for (at, token) in condition.iter().enumerate() {
             let name = token.text;
             // The parser takes a keyword for a name where it expects one.
             if ["and", "or"].contains(&name) && ["", "(", "and", "or", "not"].contains(&text_at(at.wrapping_sub(1))) {
-                return Err(fault(self.text, token.start, "invalid YARA: syntax error", CORRECT));
+                return Err(syntax_error(token.start));
             }
             let is_name = token.kind == Kind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
             if !is_name || text_at(at.wrapping_sub(1)) == "." || KEYWORDS.split(' ').any(|keyword| keyword == name) {
@@ -231,22 +269,24 @@ impl File<'_> {
             let rules: Vec<usize> = rules.map(|(_, position)| *position).collect();
             self.references += rules.len();
             if self.references > REFERENCES_MAX {
-                return Err(too_many("references between rules", REFERENCES_MAX));
+                break;
             }
             if let Some(import) = self.imports.get(name).filter(|_| star.is_none()) {
-                item.part.needs.push(*import);
+                if modules.insert(name) {
+                    item.part.needs.push(*import);
+                    self.references += 1;
+                }
             } else if !rules.is_empty() {
                 item.part.needs.extend(&rules);
                 item.references.push((token.start..star.unwrap_or(token).range().end, rules));
             } else if text_at(at + 1) == "." {
-                return Err(fault(
-                    self.text,
+                return Err(Fault::new(
                     token.start,
-                    format!("module `{name}` is not imported"),
+                    format!("module `{}` is not imported", printable(name)),
                     "import it above the rule",
                 ));
             } else {
-                item.part.external.get_or_insert_with(|| name.to_owned());
+                item.part.external.get_or_insert_with(|| External::Name(name.to_owned()));
             }
         }
         Ok(())
@@ -254,48 +294,55 @@ impl File<'_> {
 
     /// A global rule is part of the condition of every other rule.
     fn finish(mut self) -> Result<Vec<Item>, IntakeError> {
-        if self.rules.is_empty() {
-            return Err(IntakeError::new("it holds no YARA rule", "publish a file that has one"));
-        }
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
         let globals: Vec<usize> = globals.map(|(position, _)| position).collect();
-        if globals.len().saturating_mul(self.rules.len()) > REFERENCES_MAX {
+        if globals.len().saturating_mul(self.items.len()) > REFERENCES_MAX {
             return Err(too_many("references between rules", REFERENCES_MAX));
         }
         for item in &mut self.items {
             if item.part.kind == PartKind::Content && item.global.is_none() {
                 item.part.needs.extend(&globals);
             }
-            item.part.needs.sort_unstable();
-            item.part.needs.dedup();
         }
+        spread_faults(self.text, self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
         Ok(self.items)
     }
 }
 
-/// `tlp = "green"`, `sharing = "TLP:GREEN"` and the tag `TLP_GREEN`.
-fn labels(rule: &Rule) -> Vec<String> {
-    let begins_with_tlp = |text: &str| text.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tlp"));
-    let fields = rule.metadatas.iter().filter_map(|field| {
-        let value = match &field.value {
-            MetadataValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-            MetadataValue::Integer(_) | MetadataValue::Boolean(_) => String::new(),
-        };
-        let key = field.name.to_ascii_lowercase();
-        let is_marking = ["sharing", "classification", "marking", "distribution"].contains(&key.as_str());
-        (key == "tlp" || (is_marking && begins_with_tlp(&value))).then_some(value)
-    });
-    fields.chain(rule.tags.iter().map(|tag| tag.tag.clone()).filter(|tag| begins_with_tlp(tag))).collect()
+fn code<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
+    tokens(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
 }
 
-fn values(rule: &Rule) -> Vec<String> {
-    let texts = rule.variables.iter().filter_map(|variable| match &variable.value {
-        VariableDeclarationValue::Bytes(bytes) => Some(bytes),
-        _ => None,
-    });
-    let hashes = rule.metadatas.iter().filter_map(|field| match &field.value {
-        MetadataValue::Bytes(bytes) if bytes.iter().all(u8::is_ascii_hexdigit) => Some(bytes),
-        _ => None,
-    });
-    texts.chain(hashes).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).collect()
+/// Reads the labels and values of a rule.
+fn describe(part: &mut Part, rule: &Rule) {
+    for field in &rule.metadatas {
+        let value = match &field.value {
+            MetadataValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+            MetadataValue::Integer(number) => number.to_string(),
+            MetadataValue::Boolean(flag) => flag.to_string(),
+        };
+        part.add_field(&field.name, &value);
+        if matches!(field.value, MetadataValue::Bytes(_)) && value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            part.add_value(&value);
+        }
+    }
+    for tag in rule.tags.iter().filter(|tag| tag.tag.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tlp"))) {
+        part.add_field("tlp", &tag.tag);
+    }
+    for variable in &rule.variables {
+        if let VariableDeclarationValue::Bytes(bytes) = &variable.value {
+            part.add_value(&String::from_utf8_lossy(bytes));
+        }
+    }
+}
+
+/// The values of a rule that may not parse. If it is restricted, no wider rule may repeat them.
+fn add_literals(part: &mut Part, text: &str, within: &Range<usize>) {
+    let mut before = [Kind::Space; 2];
+    for token in code(text, within) {
+        if token.kind == Kind::Literal && before == [Kind::Pattern, Kind::Mark] {
+            part.add_value(token.text.trim_matches('"'));
+        }
+        before = [before[1], token.kind];
+    }
 }

@@ -1,34 +1,30 @@
-//! What the Sigma specification 2.0 demands of a rule, a correlation and a filter, as far as loaders depend on it.
+//! What pySigma demands of a rule, a correlation and a filter. One rule that it refuses keeps a whole set from loading.
 
 use std::collections::BTreeSet;
 
-use ipnet::IpNet;
-
-use crate::files::yaml::{Node, Value};
-use crate::labels::printable;
-
-/// An offset in the file, and what is wrong there.
-type Fault = (usize, String);
+use super::{condition, detection, invalid};
+use crate::files::part::Fault;
+use crate::files::yaml::{Node, Type, Value};
 
 const TITLE_CHARS_MAX: usize = 256;
-/// Longest condition, and most selections of one rule: each word of the one is compared with each of the other.
-const CONDITION_BYTES_MAX: usize = 16 << 10;
-const SELECTIONS_MAX: usize = 1_000;
 const LEVELS: &str = "informational low medium high critical";
 const STATUSES: &str = "stable test experimental deprecated unsupported";
 const RELATIONS: &str = "correlation derived obsolete merged renamed similar";
 const CORRELATIONS: &str =
     "event_count value_count temporal temporal_ordered value_sum value_avg value_percentile value_median";
-const STRING_MODIFIERS: &str =
-    "base64 base64offset cased cidr contains endswith expand fieldref re startswith utf16 utf16be utf16le wide windash";
-const OTHER_MODIFIERS: &str =
-    "all day dotall exists gt gte hour i ignorecase lt lte m minute month multiline neq s week year";
+const COMPARISONS: &str = "gt gte lt lte eq neq";
+
+/// What any document must be, before templates are applied.
+pub(super) fn document(root: &Node) -> Result<(), Fault> {
+    ensure(matches!(root.value, Value::Map(_)), root, "expected `title:` and the other keys of a rule")?;
+    // pySigma would silently drop the first rule.
+    match root.members().iter().filter(|(key, _)| key.text() == Some("title")).nth(1) {
+        Some((key, _)) => Err(invalid(key.at, "`title` stands twice; put `---` between rules")),
+        None => Ok(()),
+    }
+}
 
 pub(super) fn rule(root: &Node) -> Result<(), Fault> {
-    ensure(matches!(root.value, Value::Map(_)), root, "expected `title:` and the other keys of a rule")?;
-    if let Some(action) = root.get("action") {
-        return Err((action.at, "Sigma 2 has no `action`; write each rule out".to_owned()));
-    }
     metadata(root)?;
     if let Some(section) = root.get("correlation") {
         return correlation(section);
@@ -36,24 +32,27 @@ pub(super) fn rule(root: &Node) -> Result<(), Fault> {
     let source = required(root, "logsource")?;
     let is_stated = ["category", "product", "service"].iter().any(|key| source.get(key).is_some());
     ensure(is_stated, source, "`logsource` needs a `category`, `product` or `service`")?;
-    if let Some((key, _)) = source.members().iter().find(|(_, value)| !value.is_string()) {
-        return Err((key.at, "expected text".to_owned()));
+    for key in ["category", "product", "service", "definition"] {
+        source.get(key).map_or(Ok(()), |value| ensure(value.is_string(), value, &format!("`{key}` must be text")))?;
     }
-    match root.get("filter") {
-        Some(filter) => required(filter, "rules").and_then(|_| detection(filter, &["condition", "rules"])),
-        None => detection(required(root, "detection")?, &["condition"]),
-    }
+    let Some(filter) = root.get("filter") else {
+        return detection::check(required(root, "detection")?, false);
+    };
+    required(filter, "rules")?;
+    let condition = required(filter, "condition")?;
+    ensure(condition.is_string(), condition, "a filter's `condition` must be text")?;
+    detection::check(filter, true)
 }
 
-fn ensure(holds: bool, node: &Node, cause: &str) -> Result<(), Fault> {
-    if holds { Ok(()) } else { Err((node.at, cause.to_owned())) }
+pub(super) fn ensure(holds: bool, node: &Node, cause: &str) -> Result<(), Fault> {
+    if holds { Ok(()) } else { Err(invalid(node.at, cause)) }
 }
 
-fn required<'n>(node: &'n Node, key: &str) -> Result<&'n Node, Fault> {
-    node.get(key).ok_or_else(|| (node.at, format!("`{key}` is missing")))
+pub(super) fn required<'n>(node: &'n Node, key: &str) -> Result<&'n Node, Fault> {
+    node.get(key).ok_or_else(|| invalid(node.at, &format!("`{key}` is missing")))
 }
 
-fn is_among(word: &str, words: &str) -> bool {
+pub(super) fn is_among(word: &str, words: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
 
@@ -62,16 +61,30 @@ fn one_of(node: &Node, key: &str, words: &str) -> Result<(), Fault> {
     ensure(is_known, node, &format!("`{key}` must be one of {}", words.replace(' ', ", ")))
 }
 
-fn uuid(node: &Node) -> Result<(), Fault> {
-    ensure(node.text().is_some_and(|id| uuid::Uuid::try_parse(id).is_ok()), node, "`id` must be a UUID")
+/// Python takes hyphens anywhere.
+pub(super) fn uuid(text: &str) -> Option<uuid::Uuid> {
+    uuid::Uuid::try_parse(text).or_else(|_| uuid::Uuid::try_parse(&text.replace('-', ""))).ok()
+}
+
+fn id(node: &Node) -> Result<(), Fault> {
+    ensure(node.is_string() && node.text().and_then(uuid).is_some(), node, "`id` must be a UUID")
+}
+
+fn is_date(node: &Node) -> bool {
+    let text = node.text().unwrap_or_default();
+    let format = if text.len() == 10 && text.contains('-') { "%Y-%m-%d" } else { "%Y/%m/%d" };
+    node.is(Type::Date)
+        || jiff::civil::Date::strptime(format, text).is_ok_and(|date| (1000..4000).contains(&date.year()))
 }
 
 fn metadata(root: &Node) -> Result<(), Fault> {
     let title = required(root, "title")?;
-    let fits = title.text().is_some_and(|text| (1..=TITLE_CHARS_MAX).contains(&text.chars().count()));
-    ensure(fits, title, &format!("`title` must have 1 to {TITLE_CHARS_MAX} characters"))?;
-    for (key, value) in root.members().iter().filter(|(_, value)| !matches!(value.value, Value::Null)) {
-        let key = key.text().unwrap_or_default();
+    let fits = title.text().is_none_or(|text| text.chars().count() <= TITLE_CHARS_MAX);
+    ensure(fits, title, &format!("`title` has more than {TITLE_CHARS_MAX} characters"))?;
+    for (key, (_, value)) in root.distinct_members() {
+        if matches!(value.value, Value::Null) {
+            continue;
+        }
         if is_among(key, "references tags fields falsepositives scope related") {
             ensure(matches!(value.value, Value::List(_)), value, &format!("`{key}` must be a list"))?;
         }
@@ -79,21 +92,16 @@ fn metadata(root: &Node) -> Result<(), Fault> {
             "title" | "name" | "author" | "description" | "license" | "taxonomy" => {
                 ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
             }
-            "id" => uuid(value)?,
+            "id" => id(value)?,
             "level" => one_of(value, key, LEVELS)?,
             "status" => one_of(value, key, STATUSES)?,
-            "date" | "modified" => {
-                let is_date = |text: &str| {
-                    jiff::civil::Date::strptime("%Y-%m-%d", text.replace('/', "-")).is_ok_and(|date| date.year() > 999)
-                };
-                ensure(value.text().is_some_and(is_date), value, &format!("`{key}` must be YYYY-MM-DD"))?;
-            }
+            "date" | "modified" => ensure(is_date(value), value, &format!("`{key}` must be YYYY-MM-DD"))?,
             "tags" => value.items().iter().try_for_each(|tag| {
                 let has_namespace = tag.is_string() && tag.text().is_some_and(|text| text.contains('.'));
                 ensure(has_namespace, tag, "a tag needs a namespace, as in `attack.t1059` or `tlp.amber`")
             })?,
             "related" => value.items().iter().try_for_each(|related| {
-                uuid(required(related, "id")?)?;
+                id(required(related, "id")?)?;
                 one_of(required(related, "type")?, "type", RELATIONS)
             })?,
             _ => {}
@@ -105,118 +113,44 @@ fn metadata(root: &Node) -> Result<(), Fault> {
 fn correlation(section: &Node) -> Result<(), Fault> {
     let kind = required(section, "type")?;
     one_of(kind, "type", CORRELATIONS)?;
-    required(section, "rules")?;
+    let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
     let span = required(section, "timespan")?;
     let count = span.text().and_then(|text| text.strip_suffix(['s', 'm', 'h', 'd', 'w', 'M', 'y']));
-    ensure(
-        count.is_some_and(|count| count.parse::<u32>().is_ok()),
-        span,
-        "`timespan` must be like `90s`, `5m` or `1d`",
-    )?;
-    let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
-    if kind.starts_with("temporal") && section.get("condition").is_none() {
-        return Ok(());
-    }
-    let condition = required(section, "condition")?;
-    let compares = ["gt", "gte", "lt", "lte", "eq", "neq"].iter().any(|key| condition.get(key).is_some_and(is_number));
-    ensure(compares, condition, "`condition` must compare with a number, as in `gte: 10`")?;
-    if kind.starts_with("value") { required(condition, "field").map(drop) } else { Ok(()) }
-}
-
-fn is_number(node: &Node) -> bool {
-    !node.is_string() && node.text().is_some_and(|text| text.parse::<f64>().is_ok())
-}
-
-/// The selections of a section, which are all members but the `reserved` ones, and its condition.
-fn detection(section: &Node, reserved: &[&str]) -> Result<(), Fault> {
-    let mut names = BTreeSet::new();
-    for (key, value) in section.members() {
-        let name = key.text().unwrap_or_default();
-        if !reserved.contains(&name) {
-            names.insert(name);
-            ensure(names.len() <= SELECTIONS_MAX, key, &format!("it has more than {SELECTIONS_MAX} selections"))?;
-            ensure(!value.items().is_empty() && !matches!(value.value, Value::Null), key, "the selection is empty")?;
-            selection(value)?;
-        }
-    }
-    let conditions = required(section, "condition")?;
-    let bytes: usize = conditions.items().iter().filter_map(Node::text).map(str::len).sum();
-    let cause = format!("`condition` must have 1 to {CONDITION_BYTES_MAX} bytes");
-    ensure((1..=CONDITION_BYTES_MAX).contains(&bytes), conditions, &cause)?;
-    conditions
-        .items()
-        .iter()
-        .try_for_each(|node| condition(node.text().unwrap_or_default(), &names).map_err(|cause| (node.at, cause)))
-}
-
-fn selection(node: &Node) -> Result<(), Fault> {
-    match &node.value {
-        Value::List(items) => items.iter().try_for_each(selection),
-        Value::Map(fields) if fields.is_empty() => Err((node.at, "the selection is empty".to_owned())),
-        Value::Map(fields) => fields.iter().try_for_each(|(key, values)| field(key, values)),
-        Value::Null | Value::Scalar { .. } => Ok(()),
-    }
-}
-
-fn field(key: &Node, values: &Node) -> Result<(), Fault> {
-    let each = |is_valid: &dyn Fn(&Node) -> bool, cause: &str| {
-        values.items().iter().try_for_each(|value| ensure(is_valid(value), value, cause))
+    let is_span = count.is_some_and(|count| count.trim().parse::<u32>().is_ok());
+    ensure(is_span, span, "`timespan` must be like `90s`, `5m` or `1d`")?;
+    let optional = |key: &str, is_valid: fn(&Node) -> bool, shape: &str| {
+        section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
     };
-    each(&|value| matches!(value.value, Value::Null | Value::Scalar { .. }), "expected a value or a list of values")?;
-    let modifiers: BTreeSet<&str> = key.text().unwrap_or_default().split('|').skip(1).collect();
-    for modifier in modifiers {
-        if is_among(modifier, STRING_MODIFIERS) {
-            each(&Node::is_string, &format!("`{modifier}` needs text; put the value in quotes"))?;
-        } else {
-            ensure(is_among(modifier, OTHER_MODIFIERS), key, &format!("unknown modifier `{}`", printable(modifier)))?;
-        }
-        match modifier {
-            "gt" | "gte" | "lt" | "lte" => each(&is_number, &format!("`{modifier}` needs a number"))?,
-            "cidr" => {
-                each(&|value| value.text().is_some_and(is_network), "`cidr` needs a network, as in `192.0.2.0/24`")?
-            }
-            _ => {}
-        }
+    optional("generate", |node| node.is(Type::Boolean), "true or false")?;
+    optional("group-by", |node| node.is_string() || matches!(node.value, Value::List(_)), "a list of fields")?;
+    let is_maps = |node: &Node| {
+        std::iter::once(node).chain(node.members().iter().map(|(_, it)| it)).all(|it| matches!(it.value, Value::Map(_)))
+    };
+    optional("aliases", is_maps, "a map of rules and fields for each alias")?;
+    match section.get("condition") {
+        None if kind.starts_with("temporal") => Ok(()),
+        Some(node) if kind.starts_with("temporal") && node.is_string() => expression(node, section.get("rules")),
+        _ => required(section, "rules").and_then(|_| threshold(required(section, "condition")?, &kind)),
     }
-    Ok(())
 }
 
-fn is_network(text: &str) -> bool {
-    text.parse::<IpNet>()
-        .map_or_else(|_| text.parse::<std::net::IpAddr>().is_ok(), |network| network == network.trunc())
+/// A condition such as `a and not b`, which must name the same rules as `rules` does.
+fn expression(node: &Node, rules: Option<&Node>) -> Result<(), Fault> {
+    let text = node.text().unwrap_or_default();
+    let named: BTreeSet<&str> = condition::words(text).filter(|word| condition::is_operand(word)).collect();
+    let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
+    ensure(named.iter().all(is_plain), node, "`condition` must refer to rules by their `name`")?;
+    condition::check(text, &named).map_err(|cause| invalid(node.at, &cause))?;
+    let listed: BTreeSet<&str> = rules.into_iter().flat_map(Node::items).filter_map(Node::text).collect();
+    ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")
 }
 
-/// Checks the grammar of a condition, and that it names only selections that exist.
-fn condition(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
-    let spaced = text.replace('(', " ( ").replace(')', " ) ");
-    let (mut words, mut depth, mut wants_operand) = (spaced.split_whitespace().peekable(), 0usize, true);
-    while let Some(word) = words.next() {
-        match (wants_operand, word) {
-            (_, "|") => return Err("Sigma 2 has no `|` in a condition; write a correlation rule".to_owned()),
-            (true, "not") => {}
-            (true, "(") => depth += 1,
-            (true, "1" | "any" | "all") if words.next_if_eq(&"of").is_some() => {
-                let pattern = words.next().unwrap_or_default();
-                if !names.iter().any(|name| pattern == "them" || is_match(pattern, name)) {
-                    return Err(format!("no selection matches `{}`", printable(pattern)));
-                }
-                wants_operand = false;
-            }
-            (true, name) if names.contains(name) => wants_operand = false,
-            (true, name) => return Err(format!("the condition names `{}`, which is not a selection", printable(name))),
-            (false, "and" | "or") => wants_operand = true,
-            (false, ")") if depth > 0 => depth -= 1,
-            (false, other) => return Err(format!("unexpected `{}` in the condition", printable(other))),
-        }
-    }
-    if wants_operand || depth > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
-}
-
-/// Whether a name fits a pattern in which `*` stands for anything.
-fn is_match(pattern: &str, name: &str) -> bool {
-    let mut pieces = pattern.split('*');
-    let rest = name.strip_prefix(pieces.next().unwrap_or_default());
-    let Some(last) = pieces.next_back() else { return rest == Some("") };
-    let rest = rest.and_then(|rest| pieces.try_fold(rest, |rest, piece| Some(rest.split_once(piece)?.1)));
-    rest.is_some_and(|rest| rest.ends_with(last))
+fn threshold(node: &Node, kind: &str) -> Result<(), Fault> {
+    let members = node.distinct_members();
+    let others = members.iter().filter(|(key, _)| !is_among(key, "field percentile")).collect::<Vec<_>>();
+    let is_count = |count: &Node| count.is(Type::Number) || count.text().is_some_and(|it| it.parse::<i64>().is_ok());
+    let compares = matches!(others.as_slice(), [(key, (_, count))] if is_among(key, COMPARISONS) && is_count(count));
+    ensure(compares, node, "`condition` must make one comparison with a number, as in `gte: 10`")?;
+    members.get("percentile").map_or(Ok(()), |(_, it)| ensure(is_count(it), it, "`percentile` must be a number"))?;
+    if kind.starts_with("value") { required(node, "field").map(drop) } else { Ok(()) }
 }

@@ -1,0 +1,69 @@
+//! What a file that travels unchanged says about its handling.
+
+use cresset_protocol::object::marking::Tlp;
+
+use crate::extract::{self, Place, Unread};
+use crate::signs::{self, Signs};
+
+const DELIMITERS: [char; 4] = ['\t', '|', ';', ','];
+/// Columns of a table that are read, and the longest heading of one.
+const COLUMNS_MAX: usize = 256;
+const HEADING_BYTES_MAX: usize = 60;
+
+/// The signs in a file, and why some of it could not be read. Unclear signs in its running text are left out, because the hub
+/// reads that of every unit; those that only the file's structure or encoding shows are not.
+pub(super) fn inspect(file: &[u8], is_text: bool) -> (Signs, Option<Unread>) {
+    let (extracted, mut all) = (extract::read(file), Signs::default());
+    for (position, piece) in extracted.pieces.iter().enumerate() {
+        all = all.and(match &piece.place {
+            // Microsoft Purview's sensitivity label.
+            Place::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
+                signs::in_field("classification", &piece.text)
+            }
+            Place::Property(name) => clear(signs::in_field(name, &piece.text)),
+            Place::Margin => piece.text.lines().map(signs::in_cell).map(clear).fold(Signs::default(), Signs::and),
+            Place::Body if is_text && position > 0 => signs::in_text(&piece.text).and(in_tables(&piece.text)),
+            Place::Body | Place::Comment => clear(signs::in_text(&piece.text)).and(in_tables(&piece.text)),
+        });
+    }
+    // Whose data a victim's column holds takes a person to say, whatever the label.
+    let suspected = all.suspected.max(all.victim.then_some(Tlp::Red));
+    (Signs { suspected, ..all }, extracted.unread)
+}
+
+fn clear(signs: Signs) -> Signs {
+    Signs { suspected: None, victim: false, ..signs }
+}
+
+/// The signs that a cell gives because of the heading above it or the cell before it.
+fn in_tables(text: &str) -> Signs {
+    // The delimiter and headings of the table so far. Only headings that mean something are kept.
+    let (mut all, mut table) = (Signs::default(), None::<(char, Vec<Option<&str>>)>);
+    for line in text.lines().filter(|line| line.contains(char::is_alphanumeric)) {
+        let cells = |delimiter: char| line.split(delimiter).take(COLUMNS_MAX).map(|cell| cell.trim_matches([' ', '"']));
+        // Only spreadsheets leave out the last cells of a row.
+        table.take_if(|(delimiter, headings)| match cells(*delimiter).count() {
+            count if *delimiter == '\t' => count == 1,
+            count => count < headings.len(),
+        });
+        if let Some((delimiter, headings)) = &table {
+            let known = headings.iter().zip(cells(*delimiter)).filter_map(|(heading, cell)| heading.zip(Some(cell)));
+            all = known.fold(all, |all, (heading, cell)| all.and(signs::in_field(heading, cell)));
+        }
+        let Some(delimiter) = DELIMITERS.into_iter().find(|delimiter| line.contains(*delimiter)) else { continue };
+        let is_heading = |cell: &&str| {
+            cell.len() <= HEADING_BYTES_MAX
+                && cell.starts_with(char::is_alphabetic)
+                && signs::field_kind(cell).is_some()
+        };
+        let headings: Vec<Option<&str>> = cells(delimiter).map(|cell| Some(cell).filter(is_heading)).collect();
+        let pairs = headings.iter().zip(cells(delimiter).skip(1)).filter_map(|(name, value)| name.zip(Some(value)));
+        let beside = pairs.fold(Signs::default(), |all, (name, value)| all.and(clear(signs::in_field(name, value))));
+        all = all.and(beside);
+        let is_header = cells(delimiter).all(|cell| cell.len() <= HEADING_BYTES_MAX && !cell.ends_with('.'));
+        if table.is_none() && is_header && beside.is_empty() && headings.iter().any(Option::is_some) {
+            table = Some((delimiter, headings));
+        }
+    }
+    all
+}

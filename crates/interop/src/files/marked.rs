@@ -1,0 +1,177 @@
+//! What a wrapped file and each of its parts state about handling.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use cresset_protocol::object::marking::{HeldReason, Marking, MarkingError, Pap, Tlp};
+
+use super::document::{Document, FileKind};
+use super::inspect::inspect;
+use super::part::{External, Part, PartKind, users};
+use super::{sigma, yara};
+use crate::format::Warning;
+use crate::intake::IntakeError;
+use crate::labels::{Label, Reading, Stated, printable};
+use crate::signs::{self, Signs};
+
+/// Invalid rules of one file that are named one by one.
+const FAULTS_LISTED_MAX: usize = 20;
+
+/// A file, cut and with what each part states about handling.
+pub(super) struct Marked {
+    pub(super) parts: Vec<Part>,
+    pub(super) container: Stated,
+    /// Of each part.
+    pub(super) stated: Vec<Stated>,
+    /// A signed file waits for a person: it cannot be read, or its structure has an unclear sign.
+    pub(super) has_question: bool,
+    pub(super) warnings: Vec<Warning>,
+}
+
+/// Lints a file and cuts it.
+pub(super) fn parts(document: &Document) -> Result<Vec<Part>, IntakeError> {
+    let text = document.text.as_deref().unwrap_or_default();
+    Ok(match document.kind {
+        FileKind::Sigma => sigma::read(text)?.into_iter().map(|item| item.part).collect(),
+        FileKind::Yara => yara::read(text)?.into_iter().map(|item| item.part).collect(),
+        FileKind::File => vec![Part { range: 0..text.len(), body: 0..text.len(), ..Part::default() }],
+    })
+}
+
+impl Marked {
+    /// Lints a file and reads its labels.
+    pub(super) fn of(document: &Document) -> Result<Self, IntakeError> {
+        let floor = document.title.as_deref().and_then(|title| signs::in_text(title).tlp);
+        let (parts, container) = (parts(document)?, Stated { floor, ..Stated::default() });
+        let mut marked = Self { parts, container, stated: Vec::new(), has_question: false, warnings: Vec::new() };
+        if let Some(label) = &document.tlp {
+            let mut reading = Reading::new("file", &mut marked.warnings);
+            reading.label(signs::colour(label).map_or(Label::Held(HeldReason::UnknownLabel), Label::Tlp), label);
+            marked.container = marked.container.and(&reading.finish());
+        }
+        match (&document.text, document.kind) {
+            (Some(text), FileKind::Sigma | FileKind::Yara) => marked.read_rules(text),
+            _ => marked.read_signed_file(document),
+        }
+        marked.restrict_by_needs();
+        marked.mark_container();
+        Ok(marked)
+    }
+
+    /// The marking of the file, or of something in it that states more.
+    pub(super) fn marking(&self, stated: &Stated) -> Result<Marking, MarkingError> {
+        let held = self.has_question.then_some(HeldReason::UnknownLabel);
+        stated.and(&self.container).and(&Stated { held, ..Stated::default() }).marking()
+    }
+
+    fn read_signed_file(&mut self, document: &Document) {
+        let (found, unread) = inspect(&document.file().unwrap_or_default(), document.text.is_some());
+        self.stated.push(read("file", &mut self.warnings, restricting(found)));
+        let is_accepted = document.not_inspected || document.reviewed;
+        let is_unclear = !document.reviewed && found.holds(level(&self.container));
+        self.warnings.extend(unread.map(|reason| Warning::NotInspected { reason, is_accepted }));
+        self.warnings.extend(is_unclear.then_some(Warning::UnclearSignInFile));
+        self.has_question = is_unclear || (unread.is_some() && !is_accepted);
+    }
+
+    fn read_rules(&mut self, text: &str) {
+        let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
+        // A restriction in a comment between rules counts for all that follow, and one after the last rule for all, unless a
+        // rule has its own label.
+        let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
+        let mut section = read("file", &mut self.warnings, restricting(footer));
+        for part in &self.parts {
+            let is_header = part.kind == PartKind::Header;
+            let start = if is_header { part.range.end } else { part.body.start };
+            let above = signs_in(part.range.start..start);
+            let place = if is_header { "file".to_owned() } else { format!("rule `{}`", printable(&part.name)) };
+            let found = part.signs.and(above).and(restricting(signs_in(start..part.range.end)));
+            let mut own = read(&place, &mut self.warnings, found);
+            if let Some(label) = part.unreadable_label.clone() {
+                own = own.and(&Stated::held());
+                self.warnings.push(Warning::HeldLabel { label, place });
+            }
+            // Comments above an import are about the file.
+            if found.is_about_document || (part.kind != PartKind::Content && self.stated.len() < 2) {
+                self.container = self.container.and(&own);
+            }
+            section = section.and(&read("file", &mut Vec::new(), restricting(above)));
+            let own = if part.signs.label.is_some() { own } else { own.and(&section) };
+            self.stated.push(if part.fault.is_some() { own.own_organisation_only() } else { own });
+        }
+        self.report_rules(text);
+    }
+
+    /// Names the rules that stay at this hub, and those that rule sets leave out.
+    fn report_rules(&mut self, text: &str) {
+        let mut faults = self.parts.iter().filter_map(|part| Some((printable(&part.name), part.fault.as_ref()?)));
+        for (rule, fault) in faults.by_ref().take(FAULTS_LISTED_MAX) {
+            self.warnings.push(Warning::InvalidRule { rule, fault: fault.in_file(text) });
+        }
+        self.warnings.extend(Some(faults.count()).filter(|more| *more > 0).map(Warning::MoreInvalidRules));
+        for part in self.parts.iter().filter(|part| part.kind == PartKind::Content && part.fault.is_none()) {
+            let rule = || printable(&part.name);
+            self.warnings.extend(part.external.as_ref().map(|external| match external {
+                External::Name(name) => Warning::ExternalVariable { rule: rule(), name: printable(name) },
+                External::Aggregation => Warning::SigmaAggregation { rule: rule() },
+                External::Rules => Warning::FilterOfOtherFiles { rule: rule() },
+            }));
+        }
+    }
+
+    /// A rule is as restricted as each rule that it needs, directly or not.
+    fn restrict_by_needs(&mut self) {
+        let users = users(self.parts.iter());
+        let mut changed: BTreeSet<usize> = (0..self.parts.len()).collect();
+        while let Some(position) = changed.pop_first() {
+            let Some(needed) = self.stated.get(position) else { continue };
+            // Only restrictions pass on: a rule without a label does not get one from the rules that it uses.
+            let limits = Stated { tlp: None, floor: needed.tlp.max(needed.floor), ..needed.clone() };
+            for user in users.get(position).into_iter().flatten() {
+                let Some(stated) = self.stated.get_mut(*user) else { continue };
+                let before = (stated.floor, stated.marking().ok());
+                *stated = stated.and(&limits);
+                changed.extend(((stated.floor, stated.marking().ok()) != before).then_some(*user));
+            }
+        }
+    }
+
+    /// The file is as restricted as its widest valid rule, and labelled if all of them are.
+    fn mark_container(&mut self) {
+        let is_rule = |part: &Part| part.kind == PartKind::Content && part.fault.is_none();
+        let rules = || self.parts.iter().zip(&self.stated).filter(|(part, _)| is_rule(part)).map(|(_, stated)| stated);
+        let widest = Stated {
+            tlp: rules().map(|rule| rule.tlp.and(level(rule))).min().flatten().filter(|_| self.container.tlp.is_none()),
+            floor: rules().map(level).min().flatten(),
+            held: rules().map(|rule| rule.held).min().flatten(),
+            ..Stated::default()
+        };
+        self.container = self.container.and(&widest);
+    }
+}
+
+/// The strictest colour that is stated.
+pub(super) fn level(stated: &Stated) -> Option<Tlp> {
+    stated.held.map(|_| Tlp::Red).max(stated.tlp).max(stated.floor)
+}
+
+/// Whether the comments around a rule have a sign that only a person can read, and that may be about other rules too.
+pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
+    let comments = match kind {
+        FileKind::Sigma => text.split_inclusive('\n').filter(|line| line.starts_with('#')).collect(),
+        FileKind::Yara => yara::comments_around(text),
+        FileKind::File => String::new(),
+    };
+    signs::in_text(&comments).holds(Some(Tlp::Green))
+}
+
+/// The signs of a text that can restrict an element, but not label it.
+fn restricting(found: Signs) -> Signs {
+    Signs { label: None, pap: found.pap.filter(|pap| *pap > Pap::Green), ..found }
+}
+
+fn read(place: &str, warnings: &mut Vec<Warning>, found: Signs) -> Stated {
+    let mut reading = Reading::new(place, warnings);
+    found.labels().into_iter().for_each(|label| reading.label(label, found.tlp.map_or("", Tlp::label)));
+    reading.finish()
+}

@@ -1,0 +1,49 @@
+//! From a rule file as an editor or a chat saved it to the text that its tools load.
+
+use super::document::FileKind;
+use super::{sigma, yara};
+use crate::extract::windows_1252;
+
+/// UTF-8 without a Markdown code fence, and with line ends that tools agree about. A file that is like that stays as it is.
+pub(super) fn rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
+    let text = String::from_utf8(bytes).unwrap_or_else(|error| {
+        error.as_bytes().split_inclusive(|byte| b"\r\n".contains(byte)).map(|line| decode_line(kind, line)).collect()
+    });
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
+    // DOS ends a file with Ctrl-Z.
+    match without_fence(&text).trim_end_matches('\u{1a}') {
+        inner if inner.len() < text.len() => inner.to_owned(),
+        _ => text,
+    }
+}
+
+/// A line that is not UTF-8 is Windows-1252. YARA searches for the bytes of a string, so those are kept, as escapes.
+fn decode_line(kind: FileKind, line: &[u8]) -> String {
+    match std::str::from_utf8(line) {
+        Ok(line) => line.to_owned(),
+        Err(_) if kind == FileKind::Yara && line.contains(&b'$') => {
+            let escape = |byte: &u8| if byte.is_ascii() { char::from(*byte).into() } else { format!("\\x{byte:02x}") };
+            line.iter().map(escape).collect()
+        }
+        Err(_) => windows_1252(line).into_owned(),
+    }
+}
+
+pub(super) fn without_fence(text: &str) -> &str {
+    let fenced = text.trim().strip_prefix("```").and_then(|rest| rest.strip_suffix("```")?.split_once('\n'));
+    // Any other word after the fence could be a label.
+    let is_language = |word: &str| ["", "sigma", "yaml", "yml", "yar", "yara"].contains(&&*word.trim().to_lowercase());
+    fenced.filter(|(language, _)| is_language(language)).map_or(text, |(_, inner)| inner)
+}
+
+/// The kind of rules that a text is probably meant to hold, although no format recognises it.
+pub(crate) fn intended_kind(text: &[u8], file_name: Option<&str>) -> Option<FileKind> {
+    let (text, name) = (String::from_utf8_lossy(text), file_name.unwrap_or_default().to_lowercase());
+    match name.rsplit('.').next() {
+        _ if text.contains('\0') => None,
+        Some("yar" | "yara") => Some(FileKind::Yara),
+        Some("yml" | "yaml") => Some(FileKind::Sigma),
+        _ if yara::has_rule(&text) => Some(FileKind::Yara),
+        _ => sigma::has_rule(&text).then_some(FileKind::Sigma),
+    }
+}

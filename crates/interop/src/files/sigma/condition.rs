@@ -1,0 +1,73 @@
+//! The grammar of a Sigma condition.
+
+use std::collections::BTreeSet;
+
+use crate::labels::printable;
+
+/// All conditions of one rule.
+pub(super) const BYTES_MAX: usize = 16 << 10;
+/// Brackets inside each other, and `not` in a row. pySigma's parser is recursive.
+const NESTING_MAX: usize = 16;
+/// Patterns such as `1 of selection_*` in one rule: each is compared with every selection.
+pub(super) const PATTERNS_MAX: usize = 100;
+
+/// Words and brackets.
+pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
+    let pieces = text.split_whitespace().flat_map(|word| word.split_inclusive(['(', ')']));
+    let apart = pieces.map(|piece| piece.split_at(piece.trim_end_matches(['(', ')']).len()));
+    apart.flat_map(|(word, bracket)| [word, bracket]).filter(|word| !word.is_empty())
+}
+
+pub(super) fn is_operand(word: &str) -> bool {
+    !["(", ")", "and", "or", "not"].contains(&word)
+}
+
+/// Checks the grammar of a condition, and that it names only selections that exist.
+pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    let consists_of = |word: &str, marks: &str| word.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c));
+    let (mut words, mut depth, mut negations, mut wants_operand) = (words(text).peekable(), 0usize, 0usize, true);
+    while let Some(word) = words.next() {
+        negations = if word == "not" { negations + 1 } else { 0 };
+        match (wants_operand, word) {
+            _ if depth + negations > NESTING_MAX => {
+                return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
+            }
+            (true, "not") => {}
+            (true, "(") => depth += 1,
+            (true, "1" | "any" | "all") if words.next_if_eq(&"of").is_some() => {
+                let pattern = words.next().unwrap_or_default();
+                if !consists_of(pattern, "_*") {
+                    return Err(format!(
+                        "the pattern `{}` may have only letters, digits, `_` and `*`",
+                        printable(pattern)
+                    ));
+                }
+                let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
+                if !visible.any(|name| pattern == "them" || is_match(pattern, name)) {
+                    return Err(format!("no selection matches `{}`", printable(pattern)));
+                }
+                wants_operand = false;
+            }
+            (true, name) if !names.contains(name) => {
+                return Err(format!("the condition names `{}`, which is not a selection", printable(name)));
+            }
+            (true, name) if !consists_of(name, "_-") => {
+                return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", printable(name)));
+            }
+            (true, _) => wants_operand = false,
+            (false, "and" | "or") => wants_operand = true,
+            (false, ")") if depth > 0 => depth -= 1,
+            (false, other) => return Err(format!("unexpected `{}` in the condition", printable(other))),
+        }
+    }
+    if wants_operand || depth > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
+}
+
+/// Whether a name fits a pattern in which `*` stands for anything.
+fn is_match(pattern: &str, name: &str) -> bool {
+    let mut pieces = pattern.split('*');
+    let rest = name.strip_prefix(pieces.next().unwrap_or_default());
+    let Some(last) = pieces.next_back() else { return rest == Some("") };
+    let rest = rest.and_then(|rest| pieces.try_fold(rest, |rest, piece| Some(rest.split_once(piece)?.1)));
+    rest.is_some_and(|rest| rest.ends_with(last))
+}

@@ -1,0 +1,120 @@
+//! Where a YARA rule ends, and whether it is within the limits. Both are decided on tokens, before the parser runs.
+
+use std::ops::Range;
+
+use super::tokens::{Kind, Token, tokens};
+use crate::files::part::Fault;
+
+/// Operators that one operand can be under. The parser builds such a chain in a loop, but its tree is dropped recursively.
+const CHAIN_MAX: usize = 4_000;
+/// Brackets inside each other.
+pub(super) const NESTING_MAX: u8 = 24;
+/// Ranges inside each other. The parser reads each twice, so its time doubles with every level.
+const RANGES_MAX: usize = 3;
+/// How words end that the parser can take for an operator. It needs no space in `1contains` or `/a/startswith`.
+const OPERATOR_ENDINGS: [&str; 10] =
+    ["not", "defined", "ontains", "with", "equals", "matches", "at", "in", "of", "for"];
+
+/// The code of a rule, of a directive, or of something else.
+pub(super) struct Extent<'t> {
+    pub(super) code: Range<usize>,
+    /// What follows the keyword `rule`.
+    pub(super) name: Option<Token<'t>>,
+    pub(super) global: Option<Range<usize>>,
+    pub(super) is_directive: bool,
+    /// Whether it ends with its own brace, and not because the next rule begins.
+    pub(super) is_closed: bool,
+}
+
+pub(super) fn next_item(text: &str, at: usize) -> Option<Extent<'_>> {
+    let mut code = tokens(text, at).filter(Token::is_code);
+    let first = code.clone().next()?;
+    let mut extent = Extent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
+    if ["import", "include"].contains(&first.text) {
+        let end = code.nth(1).unwrap_or(first).range().end;
+        return Some(Extent { code: first.start..end, is_directive: true, ..extent });
+    }
+    let (mut depth, mut has_begun) = (0usize, false);
+    while let Some(token) = code.next() {
+        match token.text {
+            "global" if !has_begun => extent.global = Some(token.range()),
+            "rule" if !has_begun => extent.name = code.clone().next(),
+            "rule" if begins_rule(code.clone()) => break,
+            "{" => depth += 1,
+            "}" if depth <= 1 => return Some(Extent { code: first.start..token.range().end, ..extent }),
+            "}" => depth -= 1,
+            _ => {}
+        }
+        // These may belong to the next rule.
+        if !["private", "global"].contains(&token.text) {
+            (extent.code.end, has_begun) = (token.range().end, true);
+        }
+    }
+    Some(Extent { is_closed: false, ..extent })
+}
+
+/// Whether the code after a word `rule` is a name, and then tags or a body.
+fn begins_rule<'t>(mut code: impl Iterator<Item = Token<'t>>) -> bool {
+    code.next().is_some_and(|name| name.kind == Kind::Word)
+        && code.next().is_some_and(|it| ["{", ":"].contains(&it.text))
+}
+
+/// An open bracket.
+#[derive(Default)]
+struct Level {
+    is_range: bool,
+    /// Of the current operand of `and`, `or` or a comma: its operators, and its deepest bracket.
+    operators: usize,
+    inner: usize,
+    /// Of the operands before it.
+    deepest: usize,
+}
+
+impl Level {
+    fn depth(&self) -> usize {
+        self.deepest.max(self.operators + self.inner)
+    }
+}
+
+/// Bounds the depth of the tree that the parser would build for a condition.
+pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), Fault> {
+    let (mut outer, mut level, mut previous) = (Vec::<Level>::new(), Level::default(), None::<&Token<'_>>);
+    for token in condition {
+        let refuse = |cause: String| Err(Fault::new(token.start, cause, "split the rule"));
+        match token.text {
+            "(" | "[" => {
+                let is_range = previous.is_some_and(|word| word.text == "in");
+                outer.push(std::mem::replace(&mut level, Level { is_range, ..Level::default() }));
+                if outer.len() > usize::from(NESTING_MAX) {
+                    return refuse(format!("the condition has more than {NESTING_MAX} nested brackets"));
+                }
+                if is_range && outer.iter().filter(|level| level.is_range).count() >= RANGES_MAX {
+                    return refuse(format!("the condition has more than {RANGES_MAX} nested ranges"));
+                }
+            }
+            ")" | "]" => {
+                let depth = level.depth() + 1;
+                level = outer.pop().unwrap_or(level);
+                level.inner = level.inner.max(depth);
+            }
+            // After an operator, the parser takes `and` and `or` for names.
+            "and" | "or" | "," if token.text == "," || previous.is_some_and(ends_operand) => {
+                level = Level { is_range: level.is_range, deepest: level.depth(), ..Level::default() };
+            }
+            _ => level.operators += usize::from(!ends_operand(token) && token.text != "."),
+        }
+        if level.depth() > CHAIN_MAX {
+            return refuse(format!("the condition has more than {CHAIN_MAX} operators in a row"));
+        }
+        previous = Some(token);
+    }
+    Ok(())
+}
+
+fn ends_operand(token: &Token<'_>) -> bool {
+    match token.kind {
+        Kind::Mark => [")", "]"].contains(&token.text),
+        Kind::Word => !OPERATOR_ENDINGS.iter().any(|ending| token.text.ends_with(ending)),
+        _ => true,
+    }
+}
