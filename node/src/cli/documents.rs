@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_hub::publish::file::import;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
+use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
 use cresset_interop::{About, Formats, Imported, intake, misp};
 
@@ -23,6 +24,9 @@ pub(crate) struct FileOptions {
     /// Title of a list, a rule file or a signed file [default: its file name].
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
+    /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
+    #[arg(long, requires = "format")]
+    pub(crate) not_inspected: bool,
 }
 
 /// Checked files, those of one format together.
@@ -72,7 +76,7 @@ impl Documents {
         let (mut total, mut has_misp, mut has_other) = (0, false, false);
         for path in files {
             let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
-            let checked = import(&all.formats, file, about(&all.options, &path)).and_then(|imported| {
+            let checked = all.import(file, &path).and_then(|imported| {
                 *if imported.name == "misp" { &mut has_misp } else { &mut has_other } = true;
                 checked(&path, imported)
             });
@@ -96,6 +100,14 @@ impl Documents {
         }
         all.files.sort_by_key(|document| document.media_type);
         Ok(all)
+    }
+
+    fn import(&self, file: Vec<u8>, path: &Path) -> Result<Imported<'_>, IntakeError> {
+        let mut imported = import(&self.formats, file, about(&self.options, path))?;
+        if self.options.not_inspected {
+            imported.document = accept_uninspected(&imported.document)?;
+        }
+        Ok(imported)
     }
 
     /// All files as the one request that a plan covers.
@@ -150,8 +162,7 @@ impl Documents {
             match &document.text {
                 Some(text) => body.extend(text),
                 None => {
-                    let imported =
-                        import(&self.formats, files::read(path, DOCUMENT_BYTES_MAX)?, about(&self.options, path));
+                    let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
                     body.extend(imported.map_err(|error| refused(path, &error))?.document);
                 }
             }
@@ -216,7 +227,10 @@ mod tests {
     use super::*;
 
     fn check(folder: &tempfile::TempDir, format: Option<&str>) -> Result<Documents, CommandError> {
-        Documents::check(&[folder.path().to_owned()], &FileOptions { format: format.map(str::to_owned), title: None })
+        Documents::check(
+            &[folder.path().to_owned()],
+            &FileOptions { format: format.map(str::to_owned), ..FileOptions::default() },
+        )
     }
 
     fn names(documents: &Documents) -> Vec<(&str, usize)> {
@@ -281,6 +295,19 @@ mod tests {
     fn a_classification_mark_in_a_comment_refuses_a_list() {
         let lists = folder(&[("a.txt", "# RESTREINT UE/EU RESTRICTED\na.example\n")]);
         assert!(check(&lists, Some("list")).err().unwrap().to_string().contains("classification mark"));
+    }
+
+    #[test]
+    fn not_inspected_is_recorded_in_signed_files_only() {
+        let files = folder(&[("a.yar", "rule a { condition: true }")]);
+        let check = |format: &str| {
+            let options =
+                FileOptions { format: Some(format.to_owned()), not_inspected: true, ..FileOptions::default() };
+            Documents::check(&[files.path().to_owned()], &options)
+        };
+        let body = check("file").unwrap().body(Vec::new(), 0..1).unwrap();
+        assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
+        assert!(check("yara").err().unwrap().to_string().contains("only a signed file"));
     }
 
     #[test]

@@ -283,6 +283,8 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
         words.extend(given.filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
         words.extend(arguments.only.then(|| "--only".to_owned()));
     }
+    let is_repeated = suggested.starts_with("cresset publish ") && arguments.options.not_inspected;
+    words.extend(is_repeated.then(|| "--not-inspected".to_owned()));
     words.push(quoted(&path.to_string_lossy()));
     suggested.replacen("FILE", &words.join(" "), 1)
 }

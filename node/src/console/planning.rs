@@ -113,8 +113,9 @@ impl Releases for Planner {
 impl Planner {
     fn input(&self, reader: &Reader<'_>, source: Source) -> Result<Input, ServiceError> {
         match source {
-            Source::File { content, title } => {
-                let mut query = PublishQuery { title, ..PublishQuery::default() };
+            Source::File { content, title, is_unchanged, not_inspected } => {
+                let format = (is_unchanged || not_inspected).then(|| "file".to_owned());
+                let mut query = PublishQuery { format, title, not_inspected, ..PublishQuery::default() };
                 let (document, notes) = block_on(self.documents.publisher.import(content, &mut query))?;
                 Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes })
             }

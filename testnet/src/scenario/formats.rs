@@ -165,7 +165,7 @@ fn signed_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let refusal = network.hub(PUBLISHER).run(&["publish", &file.to_string_lossy()], &[1])?.stderr;
     let refusal = String::from_utf8_lossy(&refusal);
     ensure!(refusal.contains("ZIP archive") && refusal.contains("--format file"), "it says {refusal}");
-    let report = publish(network.hub(PUBLISHER), &[file], "--format file --label green")?;
+    let report = publish(network.hub(PUBLISHER), &[file], "--format file --label green --not-inspected")?;
     arrives(network, &report)?;
     let uuid = &report.objects.first().context("no object")?.uuid;
     network.hub(RECIPIENT).run(&["show", uuid, "--out", &copy.to_string_lossy()], &[0])?;

@@ -40,6 +40,10 @@ pub enum Source {
         content: Vec<u8>,
         /// The title of a list or a rule file.
         title: Option<String>,
+        /// Whether it travels unchanged, as a signed file.
+        is_unchanged: bool,
+        /// Whether it may go although the hub cannot read it for labels.
+        not_inspected: bool,
     },
     /// A review case of this hub.
     Review {

@@ -56,7 +56,9 @@ pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted:
             form.reject(field, format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20));
         }
         Ok(content) if form.is_valid() => {
-            let draft = Draft { source: Source::File { content, title: form.optional("title") }, terms };
+            let (is_unchanged, not_inspected) = (form.has("unchanged", "yes"), form.has("not_inspected", "yes"));
+            let source = Source::File { content, title: form.optional("title"), is_unchanged, not_inspected };
+            let draft = Draft { source, terms };
             let releases = state.releases.clone();
             match viewer.read(move |reader| Ok(releases.prepare(reader, draft))).await? {
                 Ok(id) => return Ok(Redirect::to(&WaitingKind::Plan.path(id)).into_response()),

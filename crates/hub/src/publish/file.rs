@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::IntakeError;
 use cresset_interop::{About, Formats, Imported};
 use cresset_policy::detectors::refuse_classified;
@@ -52,6 +53,16 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
+        let is_accepted = std::mem::take(&mut query.not_inspected);
+        let (document, notes) = self.convert(file, query).await?;
+        if !is_accepted {
+            return Ok((document, notes));
+        }
+        let accepted = tokio::task::spawn_blocking(move || accept_uninspected(&document)).await;
+        Ok((accepted.map_err(|_| ServiceError::internal("publishing stopped"))?.map_err(PublishError::Intake)?, notes))
+    }
+
+    async fn convert(&self, file: Vec<u8>, query: &mut PublishQuery) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
         let (format, title) = (query.format.take(), query.title.take());
         match (&query.media_type, format.is_some() || title.is_some()) {
             (Some(_), true) => return Err(ServiceError::usage("`media_type` goes with neither `format` nor `title`")),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_interop::Warning;
 use cresset_interop::intake::{StatedLabel, Summary};
 use cresset_protocol::object::marking::Tlp;
 
@@ -47,6 +48,19 @@ pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Ob
     let plain = |reason: String, command: Option<String>| Obstacle { reason, command, distribution: None, stated };
     if planned.plan.hubs.is_empty() {
         return plain("there is no other hub".to_owned(), None);
+    }
+    for warning in &planned.parsed.warnings {
+        let (reason, command) = match warning {
+            Warning::NotInspected { reason, is_accepted: false } => {
+                (format!("the hub could not read it for labels: {reason}"), "cresset publish --not-inspected FILE")
+            }
+            Warning::UnclearSignInFile => (
+                "a column or property may restrict it".to_owned(),
+                "cresset review answer ID --label COLOUR --reason TEXT",
+            ),
+            _ => continue,
+        };
+        return plain(reason, Some(command.to_owned()));
     }
     if let Some(words) = policy_words(planned) {
         return plain(words, Some("cresset policy why-not FILE HUB".to_owned()));
