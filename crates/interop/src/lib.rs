@@ -21,6 +21,7 @@ pub mod csaf;
 pub mod extract;
 pub mod fields;
 pub mod files;
+pub mod fingerprint;
 mod format;
 pub mod iep;
 mod import;

@@ -27,6 +27,7 @@ mod sought;
 #[cfg(test)]
 mod tests;
 mod text;
+mod tokens;
 mod unit;
 mod web;
 
@@ -44,6 +45,7 @@ pub use plain::plain_value;
 pub(crate) use plain::refanged;
 pub use sought::{KeyRange, Sought};
 pub use text::{in_text, mentioned_in};
+pub use tokens::{Token, TokenKind, is_file_extension, tokens};
 pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};
 pub(crate) use unit::{split_composite, stated};
 pub use web::WebAddress;

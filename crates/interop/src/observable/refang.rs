@@ -69,6 +69,17 @@ fn at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static
     })
 }
 
+/// What the defanged symbol at the start of a text stands for, and its length.
+pub(super) fn at_start(text: &str) -> Option<(&'static str, usize)> {
+    let starts_with = |fanged: &str| text.get(..fanged.len()).is_some_and(|start| start.eq_ignore_ascii_case(fanged));
+    BRACKETED.iter().chain(&ROUND).find(|(fanged, _)| starts_with(fanged)).map(|(fanged, plain)| (*plain, fanged.len()))
+}
+
+/// The scheme that a defanged one stands for.
+pub(super) fn scheme(word: &str) -> Option<&'static str> {
+    SCHEMES.iter().find(|(fanged, _)| word.eq_ignore_ascii_case(fanged)).map(|(_, plain)| *plain)
+}
+
 /// A text without characters that nobody sees, and without space around it. Control characters count as space.
 ///
 /// Joiners stay where they can mean something: between letters of scripts that join (RFC 5892 A.1 and A.2).
@@ -84,12 +95,12 @@ fn is_plain(c: char) -> bool {
     c.is_ascii() || c == '\u{212a}'
 }
 
-fn is_joiner(c: char) -> bool {
+pub(super) fn is_joiner(c: char) -> bool {
     matches!(c, '\u{200c}' | '\u{200d}')
 }
 
 /// Soft hyphens, zero-width spaces, marks and overrides of the writing direction, byte-order marks.
-fn is_unseen(c: char) -> bool {
+pub(super) fn is_unseen(c: char) -> bool {
     matches!(c,
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }

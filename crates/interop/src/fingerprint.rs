@@ -1,0 +1,207 @@
+//! What the content of an object is recognised by when it is sent again: in another document, under other ids, or in another format.
+
+use std::borrow::Cow;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
+use cresset_protocol::object::units::Units;
+use jiff::Timestamp;
+use sha2::{Digest, Sha256};
+
+use crate::fields::{seconds, text};
+use crate::json::keys;
+use crate::observable::{Observable, in_text};
+
+/// Shorter prose, such as "phishing", is written by many people.
+const PROSE_BYTES_MIN: usize = 24;
+/// Shorter values and names recur by chance.
+const VALUE_BYTES_MIN: usize = 4;
+/// Entries of public catalogues, which unrelated documents share with their ids.
+const CATALOGUE_TYPES: [&str; 6] =
+    ["attack-pattern", "course-of-action", "location", "vulnerability", "x-mitre-data-source", "x-mitre-tactic"];
+
+/// One thing that a unit is recognised by.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fingerprint {
+    /// One version of an element.
+    Version {
+        /// Its id.
+        element: ObjectUuid,
+        /// When it was modified, in POSIX milliseconds.
+        modified: i64,
+    },
+    /// An element in any version.
+    Element {
+        /// Its id.
+        element: ObjectUuid,
+        /// Whether it has a [`Self::Version`] too.
+        is_versioned: bool,
+    },
+    /// A value with the time at which it was first seen. Platforms that assign their own ids keep both.
+    Observation {
+        /// In its canonical form.
+        value: String,
+        /// In POSIX seconds.
+        first_seen: u64,
+        /// Whether its element has a [`Self::Version`].
+        is_versioned: bool,
+    },
+    /// A value that search finds.
+    Value {
+        /// In its canonical form.
+        value: String,
+        /// Whether values of its kind identify a person.
+        is_personal: bool,
+    },
+    /// The SHA-256 of a name, a longer text or an attachment.
+    Text([u8; 32]),
+}
+
+impl Fingerprint {
+    /// Equal for the same thing, whichever format has it.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let parts: &[&[u8]] = match self {
+            Self::Version { element, modified } => &[b"version:", &element.0, &modified.to_be_bytes()],
+            Self::Element { element, .. } => &[b"element:", &element.0],
+            Self::Observation { value, first_seen, .. } => &[b"seen:", &first_seen.to_be_bytes(), value.as_bytes()],
+            Self::Value { value, .. } => &[b"value:", value.as_bytes()],
+            Self::Text(digest) => &[b"text:", digest],
+        };
+        parts.concat()
+    }
+}
+
+/// The fingerprints of a unit. Its object's title has none, because a file is still the same under another name.
+pub fn of_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
+    if CATALOGUE_TYPES.contains(&unit.type_name.as_str()) && unit.kind != UnitKind::Attribute {
+        return Vec::new();
+    }
+    let (mut found, mut value, mut modified, mut first_seen) = (Vec::new(), None, None, None);
+    for (roles, text) in fields(schema, unit) {
+        if roles.has(FieldRoles::MODIFIED) {
+            modified = modified.or_else(|| milliseconds(&text));
+        } else if roles.has(FieldRoles::FIRST_SEEN) {
+            first_seen = first_seen.or_else(|| seconds(&text));
+        } else if roles.has(FieldRoles::VALUE) {
+            value = value.or(Some(text));
+        } else if !roles.has(FieldRoles::PUBLIC) || roles.has(FieldRoles::ATTACHMENT) {
+            found.extend(of_text(roles, &text));
+        }
+    }
+    let is_versioned = modified.is_some();
+    let is_own_element = unit.kind != UnitKind::Container && schema.unit_role(unit) != UnitRole::Derived;
+    if let Some(element) = unit.uuid.filter(|_| is_own_element) {
+        found.extend(modified.map(|modified| Fingerprint::Version { element, modified }));
+        found.push(Fingerprint::Element { element, is_versioned });
+    }
+    let kind = schema.value_type(unit).map(|value_type| value_type.kind);
+    let is_common = matches!(kind, Some(ValueKind::Generic | ValueKind::Term | ValueKind::Demographic));
+    if let Some(value) = value.filter(|value| value.len() >= VALUE_BYTES_MIN && !is_common) {
+        let value = Observable::read_value(&value).to_string();
+        let observed = |first_seen| Fingerprint::Observation { value: value.clone(), first_seen, is_versioned };
+        found.extend(first_seen.map(observed));
+        found.push(Fingerprint::Value { value, is_personal: kind.is_some_and(identifies_person) });
+    }
+    found
+}
+
+/// Everything that a unit says, without ids, handling labels and modification times; and for each text whether it is the title.
+pub fn details<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (Cow<'u, str>, bool)> {
+    let bookkeeping = FieldRoles::STRUCTURE | FieldRoles::MODIFIED | FieldRoles::PUBLISHED | FieldRoles::DATE;
+    fields(schema, unit).filter_map(move |(roles, text)| {
+        let is_tlp = roles.has(FieldRoles::LABEL) && text.get(..3).is_some_and(|it| it.eq_ignore_ascii_case("tlp"));
+        let is_detail = !roles.has(bookkeeping | FieldRoles::REFERENCE | FieldRoles::COUNT) && !is_tlp;
+        is_detail.then_some((text, roles.has(FieldRoles::TITLE)))
+    })
+}
+
+/// Digests that a document has only if nothing in it was corrected: one for each element with a modification time, or else one for
+/// the whole object. They cover the TLP, and neither the ids nor the version that a hub assigns.
+pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
+    let (mut dated, mut all) = (Vec::new(), Vec::new());
+    for unit in units.iter() {
+        let (mut hasher, mut is_dated) = (Sha256::new().chain_update(unit.marking.tlp.label()), false);
+        for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
+            let roles = schema.roles(&unit, field);
+            let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);
+            if !is_version && !roles.has(FieldRoles::REFERENCE) {
+                is_dated |= roles.has(FieldRoles::MODIFIED);
+                for part in [keys(field).next_back().unwrap_or_default(), "\0", &field.value, "\0"] {
+                    hasher.update(part);
+                }
+            }
+        }
+        let digest: [u8; 32] = hasher.finalize().into();
+        dated.extend(is_dated.then_some(digest));
+        all.push(digest);
+    }
+    all.sort_unstable();
+    if dated.is_empty() { vec![Sha256::digest(all.as_flattened()).into()] } else { dated }
+}
+
+fn fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {
+    let exact = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
+    exact.filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
+}
+
+/// A text itself if nobody else would write it, and the mailboxes in it.
+fn of_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
+    let is_distinct = (roles.has(FieldRoles::NAME) && text.len() >= VALUE_BYTES_MIN)
+        || (roles.has(FieldRoles::PROSE | FieldRoles::BODY | FieldRoles::ATTACHMENT) && text.len() >= PROSE_BYTES_MIN);
+    let whole = is_distinct.then(|| Fingerprint::Text(Sha256::digest(text).into()));
+    let has_mailbox = roles.has(FieldRoles::PROSE | FieldRoles::TITLE) && text.contains('@');
+    let mailboxes = in_text(if has_mailbox { text } else { "" }).filter(|it| matches!(it, Observable::Mailbox(_)));
+    whole
+        .into_iter()
+        .chain(mailboxes.map(|it| Fingerprint::Value { value: it.to_string(), is_personal: true }))
+        .collect()
+}
+
+/// STIX has milliseconds, and a correction may follow within one second.
+fn milliseconds(text: &str) -> Option<i64> {
+    let precise = text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
+    precise.or_else(|| i64::try_from(seconds(text)?).ok()?.checked_mul(1_000))
+}
+
+const fn identifies_person(kind: ValueKind) -> bool {
+    use ValueKind::{Account, IdentityDocument, Mailbox, Payment, PersonName, TargetMailbox, Telephone};
+    matches!(kind, Mailbox | TargetMailbox | Telephone | Payment | Account | PersonName | IdentityDocument)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use cresset_protocol::object::attribute_tree::AttributeSeed;
+    use cresset_protocol::object::cti::CtiObject;
+    use cresset_protocol::object::view::VerifiedView;
+    use cresset_protocol::suite::Suite;
+    use serde_json::json;
+
+    use super::*;
+    use crate::convert::to_stix;
+    use crate::misp::MispFormat;
+    use crate::stix::StixFormat;
+    use crate::{Format, Formats};
+
+    #[test]
+    fn an_attribute_is_recognised_after_its_conversion_to_stix() {
+        let element = "0b1c2d3e-0000-4000-8000-000000000002";
+        let event = json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "Lure", "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [{ "uuid": element, "timestamp": "1780000000", "type": "email-src", "value": "Ann@Lure.example", "to_ids": true }],
+        }});
+        let all = |format: &dyn Format, object: &CtiObject| {
+            let found = object.units.iter().flat_map(|unit| of_unit(format.schema(), &unit));
+            found.map(|fingerprint| fingerprint.to_bytes()).collect::<BTreeSet<_>>()
+        };
+        let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
+        let before = all(&MispFormat, &object);
+        let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([3; 32])).unwrap();
+        let objects = to_stix(&Formats::default(), &view).unwrap().objects;
+        let list = format!("[{}]", Vec::from_iter(objects.into_iter().map(|object| object.json)).join(","));
+        let after = all(&StixFormat, &StixFormat.parse(list.as_bytes()).unwrap());
+        assert_eq!((before.len(), before.intersection(&after).count()), (3, 3));
+    }
+}

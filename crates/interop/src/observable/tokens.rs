@@ -1,0 +1,255 @@
+//! Running text as tokens that are equal for every spelling of a name or an address, each with its place in the text.
+
+use std::net::IpAddr;
+use std::ops::Range;
+
+use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
+
+use super::{address, refang};
+
+/// From here on come scripts that are written without spaces, in which each character is a token.
+const UNSPACED_SCRIPTS: char = '\u{2e80}';
+/// The longest IPv6 address, which ends with an IPv4 address.
+const ADDRESS_CHARS_MAX: usize = 45;
+const LABEL_BYTES_MAX: usize = 63;
+const PUNYCODE_PREFIX: &str = "xn--";
+/// Reserved and private top-level domains, which the public suffix list lacks.
+const SPECIAL_DOMAINS: [&str; 7] = ["example", "internal", "invalid", "lan", "local", "localhost", "test"];
+/// Top-level domains that end far more file names than host names.
+const EXTENSIONS: [&str; 3] = ["md", "mov", "zip"];
+
+/// A word, an IPv6 address, a symbol or a run of white space.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// In lower case and composed (NFKC). White space and underscores are one space.
+    pub text: String,
+    /// What it does to its neighbours.
+    pub kind: TokenKind,
+    /// Where it stands. The tokens of one encoded word share its range.
+    pub range: Range<usize>,
+}
+
+/// The kinds of [`Token`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenKind {
+    /// Letters and digits, or an IPv6 address.
+    Word,
+    /// `.`, `-`, `+` or `_`, which join the words of a mailbox, a host name or a file name.
+    Joiner,
+    /// Anything else.
+    Separator,
+}
+
+/// The tokens of a text. Defanging, percent-encoding and Punycode are undone, and invisible characters are dropped.
+pub fn tokens(text: &str) -> impl Iterator<Item = Token> {
+    Tokens::new(text, false)
+}
+
+/// Whether the last word of a dotted name, in lower case, makes it the name of a file rather than of a host.
+pub fn is_file_extension(word: &str) -> bool {
+    let is_domain = psl::suffix(format!("a.{word}").as_bytes()).is_some_and(|suffix| suffix.is_known());
+    EXTENSIONS.contains(&word) || !(is_domain || SPECIAL_DOMAINS.contains(&word))
+}
+
+struct Tokens<'t> {
+    text: &'t str,
+    at: usize,
+    /// The text is the result of decoding, and is only split.
+    is_decoded: bool,
+    pending: std::vec::IntoIter<Token>,
+}
+
+impl<'t> Tokens<'t> {
+    fn new(text: &'t str, is_decoded: bool) -> Self {
+        Self { text, at: 0, is_decoded, pending: Vec::new().into_iter() }
+    }
+
+    /// The characters from a position on, each with its end.
+    fn characters(&self, mut at: usize) -> impl Iterator<Item = (char, usize)> + use<'t> {
+        let text = self.text;
+        let decoded = std::iter::from_fn(move || {
+            let (character, length) = first_character(text.get(at..)?)?;
+            at += length;
+            Some((character, at))
+        });
+        decoded.filter(|(character, _)| !refang::is_unseen(*character) && !refang::is_joiner(*character))
+    }
+
+    /// The IPv6 address that starts at a position, and its end.
+    fn address(&self, start: usize) -> Option<(IpAddr, usize)> {
+        // Spares ordinary words the parser: the first group has at most four digits.
+        self.characters(start).take(5).find(|(character, _)| *character == ':')?;
+        let (mut written, mut ends, mut at) = (String::new(), Vec::new(), start);
+        let mut characters = self.characters(start);
+        while written.len() <= ADDRESS_CHARS_MAX {
+            let next = characters.next();
+            ends.extend(next.is_none_or(|(character, _)| !is_word(character)).then_some((written.len(), at)));
+            match next {
+                Some((character, end)) if character.is_ascii_hexdigit() || matches!(character, ':' | '.') => {
+                    written.push(character);
+                    at = end;
+                }
+                _ => break,
+            }
+        }
+        ends.into_iter().rev().find_map(|(length, end)| {
+            // Without a digit, `add::face` is more likely source code.
+            let written = written.get(..length).filter(|it| it.contains(':') && it.contains(char::is_numeric))?;
+            Some((address::address(written)?, end))
+        })
+    }
+
+    /// What an A-label or a defanged `://` at a position stands for, and its end.
+    fn encoded(&self, start: usize) -> Option<(String, usize)> {
+        let rest = self.text.get(start..)?;
+        if rest.starts_with('[') {
+            let (plain, length) = refang::at_start(rest).filter(|(plain, _)| plain.len() > 1)?;
+            return Some((plain.to_owned(), start + length));
+        }
+        rest.get(..PUNYCODE_PREFIX.len()).filter(|prefix| prefix.eq_ignore_ascii_case(PUNYCODE_PREFIX))?;
+        let label = rest.bytes().take(LABEL_BYTES_MAX).take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'-');
+        let length = label.count();
+        let decoded = idna::punycode::decode_to_string(&rest.get(PUNYCODE_PREFIX.len()..length)?.to_ascii_lowercase());
+        Some((decoded.filter(|decoded| !decoded.is_empty())?, start + length))
+    }
+
+    /// The first token of the text that a range stands for. The others follow.
+    fn expand(&mut self, text: &str, range: Range<usize>) -> Option<Token> {
+        let folded = text.nfkc().flat_map(char::to_lowercase).map(|character| match character {
+            'ς' => 'σ',
+            '。' => '.',
+            '’' => '\'',
+            other => other,
+        });
+        let folded: String = folded.collect();
+        let tokens = Tokens::new(&folded, true).map(|token| Token { range: range.clone(), ..token });
+        (self.at, self.pending) = (range.end, tokens.collect::<Vec<_>>().into_iter());
+        let empty = || Token { text: String::new(), kind: TokenKind::Separator, range };
+        Some(self.pending.next().unwrap_or_else(empty))
+    }
+}
+
+impl Iterator for Tokens<'_> {
+    type Item = Token;
+
+    fn next(&mut self) -> Option<Token> {
+        if let Some(token) = self.pending.next() {
+            return Some(token);
+        }
+        let (start, mut characters) = (self.at, self.characters(self.at));
+        let (first, mut end) = characters.next()?;
+        if !self.is_decoded {
+            match (first.is_ascii_hexdigit() || first == ':').then(|| self.address(start)).flatten() {
+                Some((IpAddr::V4(address), end)) => return self.expand(&address.to_string(), start..end),
+                Some((address, end)) => {
+                    self.at = end;
+                    return Some(Token { text: address.to_string(), kind: TokenKind::Word, range: start..end });
+                }
+                None => {}
+            }
+            if let Some((decoded, end)) = self.encoded(start) {
+                return self.expand(&decoded, start..end);
+            }
+        }
+        let continues: fn(char) -> bool = match first {
+            _ if is_word(first) => is_word,
+            _ if is_space(first) => is_space,
+            _ => is_combining_mark,
+        };
+        let mut text = String::from(first);
+        for (character, after) in characters.take_while(|(character, _)| continues(*character)) {
+            text.push(character);
+            end = after;
+        }
+        self.at = end;
+        let kind = match first {
+            _ if first.is_alphanumeric() => TokenKind::Word,
+            _ if text.bytes().all(|byte| b".-+_".contains(&byte)) => TokenKind::Joiner,
+            _ => TokenKind::Separator,
+        };
+        if is_space(first) {
+            text = " ".to_owned();
+        } else if !text.is_ascii() && !self.is_decoded {
+            return self.expand(&text, start..end);
+        } else if let Some(scheme) = refang::scheme(&text) {
+            text = scheme.to_owned();
+        }
+        text.make_ascii_lowercase();
+        Some(Token { text, kind, range: start..end })
+    }
+}
+
+/// The character that a text starts with, and the length of its spelling.
+fn first_character(text: &str) -> Option<(char, usize)> {
+    let first = text.chars().next()?;
+    let decoded = match first {
+        '[' | '{' | '(' => refang::at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
+        '%' => percent_encoded(text),
+        // As in a regular expression.
+        '\\' if text.starts_with("\\.") => Some(('.', 2)),
+        _ => None,
+    };
+    Some(decoded.unwrap_or((first, first.len_utf8())))
+}
+
+fn percent_encoded(text: &str) -> Option<(char, usize)> {
+    let byte = |[percent, high, low]: &[u8; 3]| {
+        let digit = |byte: &u8| char::from(*byte).to_digit(16).filter(|_| *percent == b'%');
+        u8::try_from((digit(high)? << 4) | digit(low)?).ok()
+    };
+    let bytes: Vec<u8> = text.as_bytes().as_chunks::<3>().0.iter().take(4).map_while(byte).collect();
+    let character = bytes.utf8_chunks().next()?.valid().chars().next()?;
+    Some((character, 3 * character.len_utf8()))
+}
+
+fn is_word(character: char) -> bool {
+    // Ligatures and full-width forms are Latin letters and digits.
+    let is_spaced = character < UNSPACED_SCRIPTS || matches!(character, '\u{fb00}'..='\u{fb06}' | '０'..='ｚ');
+    (character.is_alphanumeric() && is_spaced) || (!character.is_ascii() && is_combining_mark(character))
+}
+
+fn is_space(character: char) -> bool {
+    character.is_whitespace() || character.is_control() || character == '_'
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_test_support::growth::assert_linear;
+
+    use super::*;
+
+    fn texts(text: &str) -> Vec<String> {
+        tokens(text).map(|token| token.text).collect()
+    }
+
+    #[test]
+    fn every_spelling_has_the_same_tokens() {
+        let groups: [&[&str]; 6] = [
+            &["Zoë Müller", "ZOE\u{308}\n MU\u{308}LLER", "zo%C3%AB%20m%c3%bcller", "Zoë_Mül\u{ad}ler", "Ｚｏë müller"],
+            &["2001:db8::7", "2001:0DB8:0000:0000:0000:0000:0000:0007", "2001[:]db8[:]0[:][:]7"],
+            &["192.0.2.4", "::ffff:c000:204", "192[.]0(dot)2{.}4", r"192\.0\.2\.4"],
+            &["ann@bücher-eck.example", "ann[at]XN--bcher-eck-q9a[.]example", "ann%40bu\u{308}cher-eck。example"],
+            &["http://x.example", "hXXp[://]x[dot]example"],
+            &["김민준", "\u{1100}\u{1175}\u{11b7}\u{1106}\u{1175}\u{11ab}\u{110c}\u{116e}\u{11ab}"],
+        ];
+        for group in groups {
+            group.iter().for_each(|spelling| assert_eq!(texts(spelling), texts(group[0]), "{spelling}"));
+        }
+    }
+
+    #[test]
+    fn an_address_ends_where_its_word_does() {
+        assert_eq!(texts("ip:2001:db8:0::1.dat"), ["ip", ":", "2001:db8::1", ".", "dat"]);
+        assert_eq!(texts("12:30 add::face"), ["12", ":", "30", " ", "add", ":", ":", "face"]);
+        let ranges: Vec<_> = tokens("a[.]e\u{308}!").map(|token| token.range).collect();
+        assert_eq!(ranges, [0..1, 1..4, 4..7, 7..8]);
+    }
+
+    #[test]
+    fn tokens_take_linear_time() {
+        for piece in ["1:", "%25", "xn--", "\u{200b}", "e\u{308}", "[."] {
+            assert_linear(piece, 1 << 16, |bytes| drop(texts(&piece.repeat(bytes / piece.len()))));
+        }
+    }
+}
