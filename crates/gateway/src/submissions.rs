@@ -11,7 +11,7 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::startup::Services;
-use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
+use cresset_hub::subject::{GatewayData, Item, Needle, Visit, rest_of};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -268,11 +268,22 @@ impl SubmissionQueue {
 impl GatewayData for SubmissionQueue {
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         for (number, one) in self.waiting()? {
-            let is_found = needle.is_in(&one.title)
-                || self.stored.document(number)?.is_some_and(|document| needle.is_in_document(&document));
-            if is_found && visit(Item::new("contribution", number.0, Some(&one.object)))? {
-                self.remove(number)?;
+            let document = self.stored.document(number)?.filter(|document| needle.is_in_document(document));
+            let is_in_title = needle.is_in(&one.title);
+            if document.is_none() && !is_in_title {
+                continue;
             }
+            let document = document.filter(|_| !is_in_title);
+            let rest = document.and_then(|document| rest_of(&self.publisher, Some(&one.media_type), &document, needle));
+            if !visit(Item::new("contribution", number.0, Some(&one.object)).keeping_rest(rest.is_some()))? {
+                continue;
+            }
+            if let Some(rest) = rest {
+                // Under a new number, so that an operator publishes exactly what they reviewed.
+                let kept = Submission { bytes: rest.len() as u64, ..one };
+                self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&kept), rest)?, kept)))?;
+            }
+            self.remove(number)?;
         }
         Ok(())
     }

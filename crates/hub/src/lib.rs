@@ -12,6 +12,7 @@
 //! | [`log`] | Appending to the local log |
 //! | [`policy`] | The policy bundles in force |
 //! | [`catalog`] | Stored objects: versions, search, changes |
+//! | [`suppression`] | What must not be published again |
 //! | [`review`] | Review queue and quality checks |
 //! | [`publish`] | Plan, hold, release |
 //! | [`withdrawal`] | Withdrawals, destruction, legal holds |
@@ -50,6 +51,7 @@ pub mod startup;
 pub mod state;
 pub mod subject;
 pub mod supervisor;
+pub mod suppression;
 pub mod sync;
 pub mod text;
 pub mod withdrawal;

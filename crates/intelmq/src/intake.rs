@@ -10,8 +10,9 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
-use cresset_gateway::{Caller, HttpError, HubInfo};
-use cresset_hub::error::ErrorKind;
+use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::suppression::{Screening, Suppressions};
 use cresset_interop::Format;
 use cresset_interop::intake::decode;
 use cresset_interop::intelmq::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch, IntelMqFormat, read_events};
@@ -34,6 +35,7 @@ const LISTED_MAX: usize = 1_000;
 /// Takes events into the spool.
 pub(crate) struct Intake {
     hub: HubInfo,
+    suppressions: Arc<Suppressions>,
     spool: Arc<Spool>,
     permits: Arc<Semaphore>,
 }
@@ -127,8 +129,9 @@ pub(crate) async fn post(
 }
 
 impl Intake {
-    pub(crate) fn new(hub: HubInfo, spool: Arc<Spool>) -> Self {
-        Self { hub, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
+    pub(crate) fn new(context: &GatewayContext, spool: Arc<Spool>) -> Self {
+        let (hub, suppressions) = (context.hub.clone(), context.publisher.suppressions.clone());
+        Self { hub, suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
     fn take(&self, account: &Account, body: Vec<u8>, route_victims: bool) -> Result<Receipt, HttpError> {
@@ -138,11 +141,11 @@ impl Intake {
             let message = format!("The events are of more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
-        let mut chunks = Vec::new();
+        let (mut chunks, mut screening) = (Vec::new(), self.suppressions.screening().map_err(ServiceError::from)?);
         for (group, events) in groups {
             for run in runs(&events) {
                 let mut valid = Vec::with_capacity(run.len());
-                keep_publishable(&group, run, &mut valid, &mut receipt);
+                keep_publishable(&group, run, &mut screening, &mut valid, &mut receipt)?;
                 receipt.accepted += valid.len();
                 receipt.routed += group.notify.map_or(0, |_| valid.len());
                 chunks.extend((!valid.is_empty()).then(|| (group.clone(), valid.len(), valid.join(","))));
@@ -219,20 +222,33 @@ fn runs(mut events: &[Posted]) -> impl Iterator<Item = &[Posted]> {
     })
 }
 
-/// Rejects the events for which the publisher would refuse their whole batch, such as classified ones, which must not reach the disk.
-fn keep_publishable<'p>(group: &Group, events: &'p [Posted], valid: &mut Vec<&'p str>, receipt: &mut Receipt) {
+/// Rejects the events for which the publisher would refuse their whole batch: classified and erased ones must not reach the disk.
+fn keep_publishable<'p>(
+    group: &Group,
+    events: &'p [Posted],
+    screening: &mut Option<Screening<'_>>,
+    valid: &mut Vec<&'p str>,
+    receipt: &mut Receipt,
+) -> Result<(), ServiceError> {
     let texts: Vec<&str> = events.iter().map(|posted| posted.json.as_str()).collect();
     let Group { feed, notify, .. } = group.clone();
     let batch = Batch { uuid: ObjectUuid([0; 16]), timestamp: Some(1), feed, default_tlp: None, notify };
     let object = IntelMqFormat.parse(batch.write(&texts.join(",")).as_bytes()).map_err(|error| error.to_string());
-    match (object.and_then(|object| refuse_classified(&object.units).map_err(|error| error.to_string())), events) {
-        (Ok(()), _) => valid.extend(texts),
-        (Err(cause), [only]) => receipt.reject(only.event, only.line, cause),
-        (Err(_), []) => {}
-        (Err(_), _) => {
+    let object = object.and_then(|it| refuse_classified(&it.units).map(|()| it).map_err(|error| error.to_string()));
+    let refusal = match (object, screening.as_mut()) {
+        (Err(cause), _) => Some(cause),
+        (Ok(object), Some(screening)) => screening.check_part(&object)?.map(|cause| cause.with_remedy()),
+        (Ok(_), None) => None,
+    };
+    match (refusal, events) {
+        (None, _) => valid.extend(texts),
+        (Some(cause), [only]) => receipt.reject(only.event, only.line, cause),
+        (Some(_), []) => {}
+        (Some(_), _) => {
             let (first, second) = events.split_at(events.len() / 2);
-            keep_publishable(group, first, valid, receipt);
-            keep_publishable(group, second, valid, receipt);
+            keep_publishable(group, first, screening, valid, receipt)?;
+            keep_publishable(group, second, screening, valid, receipt)?;
         }
     }
+    Ok(())
 }

@@ -50,7 +50,7 @@ impl IntelMqGateway {
     pub fn new(context: &GatewayContext) -> Self {
         let spool = Arc::new(Spool::new(context.storage.queue("intelmq")));
         Self {
-            intake: Arc::new(Intake::new(context.hub.clone(), spool.clone())),
+            intake: Arc::new(Intake::new(context, spool.clone())),
             collector: Arc::new(Collector::new(context)),
             releaser: Releaser::new(context.clone(), spool),
         }

@@ -186,7 +186,7 @@ impl Spool {
         for (number, bytes) in self.stored.entries()? {
             let Ok(Entry::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
             let Some(text) = self.stored.document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
-            if !visit(Item::new("spooled IntelMQ events", number.0, None))? {
+            if !visit(Item::new("spooled IntelMQ events", number.0, None).keeping_rest(chunk.events > 1))? {
                 continue;
             }
             let mut kept = Vec::new();

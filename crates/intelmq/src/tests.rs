@@ -6,6 +6,7 @@ use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_gateway::{GatewayContext, router};
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::subject::{EraseRequest, FindRequest, Rest};
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
@@ -260,6 +261,29 @@ async fn a_withdrawn_batch_is_not_continued_or_repeated() {
         served.dedup();
         assert_eq!(served, [3], "{query}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards() {
+    let mut hub = Hub::start().await;
+    hub.key = hub.test.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    let mut events: Vec<Value> = (1..=200).map(scanner).collect();
+    events[6]["source.ip"] = json!("203.0.113.77");
+    hub.post("", json!(events)).await;
+    hub.release().await;
+    let (submissions, value) = (&hub.test.context.submissions, "203.0.113.77".to_owned());
+    let subjects = hub.test.context.subjects.with_gateways(vec![submissions.clone()]);
+    let find = FindRequest { value: value.clone(), rest: Rest::Withdraw, from: None };
+    let items = tokio::task::block_in_place(|| subjects.find(&find)).unwrap().items.into_iter().collect();
+    let erase = EraseRequest { value, rest: Rest::Withdraw, reason: "request 7".into(), objects: Vec::new(), items };
+    assert!(tokio::task::block_in_place(|| subjects.erase(&erase, 1_001)).unwrap().items[0].keeps_rest);
+    let [(number, _)] = submissions.waiting().unwrap().try_into().unwrap();
+    let rest = String::from_utf8(submissions.document(number).unwrap()).unwrap();
+    assert!(rest.matches("source.port").count() == 199 && !rest.contains("113.77"));
+    assert!(submissions.publish(Some(1_001), number, Default::default()).await.unwrap().1.is_some());
+
+    let receipt = hub.post("", json!(events)).await.json();
+    assert_eq!((&receipt["accepted"], &receipt["errors"][0]["event"]), (&json!(199), &json!(7)), "{receipt}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -67,11 +67,20 @@ pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Resu
     let contributions = &events.contributions;
     for entry in contributions.queue.list(|_| true)? {
         let Entry { number, contribution } = &entry;
-        let is_found = needle.is_in(&contribution.title)
-            || (contribution.bytes > 0
-                && contributions.queue.document(&entry)?.is_some_and(|document| needle.is_in_document(&document)));
-        if is_found && visit(Item::new("contribution", number.0, Some(&contribution.event)))? {
-            contributions.discard_where(&contribution.event, |current| current.number == *number)?;
+        let document = if contribution.bytes > 0 { contributions.queue.document(&entry)? } else { None };
+        let document = document.filter(|document| needle.is_in_document(document));
+        if document.is_none() && !needle.is_in(&contribution.title) {
+            continue;
+        }
+        // The draft of a next version goes together with the published one.
+        let document = document.filter(|_| contribution.published.is_none());
+        let rest = document.and_then(|document| contributions.rest_of(&document, needle));
+        if !visit(Item::new("contribution", number.0, Some(&contribution.event)).keeping_rest(rest.is_some()))? {
+            continue;
+        }
+        match rest {
+            Some(rest) => contributions.replace_document(&entry, rest)?,
+            None => drop(contributions.discard_where(&contribution.event, |current| current.number == *number)?),
         }
     }
     for (organisation, event, tag) in events.local_tags.all().into_iter().filter(|(.., tag)| needle.is_in(tag)) {

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead};
 
 use clap::{Args, Subcommand};
-use cresset_hub::subject::{EraseRequest, Erasure, FindRequest, Findings, Rest};
+use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
@@ -11,12 +11,13 @@ use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, subject as text};
 use super::{CommandError, Outcome, block_on};
+use crate::control::orders::OrderRecord;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SubjectCommand {
     /// Find a value in all versions and queues, and list who received it.
     Find(Value),
-    /// Show a plan, ask, and destroy everything that has a value. Own objects are withdrawn from all hubs.
+    /// Show a plan, ask, and erase a value everywhere. Own objects are withdrawn from all hubs, and the hub refuses the value from then on.
     Erase {
         #[command(flatten)]
         change: Change,
@@ -32,11 +33,19 @@ pub(crate) enum SubjectCommand {
         #[arg(long, value_name = "VALUE")]
         to: String,
     },
+    /// Let a value that was erased or corrected be published and received again.
+    Allow {
+        #[command(flatten)]
+        value: Value,
+        /// Reason; recorded with your user id. It must not contain the value.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
 }
 
 #[derive(Args)]
 pub(crate) struct Value {
-    /// A name, address, number or other text; matched as a whole word in any case. `-` reads it from standard input, which keeps it out
+    /// A name, address, number or other text; matched as a whole word in any case and spelling. `-` reads it from standard input, which keeps it out
     /// of the shell's history.
     value: String,
 }
@@ -77,6 +86,12 @@ pub(crate) fn run(client: &Client, command: &SubjectCommand, output: Output) -> 
         SubjectCommand::Erase { change, republish: false } => erase(client, change, &Rest::Withdraw, output),
         SubjectCommand::Erase { change, republish: true } => erase(client, change, &Rest::Republish, output),
         SubjectCommand::Rectify { change, to } => erase(client, change, &Rest::Replace(to.clone()), output),
+        SubjectCommand::Allow { value, reason } => {
+            let request = AllowRequest { value: value.read(), reason: reason.clone() };
+            let record: OrderRecord = post(client, "/v1/subject/allow", &request)?;
+            output.print(&record, |_| "The value can be published and received again.".to_owned());
+            Ok(ExitCode::Ok)
+        }
     }
 }
 

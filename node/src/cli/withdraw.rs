@@ -8,7 +8,8 @@ use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, withdrawals};
 use super::{CommandError, Outcome, block_on};
-use crate::control::withdrawals::{ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
+use crate::control::orders::OrderRecord;
+use crate::control::withdrawals::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
 
 #[derive(Debug, Args)]
 pub(crate) struct WithdrawArguments {
@@ -52,6 +53,14 @@ enum WithdrawalsCommand {
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
+    /// Let the content of a withdrawn object be published at this hub again.
+    Allow {
+        /// UUID of the object, as the refusal names it.
+        uuid: String,
+        /// Reason; recorded with your user id.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
 }
 
 pub(crate) fn withdraw(client: &Client, arguments: &WithdrawArguments, output: Output) -> Outcome {
@@ -69,6 +78,13 @@ pub(crate) fn list(client: &Client, arguments: &WithdrawalsArguments, output: Ou
         let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
         let answer: WithdrawalsAnswer = block_on(client.post("/v1/withdrawals/confirm", Query::default(), body))?;
         output.print(&answer, withdrawals::confirmed);
+        return Ok(ExitCode::Ok);
+    }
+    if let Some(WithdrawalsCommand::Allow { uuid, reason }) = &arguments.command {
+        let request = AllowRequest { object: uuid.clone(), reason: reason.clone() };
+        let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+        let record: OrderRecord = block_on(client.post("/v1/withdrawals/allow", Query::default(), body))?;
+        output.print(&record, |_| format!("The content of {uuid} can be published again, as a new version."));
         return Ok(ExitCode::Ok);
     }
     let query = Query::default().with("object", arguments.uuid.as_ref()).with("limit", arguments.limit);

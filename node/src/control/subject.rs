@@ -9,7 +9,7 @@ use axum::{Json, Router};
 use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{EraseRequest, Erasure, FindRequest, Findings, Recipient, Subjects};
+use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Recipient, Subjects};
 
 use super::http::{Answer, read_json};
 use super::orders::{GateWord, OrderRecord, Orders, reason_of};
@@ -30,7 +30,11 @@ pub(crate) struct SubjectRequests {
 }
 
 pub(super) fn routes(control: SubjectRequests) -> Router {
-    Router::new().route("/v1/subject/find", post(find)).route("/v1/subject/erase", post(erase)).with_state(control)
+    Router::new()
+        .route("/v1/subject/find", post(find))
+        .route("/v1/subject/erase", post(erase))
+        .route("/v1/subject/allow", post(allow))
+        .with_state(control)
 }
 
 async fn find(State(control): State<SubjectRequests>, body: Body) -> Answer<Findings> {
@@ -45,6 +49,15 @@ async fn erase(
 ) -> Answer<Erasure> {
     let request: EraseRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || control.erase(caller, request)).await?))
+}
+
+async fn allow(
+    State(control): State<SubjectRequests>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<OrderRecord> {
+    let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || control.allow(caller, &request)).await?))
 }
 
 async fn blocking<T: Send + 'static>(
@@ -83,5 +96,15 @@ impl SubjectRequests {
         let order = format!("answer a data subject: {}", erased.join(", "));
         self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.hub.now().0 } });
         Ok(erasure)
+    }
+
+    /// Takes a value off the suppression list, and records who did.
+    fn allow(&self, caller: Caller, request: &AllowRequest) -> Result<OrderRecord, ServiceError> {
+        let (uid, reason) = (caller.person()?, reason_of(request.reason.clone())?);
+        self.subjects.allow(request)?;
+        let by = GateWord { uid, reason, at: self.hub.now().0 };
+        let record = OrderRecord { order: "allow an erased value again".to_owned(), by };
+        self.orders.record(record.clone());
+        Ok(record)
     }
 }

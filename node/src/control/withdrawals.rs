@@ -52,6 +52,14 @@ pub(crate) struct ConfirmRequest {
     pub(crate) reason: Option<String>,
 }
 
+/// `POST /v1/withdrawals/allow`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AllowRequest {
+    pub(crate) object: String,
+    pub(crate) reason: String,
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ListQuery {
@@ -82,6 +90,7 @@ pub(super) fn routes(control: Recalls, misp: Arc<MispGateway>) -> Router {
         .route("/v1/withdraw", post(withdraw))
         .route("/v1/withdrawals", get(list).with_state((control.clone(), misp)))
         .route("/v1/withdrawals/confirm", post(confirm))
+        .route("/v1/withdrawals/allow", post(allow))
         .with_state(control)
 }
 
@@ -114,6 +123,24 @@ async fn confirm(
 ) -> Answer<WithdrawalsAnswer> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.confirm(caller, request))?))
+}
+
+/// Takes a withdrawn object off the suppression list, and records who did.
+async fn allow(
+    State(control): State<Recalls>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<OrderRecord> {
+    let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let (uid, uuid, reason) = (caller.person()?, parse_uuid(&request.object)?, reason_of(request.reason)?);
+    if !block_in_place(|| control.withdrawals.allow(&uuid)).map_err(ServiceError::from)? {
+        let message = format!("this hub remembers no withdrawn content of object {}", uuid.hyphenated());
+        return Err(ServiceError::not_found_text(message).hint("give the UUID that the refusal names").into());
+    }
+    let by = GateWord { uid, reason, at: control.log.now().0 };
+    let record = OrderRecord { order: format!("allow the content of {} again", uuid.hyphenated()), by };
+    block_in_place(|| control.orders.record(record.clone()));
+    Ok(Json(record))
 }
 
 pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {

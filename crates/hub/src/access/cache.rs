@@ -37,6 +37,7 @@ pub trait Memo: Any + Send + Sync {
 pub(super) struct Profile {
     object: ObjectRef,
     is_draft: bool,
+    pub(super) redaction: Option<u64>,
     pub(super) summary: Summary,
     /// What its labels and its source say that it is.
     pub(super) kind: ObjectKind,
@@ -57,7 +58,8 @@ impl Default for ProfileCache {
 
 impl ProfileCache {
     pub(super) fn get(&self, handle: &ObjectHandle) -> Option<Arc<Profile>> {
-        self.0.get(&(handle.object.uuid, handle.is_draft())).filter(|cached| cached.object == handle.object)
+        let cached = self.0.get(&(handle.object.uuid, handle.is_draft()));
+        cached.filter(|cached| cached.object == handle.object && cached.redaction == handle.redaction())
     }
 
     /// Caches a profile, or weighs it again.
@@ -79,8 +81,8 @@ impl ProfileCache {
 
 impl Profile {
     pub(super) fn new(handle: &ObjectHandle, summary: Summary, kind: ObjectKind, default_pap: Option<Pap>) -> Self {
-        let (object, is_draft) = (handle.object, handle.is_draft());
-        Self { object, is_draft, summary, kind, default_pap, memos: parking_lot::Mutex::default() }
+        let (object, is_draft, redaction) = (handle.object, handle.is_draft(), handle.redaction());
+        Self { object, is_draft, redaction, summary, kind, default_pap, memos: parking_lot::Mutex::default() }
     }
 
     pub(super) fn memo<T: Memo>(&self, verdict: &Verdict) -> Option<Arc<T>> {

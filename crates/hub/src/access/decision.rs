@@ -95,7 +95,9 @@ impl Grant {
 
     /// An opaque number that changes when policy shows more or less of the version.
     pub fn digest(&self) -> u64 {
-        let digest = domain::NATIVE.digest(&[&codec::encode(&self.verdict)]);
+        let mut shown = codec::encode(&self.verdict);
+        shown.extend(self.profile.redaction.into_iter().flat_map(u64::to_be_bytes));
+        let digest = domain::NATIVE.digest(&[&shown]);
         digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
 

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
 
+use crate::catalog::ownership::is_redacted_here;
+
 /// A version of an object, to be passed to a [`Reader`](super::Reader). Having one says nothing about who may see it.
 #[derive(Clone, Debug)]
 pub struct ObjectHandle {
@@ -44,6 +46,11 @@ impl ObjectHandle {
     /// The media type of the object; `None` for a draft.
     pub fn media_type(&self) -> Option<&str> {
         self.record.as_ref().map(|record| record.format.as_str())
+    }
+
+    /// Tells apart the copies that erasures have made of one version, each of which has a new data key.
+    pub(super) fn redaction(&self) -> Option<u64> {
+        Some(self.record.as_deref().filter(|record| is_redacted_here(record))?.data_key?.0)
     }
 
     pub(super) fn is_draft(&self) -> bool {

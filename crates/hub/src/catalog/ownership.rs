@@ -22,6 +22,11 @@ pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRe
     Ok(versions)
 }
 
+/// Whether this hub took a data subject's value out of a received copy, so that no envelope has it.
+pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
+    record.standing == ObjectStanding::Admitted && record.header.is_none()
+}
+
 /// The decision table of an own copy, stored at its RELEASE leaf. `None` if that record is lost or erased.
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
     let audit = catalog.store.audit_part(&record.object.log, record.object.index)?;

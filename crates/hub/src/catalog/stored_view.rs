@@ -74,7 +74,7 @@ pub(super) fn recorded_digest(catalog: &Catalog, object: &ObjectRef) -> Option<V
 }
 
 /// Splits a stored view into its share and a reader for its payload.
-pub(super) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
+pub(crate) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
     let mut front = Vec::new();
     stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
     let (share, start, length) = parse_front(&front).ok_or(StoredViewError::Shape)?;

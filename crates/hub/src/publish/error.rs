@@ -23,6 +23,7 @@ use crate::error::ServiceError;
 use crate::log::audiences::AudienceError;
 use crate::policy::PolicyError;
 use crate::review::NoteError;
+use crate::suppression::Cause;
 
 /// Why nothing was published.
 #[derive(Debug, Error)]
@@ -158,6 +159,14 @@ pub enum PublishError {
         uuid: String,
         /// The version.
         version: ObjectVersion,
+    },
+    /// It has something that was erased or withdrawn.
+    #[error("{cause}{place}\nhint: {}", cause.remedy())]
+    Suppressed {
+        /// What.
+        cause: Cause,
+        /// In which unit, if in one.
+        place: String,
     },
     /// A version below the newest.
     #[error("object `{uuid}` has version {newest} already, {offered} is older")]

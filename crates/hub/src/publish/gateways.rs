@@ -92,10 +92,20 @@ impl Publisher {
     /// The same for each object of a document in any format.
     pub fn draft_views(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<VerifiedView>, PublishError> {
         let mut views = Vec::new();
-        for parsed in read(self, &self.policy.current(), self.format(media_type), document)? {
-            views.push(VerifiedView::of_own(parsed.object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
+        for object in self.marked_objects(media_type, document)? {
+            views.push(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
         }
         Ok(views)
+    }
+
+    /// The objects of a document in any format, marked as a release would now.
+    pub(crate) fn marked_objects(
+        &self,
+        media_type: Option<&str>,
+        document: &[u8],
+    ) -> Result<Vec<CtiObject>, PublishError> {
+        let objects = read(self, &self.policy.current(), self.format(media_type), document)?;
+        Ok(objects.into_iter().map(|parsed| parsed.object).collect())
     }
 
     /// The publishes that are on hold.
@@ -121,6 +131,11 @@ impl Publisher {
     /// Whether an operator named hubs or groups for the newest local version.
     pub fn was_addressed(&self, id: &ObjectUuid) -> Result<bool, StoreError> {
         ownership::was_addressed(&self.catalog, id)
+    }
+
+    /// The unfiltered content of the version that is served. After a restore it may be only the part that other hubs had.
+    pub fn served_view(&self, id: &ObjectUuid) -> Result<Option<VerifiedView>, StoreError> {
+        self.catalog.current(id)?.live().map_or(Ok(None), |record| self.catalog.open_if_readable(&record.object))
     }
 
     /// The newest version of an object that this hub published, unless it is withdrawn, with its content if all of that can be read. The

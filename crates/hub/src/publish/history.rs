@@ -32,7 +32,7 @@ pub struct Release {
     pub at: UnixSeconds,
     /// Who got what.
     pub table: ReleaseAudit,
-    overrides: Option<Overrides>,
+    pub(super) overrides: Option<Overrides>,
 }
 
 impl Published {

@@ -260,7 +260,8 @@ fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Resul
     };
     let (file, native) = unpack(&packed).ok_or_else(|| Fault::ForGood("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
-    let (plans, order) = plan_again(service, native, &approved).map_err(fault)?;
+    let (mut plans, order) = plan_again(service, native, &approved).map_err(fault)?;
+    super::returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
     // Only now: a cancelled publish must neither open nor close a review case.
     let settled = review::note(&service.review, native, &super::decided(service, &plans), &order, held.publisher)
         .map_err(|error| fault(error.into()))?;

@@ -10,6 +10,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
 use super::{PublishError, Publisher};
@@ -127,19 +128,38 @@ fn version_with(
 /// The version of an event without a timestamp is the time at which its content was first seen. It is remembered, so that the same
 /// file again is the same publish, and so that a plan still fits its file later.
 fn version_of_content(service: &Publisher, uuid: &ObjectUuid, digest: [u8; 32]) -> Result<ObjectVersion, PublishError> {
-    let key = format!("intake/version/{}", uuid.hyphenated());
-    let remembered = service.store.cursor(&key)?.and_then(|row| {
-        let (version, of) = row.split_first_chunk()?;
-        Some((u64::from_be_bytes(*version), of == digest))
-    });
+    let remembered = numbered(service, uuid)?.map(|(version, of)| (version, of == digest));
     let newest = own_versions(&service.catalog, uuid)?.pop().map(|record| record.object.version.0);
-    if let Some((version, true)) = remembered.filter(|(version, _)| Some(*version) >= newest) {
+    // A withdrawn version never goes out again, so content that an operator has allowed again needs another.
+    let is_usable = |version| Some(version) >= newest && !service.suppressions.is_allowed(uuid, ObjectVersion(version));
+    if let Some((version, true)) = remembered.filter(|(version, _)| is_usable(*version)) {
         return Ok(ObjectVersion(version));
     }
     let last = newest.max(remembered.map(|(version, _)| version));
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
-    service.store.set_cursor(&key, &[&version.to_be_bytes()[..], &digest].concat())?;
+    service.store.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
+}
+
+/// Whether this hub gave an object its version, because the document had none.
+pub(super) fn is_numbered_here(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<bool, StoreError> {
+    Ok(numbered(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
+}
+
+/// The last version that this hub gave an object, and the digest of that content.
+fn numbered(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
+    Ok(service.store.cursor(&numbered_key(uuid))?.and_then(|row| {
+        let (version, digest) = row.split_first_chunk()?;
+        Some((u64::from_be_bytes(*version), digest.to_vec()))
+    }))
+}
+
+fn numbered_key(uuid: &ObjectUuid) -> String {
+    format!("intake/version/{}", uuid.hyphenated())
 }
 
 /// The secret that UUIDs are derived with. It is in the database, so a restored hub derives the same ones.

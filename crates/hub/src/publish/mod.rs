@@ -12,11 +12,14 @@ pub mod history;
 pub mod hold;
 pub mod intake;
 mod make;
+mod minted;
 mod obstacle;
 pub mod report;
 pub mod request;
+pub(crate) mod requeue;
 mod respelled;
 pub mod response;
+pub(crate) mod returning;
 pub(crate) mod revise;
 mod rounds;
 pub mod submit;
@@ -48,6 +51,7 @@ use crate::policy::Policy;
 use crate::review::quality::Checks;
 use crate::review::quality::report::Quality;
 use crate::review::{Decided, Remembered, ReviewQueue};
+use crate::suppression::{Suppressed, Suppressions};
 
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
@@ -75,6 +79,8 @@ pub struct Publisher {
     pub catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
+    /// What must not be published again.
+    pub suppressions: Arc<Suppressions>,
     /// Holds releases back until the first roster is confirmed.
     pub first_contact: FirstContact,
     /// What is looked for in objects before they are decided on.
@@ -94,7 +100,7 @@ impl Publisher {
     pub(crate) fn new(
         log: Arc<LocalLog>,
         policy: Arc<Policy>,
-        catalog: Arc<Catalog>,
+        suppressions: Arc<Suppressions>,
         review: Arc<ReviewQueue>,
         first_contact: FirstContact,
         detectors: Detectors,
@@ -109,7 +115,8 @@ impl Publisher {
             retention_classes: BTreeMap::new(),
             log,
             policy,
-            catalog,
+            catalog: suppressions.catalog.clone(),
+            suppressions,
             review,
             first_contact,
             detectors,
@@ -140,6 +147,8 @@ pub struct Planned {
     pub seed: Option<AttributeSeed>,
     /// Why it releases nothing, if it was planned from a document.
     pub(crate) obstacle: Option<Obstacle>,
+    /// Why it is refused, if it has something that was erased or withdrawn.
+    pub(crate) suppressed: Option<Suppressed>,
     /// Store it even if it releases nothing and follows no stored version.
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
@@ -328,6 +337,7 @@ fn plan_under(
             quality: Quality::default(),
             seed: None,
             obstacle: None,
+            suppressed: None,
             keep_at_home: false,
             earlier: Vec::new(),
         })
@@ -358,6 +368,8 @@ fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>>
     let distribution = |planned: &Planned| planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution);
     plans
         .iter()
+        // The queue must not keep what was erased.
+        .filter(|planned| planned.suppressed.is_none())
         .map(|planned| Decided {
             format: service.format(Some(&planned.parsed.object.media_type)),
             object: &planned.parsed.object,

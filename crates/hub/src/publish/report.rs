@@ -73,7 +73,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
         hubs: hub_releases(&plan.hubs, &carriage, &label),
         views: Vec::new(),
         release: None,
-        refused: None,
+        refused: super::returning::check(planned).err().map(|error| error.to_string()),
         unclear: unclear.collect(),
         second_person: rules
             .iter()

@@ -6,7 +6,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use cresset_crypto::random_bytes;
+use cresset_interop::Format;
 use cresset_interop::fields::text;
+use cresset_policy::Overrides;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
@@ -16,10 +18,12 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use jiff::Timestamp;
 
-use super::history::Published;
+use super::history::{Published, Release};
 use super::intake::{self, Options, VERSION_STEP};
+use super::response::PublishedObject;
 use super::submit::{self, Request, Terms};
 use super::{PublishError, Publisher};
+use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 use crate::order::PublishOrder;
 
@@ -48,6 +52,20 @@ struct Edited {
     has_lost_tag: bool,
 }
 
+/// How modification times advance.
+#[derive(Clone, Copy)]
+struct NextVersion {
+    now: UnixSeconds,
+    /// No element carries the version, so those that are not edited keep their time.
+    is_numbered_here: bool,
+}
+
+/// The markings that the units of an edited object must keep.
+struct Floors {
+    hasher: RandomState,
+    markings: HashMap<u64, Marking>,
+}
+
 /// Applies `edit` to each unit of the current version. Fails if the result would be marked more weakly where nothing changed.
 pub(crate) fn prepare(
     service: &Publisher,
@@ -56,55 +74,95 @@ pub(crate) fn prepare(
 ) -> Result<Revised, ServiceError> {
     let (mut object, order) = current(service, uuid)?;
     let (format, version) = (service.format(Some(&object.media_type)), object.version);
-    let edited = apply(format.schema(), &mut object, edit, service.log.now())?;
-
-    let hasher = RandomState::new();
-    let mut markings = HashMap::<u64, Marking>::new();
-    for (number, unit) in object.units.iter().enumerate() {
-        // A unit that was restricted for the text that it no longer has may be released. One that lost a label may not.
-        if edited.has_lost_tag || !edited.changed.contains(&number) {
-            markings.extend(unit.attributes.first().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
-        }
-    }
+    let next =
+        NextVersion { now: service.log.now(), is_numbered_here: intake::is_numbered_here(service, uuid, version)? };
+    let edited = apply(format.schema(), &mut object, edit, Some(next))?;
     // An excerpt is rebuilt with the version of its share.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
-    let seed = AttributeSeed::new(random_bytes().map_err(PublishError::from)?);
-    let view = VerifiedView::of_own(object, Suite::Hybrid2026, seed).map_err(PublishError::from)?;
-    let view = view.only(|number, _, field| {
-        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if edited.elements.contains(uuid));
-        !edited.removed.contains(&number) && !field.path.iter().any(is_gone)
-    });
-    let document = format.rebuild(&view).map_err(|error| ServiceError::usage(error.to_string()))?;
-    drop(view);
+    let (document, floors) = rebuild(format, object, &edited)?;
 
-    let (document, amendments) = intake::take_in(service, format, document, Options::default(), None)?;
+    // Not every format keeps the operator's label in its units.
+    let overrides = own_overrides(service, uuid)?;
+    let options = Options { label: overrides.label, ..Options::default() };
+    let (document, mut amendments) = intake::take_in(service, format, document, options, overrides.user)?;
+    amendments.values_mut().for_each(|amended| amended.warning = None);
     let order = PublishOrder { amendments, ..order };
     for planned in super::plan(service, &document, &order)? {
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
             return Err(ServiceError::usage("this hub cannot number a new version of this format"));
         }
-        let before = |field: &Attribute| markings.get(&hasher.hash_one(&field.path));
-        let is_weaker = |unit: &Unit| {
-            unit.attributes.iter().filter_map(before).any(|before| !unit.marking.at_least_as_strict_as(before))
-        };
-        if next.units.iter().any(|unit| is_weaker(&unit)) {
-            return Err(ServiceError::usage("other parts of it would be released more widely than before"));
-        }
+        floors.check(next)?;
         super::check_second_person(service, &planned)?;
     }
     Ok(Revised { document, order })
 }
 
+/// [`prepare`] for an object that is not published yet: its document, in the same version.
+pub(crate) fn draft(
+    service: &Publisher,
+    mut object: CtiObject,
+    edit: impl Fn(&dyn Schema, &Unit) -> Edit,
+) -> Result<Vec<u8>, ServiceError> {
+    let format = service.format(Some(&object.media_type));
+    let edited = apply(format.schema(), &mut object, edit, None)?;
+    let (document, floors) = rebuild(format, object, &edited)?;
+    floors.check(&super::read_one(service, format, &document)?)?;
+    Ok(document)
+}
+
+fn rebuild(format: &dyn Format, object: CtiObject, edited: &Edited) -> Result<(Vec<u8>, Floors), ServiceError> {
+    let mut floors = Floors { hasher: RandomState::new(), markings: HashMap::new() };
+    for (number, unit) in object.units.iter().enumerate() {
+        // A unit that was restricted for the text that it no longer has may be released. One that lost a label may not.
+        if edited.has_lost_tag || !edited.changed.contains(&number) {
+            let field = format.schema().value(&unit).or(unit.attributes.first());
+            let key = field.map(|field| floors.key(&unit, field));
+            floors.markings.extend(key.map(|key| (key, unit.marking.clone())));
+        }
+    }
+    let seed = AttributeSeed::new(random_bytes().map_err(PublishError::from)?);
+    let view = VerifiedView::of_own(object, Suite::Hybrid2026, seed).map_err(PublishError::from)?;
+    let view = view.only(|number, _, field| {
+        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if edited.elements.contains(uuid));
+        !edited.removed.contains(&number) && !field.path.iter().any(is_gone)
+    });
+    Ok((format.rebuild(&view).map_err(|error| ServiceError::usage(error.to_string()))?, floors))
+}
+
+impl Floors {
+    /// With the value, because elements that are numbered by their position move up when one goes.
+    fn key(&self, unit: &Unit, field: &Attribute) -> u64 {
+        self.hasher.hash_one((&field.path, (unit.kind != UnitKind::Container).then_some(&field.value)))
+    }
+
+    fn check(&self, next: &CtiObject) -> Result<(), ServiceError> {
+        let is_weaker = |unit: &Unit| {
+            let mut before = unit.attributes.iter().filter_map(|field| self.markings.get(&self.key(unit, field)));
+            before.any(|before| !unit.marking.at_least_as_strict_as(before))
+        };
+        match next.units.iter().any(|unit| is_weaker(&unit)) {
+            true => Err(ServiceError::usage("other parts of it would be released more widely than before")),
+            false => Ok(()),
+        }
+    }
+}
+
 impl Revised {
-    /// Publishes it at once, and returns its UUID and version. A format that derives the UUID from the content gives it a new one.
-    pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<(String, u64), ServiceError> {
+    /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
+    pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
         let (native, terms) = (Arc::new(self.document), Terms::Order(self.order));
         let request = Request { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
         let published = submit::release(service, &request)?.objects.into_iter().next();
-        let published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
-        published.refused.map_or(Ok((published.uuid, published.version)), |reason| Err(ServiceError::usage(reason)))
+        let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
+        published.refused.take().map_or(Ok(published), |reason| Err(ServiceError::usage(reason)))
     }
+}
+
+/// What the operator overrode in the newest version of an own object.
+fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
+    let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
+    Ok(Release::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
 }
 
 /// The current version with its released markings, and an order to everybody whom any of its releases named.
@@ -124,11 +182,12 @@ fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, Publish
 }
 
 /// Changes units in place, and notes those to be removed: a format rebuilds a valid document from an excerpt, not from any units.
+/// With `next`, their modification times advance.
 fn apply(
     schema: &dyn Schema,
     object: &mut CtiObject,
     edit: impl Fn(&dyn Schema, &Unit) -> Edit,
-    now: UnixSeconds,
+    next: Option<NextVersion>,
 ) -> Result<Edited, ServiceError> {
     let (mut edited, mut number, version) = (Edited::default(), 0, object.version);
     let (mut is_dated, mut is_empty) = (false, false);
@@ -138,7 +197,8 @@ fn apply(
             Edit::Keep => {}
             Edit::Remove => {
                 edited.removed.insert(number);
-                edited.elements.extend(unit.uuid.filter(|_| unit.kind == UnitKind::Attribute).map(|uuid| uuid.0));
+                let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
+                edited.elements.extend(unit.uuid.filter(|_| is_element).map(|uuid| uuid.0));
                 edited.has_lost_tag |= unit.kind == UnitKind::Tag;
                 is_empty |= unit.kind == UnitKind::Container;
             }
@@ -149,8 +209,9 @@ fn apply(
             }
         }
         // If the container has no time, the first unit with one carries the new version.
-        if matches!(edit, Edit::Replace(_)) || (!is_dated && matches!(edit, Edit::Keep)) {
-            is_dated |= advance_times(schema, unit, version, now);
+        let may_carry = !is_dated && (unit.kind == UnitKind::Container || next.is_some_and(|it| !it.is_numbered_here));
+        if matches!(edit, Edit::Replace(_)) || (may_carry && matches!(edit, Edit::Keep)) {
+            is_dated |= next.is_some_and(|next| advance_times(schema, unit, version, next.now));
         }
         number += 1;
     });

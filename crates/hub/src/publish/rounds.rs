@@ -150,6 +150,7 @@ fn prepare<'a>(
     if is_stuck {
         return Err(PublishError::WriterStuck);
     }
+    super::returning::check(planned)?;
     let mut before = published_before(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
     // Most objects of a feed are new, and each look at earlier versions is a seek in the store.

@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{DiskTrouble, StoreError};
 use data_encoding::BASE64;
 
-use super::{Publisher, destroy_by};
+use super::{Publisher, destroy_by, returning};
 use crate::error::ServiceError;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
@@ -89,7 +89,7 @@ impl Publisher {
             }
         };
         match terms {
-            Terms::Order(order) if query.dry_run => self.plan_only(native, order, query.plan_out).await,
+            Terms::Order(order) if query.dry_run => self.plan_only(native, order, user, query.plan_out).await,
             terms => {
                 let (native, hold_s) = (Arc::new(native), query.hold_s);
                 self.release(Request { native, terms, publisher: user, hold_s, keep_at_home: false }).await
@@ -125,11 +125,16 @@ impl Publisher {
         self: &Arc<Self>,
         native: Vec<u8>,
         order: PublishOrder,
+        user: Option<u32>,
         plan_out: bool,
     ) -> Result<PublishAnswer, ServiceError> {
         let service = self.clone();
         blocking(move || {
             let mut plans = publish::plan(&service, &native, &order)?;
+            returning::screen(&service, &mut plans, user)?;
+            if plan_out || plans.len() == 1 {
+                plans.iter().try_for_each(returning::check)?;
+            }
             plans.iter_mut().try_for_each(|planned| publish::preview(&service, planned, &order))?;
             let objects = plans.iter().map(|planned| planned_answer(&service, planned, Vec::new(), None)).collect();
             let plan = if plan_out { Some(write_down(&service, &plans, &order)?) } else { None };
@@ -245,10 +250,11 @@ struct Draft {
 impl Draft {
     fn of(service: &Publisher, request: &Request) -> Result<Self, ServiceError> {
         let membership = service.membership.snapshot();
-        let (plans, order) = match &request.terms {
+        let (mut plans, order) = match &request.terms {
             Terms::Order(order) => (publish::plan(service, &request.native, order)?, order.clone()),
             Terms::Plan(approved) => publish::plan_again(service, &request.native, approved)?,
         };
+        returning::screen_release(service, &mut plans, request.publisher)?;
         Ok(Self { membership, plans, order })
     }
 }
@@ -290,6 +296,7 @@ fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Resu
     }
     plans.iter_mut().try_for_each(|planned| {
         publish::preview(service, planned, &order)?;
+        returning::check(planned)?;
         publish::check_second_person(service, planned)?;
         publish::check_quality(service, planned)
     })?;

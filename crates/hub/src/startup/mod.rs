@@ -18,7 +18,7 @@ use cresset_interop::Formats;
 use cresset_network::transport::Clock;
 use cresset_network::{NetworkError, NetworkHandle};
 use cresset_policy::EngineError;
-use cresset_policy::detectors::Detectors;
+use cresset_policy::detectors::{Detectors, PseudonymKey};
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_provenance::{Store, StoreError, WriterEvent};
@@ -50,6 +50,7 @@ use crate::state::shared_keys::SharedKeys;
 use crate::state::stamp::Stamp;
 use crate::subject::{Ledger, Subjects};
 use crate::supervisor::Supervisor;
+use crate::suppression::{Key, Suppressions};
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::{Replication, ReplicationStatus};
 use crate::sync::serve::StoreServer;
@@ -155,6 +156,7 @@ impl Services {
         let (recalls, Channels { writer_events, seen_notes, status }) = (&services.withdrawals, channels);
 
         log.state.begin(log.now());
+        publisher.suppressions.load()?;
         erasures::apply(log)?;
         subjects.apply_ledger();
         ingest::resume_deferred(ingest)?;
@@ -240,7 +242,8 @@ impl Services {
         let Setup { backend, keys, clock, formats, detectors, checks, drafts } = setup;
         let id = LogManifest::log_id(manifest);
         let Credentials { me, data_dir, membership, .. } = credentials;
-        let detectors = Detectors { pseudonyms: Some(data_dir.pseudonym_key(&*keys)?), ..detectors };
+        let secret = data_dir.pseudonym_key(&*keys)?;
+        let detectors = Detectors { pseudonyms: Some(PseudonymKey::new(secret.secret_bytes())), ..detectors };
 
         let (events, writer_events) = mpsc::channel(WRITER_EVENTS_MAX);
         let log = Arc::new(LocalLog {
@@ -263,10 +266,11 @@ impl Services {
         let catalog = Arc::new(Catalog::new(me, store, formats));
         let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
+        let key = Key::derive(secret.secret_bytes());
         let publisher = Publisher::new(
             log.clone(),
             policy.clone(),
-            catalog.clone(),
+            Arc::new(Suppressions::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
             review.clone(),
             first_contact.clone(),
             detectors,

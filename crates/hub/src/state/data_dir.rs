@@ -4,7 +4,6 @@
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::at_rest::DataKey;
-use cresset_policy::detectors::PseudonymKey;
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ConsortiumId, KeyPeriod, LogId, UnixSeconds};
@@ -347,17 +346,14 @@ impl DataDir {
         self.keys.remove(GROUPS)
     }
 
-    /// The key for pseudonyms, generated on first use. If it is lost, pseudonyms change.
-    pub(crate) fn pseudonym_key(&self, keys: &dyn KeyStore) -> Result<PseudonymKey, DataDirError> {
-        let key = match self.kept_pseudonym_key(keys)? {
-            Some(key) => key,
-            None => {
-                let key = DataKey::generate()?;
-                self.keep_pseudonym_key(keys, &key)?;
-                key
-            }
-        };
-        Ok(PseudonymKey::new(key.secret_bytes()))
+    /// The key for pseudonyms, generated on first use. If it is lost, pseudonyms change and the suppression list matches nothing.
+    pub(crate) fn pseudonym_key(&self, keys: &dyn KeyStore) -> Result<DataKey, DataDirError> {
+        if let Some(key) = self.kept_pseudonym_key(keys)? {
+            return Ok(key);
+        }
+        let key = DataKey::generate()?;
+        self.keep_pseudonym_key(keys, &key)?;
+        Ok(key)
     }
 
     fn kept_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {

@@ -1,19 +1,19 @@
-//! Erases or corrects a value. A version is signed as a whole, so it is destroyed as a whole; its owner can publish the rest again.
+//! Erases or corrects a value. An own version is signed as a whole, so it is destroyed as a whole, and the rest can be published again.
 
-use cresset_interop::fields::text;
+use std::collections::BTreeSet;
+
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::public::EraseCause;
-use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
-use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::objects::ObjectRecord;
 
-use super::{EraseRequest, ErasedObject, Erasure, Needle, Rest, Subjects};
+use super::eraser::{Eraser, Method};
+use super::received::Outcome;
+use super::{AllowRequest, EraseRequest, ErasedObject, Erasure, Item, Needle, Rest, Subjects};
 use crate::error::{ErrorKind, ServiceError};
-use crate::publish::revise::{self, Edit, Revised};
+use crate::publish::response::PublishedObject;
+use crate::publish::revise::{self, Revised};
 use crate::withdrawal::{Class, Destruction, Order};
 
-/// Stands in a text where the value was.
-const ERASED: &str = "[erased]";
 /// Longest replacement.
 const REPLACEMENT_BYTES_MAX: usize = 2_048;
 
@@ -36,16 +36,18 @@ impl Subjects {
     pub fn erase(&self, request: &EraseRequest, by: u32) -> Result<Erasure, ServiceError> {
         let needle = Needle::new(&request.value)?;
         request.rest.check(&needle)?;
-        if needle.is_in(&request.reason) {
-            return Err(ServiceError::usage("the reason is recorded for good, and must not contain the value")
-                .hint("give the number of the request instead"));
-        }
+        check_reason(&request.reason, &needle)?;
         let parse = |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"));
         let objects = request.objects.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let mut erasure = Erasure::default();
+        let (mut erasure, is_correction) = (Erasure::default(), matches!(request.rest, Rest::Replace(_)));
+        if !is_correction {
+            // First, so that its source cannot send it again meanwhile.
+            self.publisher.suppressions.suppress_value(&request.value, true)?;
+        }
+        let chosen: BTreeSet<_> = request.items.iter().map(Item::key).collect();
         if !request.items.is_empty() {
             self.search_items(&needle, &mut |item| {
-                if !request.items.contains(&item) {
+                if !chosen.contains(&item.key()) {
                     return Ok(false);
                 }
                 let object = item.object.as_ref().map(parse).transpose()?;
@@ -58,7 +60,20 @@ impl Subjects {
         for uuid in objects {
             erasure.objects.push(self.erase_object(&uuid, &needle, request, by)?);
         }
+        if is_correction && erasure.objects.iter().any(|object| object.withdrawn) {
+            self.publisher.suppressions.suppress_value(&request.value, false)?;
+        }
         Ok(erasure)
+    }
+
+    /// Lets an erased or corrected value be published and received again.
+    pub fn allow(&self, request: &AllowRequest) -> Result<(), ServiceError> {
+        check_reason(&request.reason, &Needle::new(&request.value)?)?;
+        match self.publisher.suppressions.allow_value(&request.value)? {
+            true => Ok(()),
+            false => Err(ServiceError::not_found_text("this value was not erased or corrected here")
+                .hint("give all of it, as it was given to `cresset subject erase`")),
+        }
     }
 
     fn erase_object(
@@ -72,13 +87,13 @@ impl Subjects {
         let mut erased = ErasedObject { uuid: uuid.hyphenated(), ..ErasedObject::default() };
         let hits = self.hits(uuid, needle, &mut 0)?;
         let is_served = self.is_served(uuid, &hits)?;
-        let (own, mut doomed): (Vec<ObjectRecord>, Vec<_>) =
+        let (own, received): (Vec<ObjectRecord>, Vec<_>) =
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me);
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
             // First, so that the rest is never lost, and no MISP server deletes the event for good in between.
             let revised = if is_served { self.revise(uuid, needle, &request.rest) } else { Ok(None) };
             match revised.and_then(|revised| revised.map(|rest| rest.publish(publisher, Some(by))).transpose()) {
-                Ok(published) => erased.republished = published,
+                Ok(published) => published.into_iter().for_each(|published| erased.note_rest(published)),
                 Err(error) if error.kind == ErrorKind::Invalid => erased.obstacle = Some(error.message),
                 Err(error) => return Err(error),
             }
@@ -89,26 +104,19 @@ impl Subjects {
             let (reason, by) = (request.reason.clone(), format!("user {by}"));
             self.withdrawals.withdraw_up_to(&Order { uuid: *uuid, class: Class::PersonalData, reason, by }, newest)?;
             erased.withdrawn = true;
-            let earlier = publisher.store.object_records(uuid)?.into_iter().filter(|record| {
-                record.origin == publisher.me && record.object.version <= newest && record.data_key.is_some()
-            });
-            doomed.extend(earlier);
+            let mut doomed = publisher.store.object_records(uuid)?;
+            doomed.retain(|it| it.origin == publisher.me && it.object.version <= newest && it.data_key.is_some());
+            doomed.iter().try_for_each(|record| self.withdrawals.hide(record))?;
+            for (record, outcome) in doomed.iter().zip(self.withdrawals.destroy(&doomed, EraseCause::DataSubject)?) {
+                erased.note_destruction(record, outcome);
+            }
         }
-        if matches!(request.rest, Rest::Replace(_)) {
-            // Only its owner corrects an object.
-            doomed.retain(|record| record.origin == publisher.me);
-        }
-        let received = doomed.iter().filter(|record| record.origin != publisher.me).map(|record| record.object);
-        let received: Vec<_> = received.collect();
-        if !received.is_empty() {
-            self.ledger.add(&received).map_err(|error| ServiceError::internal(error.to_string()))?;
-        }
-        // This also closes the review case of a held version.
-        doomed.iter().try_for_each(|record| self.withdrawals.hide(record))?;
-        for (record, outcome) in doomed.iter().zip(self.withdrawals.destroy(&doomed, EraseCause::DataSubject)?) {
-            match outcome {
-                Destruction::Destroyed => drop(erased.destroyed.insert(record.object.version.0)),
-                Destruction::Held(ground) => erased.legal_hold = Some(ground),
+        // Only its owner corrects an object.
+        for record in received.iter().filter(|_| !matches!(request.rest, Rest::Replace(_))) {
+            match self.erase_copy(&record.object, needle, true)? {
+                Some(Outcome::Redacted) => drop(erased.redacted.insert(record.object.version.0)),
+                Some(Outcome::Whole(destruction)) => erased.note_destruction(record, destruction),
+                None => {}
             }
         }
         Ok(erased)
@@ -121,39 +129,50 @@ impl Subjects {
         needle: &Needle,
         rest: &Rest,
     ) -> Result<Option<Revised>, ServiceError> {
-        let replacement = match rest {
-            Rest::Withdraw => return Ok(None),
-            Rest::Republish => None,
-            Rest::Replace(with) => Some(with.trim()),
+        let publisher = &*self.publisher;
+        let prepare = |method| {
+            let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
+            let view = view.ok_or_else(|| ServiceError::usage("only a part of it came back after a restore"))?;
+            let schema = publisher.catalog.formats.schema(&view.share().media_type);
+            let eraser = Eraser::new(schema, view.units(), needle, method);
+            drop(view);
+            let revised = revise::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
+            match needle.is_in_document(&revised.document) {
+                true => Err(ServiceError::usage("the value is in a part of it that cannot be changed here")),
+                false => Ok(Some(revised)),
+            }
         };
-        let revised = revise::prepare(&self.publisher, uuid, |schema, unit| edit(schema, unit, needle, replacement))?;
-        if needle.is_in_document(&revised.document) {
-            return Err(ServiceError::usage("the value is in a part of it that cannot be changed here"));
+        match rest {
+            Rest::Withdraw => Ok(None),
+            Rest::Replace(with) => prepare(Method::Replace(with.trim())),
+            Rest::Republish => prepare(Method::Blank).or_else(|error: ServiceError| match error.kind {
+                ErrorKind::Invalid => prepare(Method::Remove).map_err(|_| error),
+                _ => Err(error),
+            }),
         }
-        Ok(Some(revised))
     }
 }
 
-/// Texts keep their other words. An indicator or a tag that is about the subject goes, and so does an attachment.
-fn edit(schema: &dyn Schema, unit: &Unit, needle: &Needle, replacement: Option<&str>) -> Edit {
-    if !needle.is_in_unit(unit) {
-        return Edit::Keep;
+impl ErasedObject {
+    fn note_rest(&mut self, published: PublishedObject) {
+        self.shared_with = published.views.into_iter().flat_map(|view| view.recipients).collect();
+        self.not_released = published.not_released.map(|why| why.reason);
+        self.awaits_review = !published.unclear.is_empty();
+        self.republished = Some((published.uuid, published.version));
     }
-    let mut fields = Vec::new();
-    // Generalised forms are derived again.
-    for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
-        let content = text(field).unwrap_or_default();
-        let (is_in_text, is_value) = (needle.is_in(&content), schema.roles(unit, field).has(FieldRoles::VALUE));
-        let cannot_change = needle.is_in_path(field) || needle.is_in_attachment(&content);
-        if unit.kind != UnitKind::Container && (cannot_change || (is_in_text && is_value && replacement.is_none())) {
-            return Edit::Remove;
-        }
-        if is_in_text {
-            let changed = needle.replace(&content, replacement.unwrap_or(ERASED));
-            fields.push(Attribute { path: field.path.clone(), value: serde_json::Value::from(changed).to_string() });
-        } else if !cannot_change {
-            fields.push(field.clone());
+
+    fn note_destruction(&mut self, record: &ObjectRecord, outcome: Destruction) {
+        match outcome {
+            Destruction::Destroyed => drop(self.destroyed.insert(record.object.version.0)),
+            Destruction::Held(ground) => self.legal_hold = Some(ground),
         }
     }
-    Edit::Replace(fields)
+}
+
+fn check_reason(reason: &str, needle: &Needle) -> Result<(), ServiceError> {
+    match needle.is_in(reason) {
+        true => Err(ServiceError::usage("the reason is recorded for good, and must not contain the value")
+            .hint("give the number of the request instead")),
+        false => Ok(()),
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 
 use super::{FindRequest, Findings, FoundObject, Needle, Recipient, Rest, Subjects};
 use crate::access::{AccessRecord, Action};
@@ -19,9 +19,9 @@ const ACCESS_PAGE: usize = 10_000;
 const UNSEEN: [&str; 6] = [
     "accounts that searched, exported or polled it: only reads of TLP:RED and synchronising MISP servers are recorded",
     "the constituents of other hubs, and whoever a recipient passed it on to",
-    "the MISP server or file that it came from, which publishes the value again with its next change",
+    "the MISP server or file that it came from: after an erasure, the hub refuses what they send with the value",
     "backups, audit bundles and downloads that were made before",
-    "pictures, compressed or encrypted attachments, other spellings, and envelopes that this hub cannot open",
+    "pictures, archives, encrypted attachments, other forms of a name, and envelopes that this hub cannot open",
     "names of accounts, emergency contacts, reasons that people typed, and uploads that are not published or queued yet",
 ];
 
@@ -133,6 +133,14 @@ impl Subjects {
         }
         if found.own && found.served {
             found.obstacle = self.revise(&uuid, needle, rest).err().map(|error| error.message);
+        }
+        if !found.own && !matches!(rest, Rest::Replace(_)) {
+            let mut served = hits.iter().filter(|hit| found.served && hit.record.standing == ObjectStanding::Admitted);
+            if let Some(Hit { record, .. }) = served.next_back()
+                && let Some(view) = publisher.catalog.open_if_readable(&record.object)?
+            {
+                found.keeps_rest = self.redacted(record, &view, needle)?.is_some();
+            }
         }
         Ok(Some(found))
     }

@@ -5,15 +5,14 @@
 //! keeps a copy on its own disk.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use cresset_protocol::codec;
-use cresset_protocol::log::public::EraseCause;
 use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
 
 use super::Subjects;
+use super::received::Outcome;
+use crate::catalog::ownership::is_redacted_here;
 use crate::error::ServiceError;
 use crate::state::data_dir::DataDirError;
 use crate::state::folder::{Folder, create_private};
@@ -23,15 +22,13 @@ const FILE: &str = "erased-objects.cbor";
 const COPY: &str = "erased-objects.copy";
 /// Some 900,000 versions.
 const FILE_BYTES_MAX: usize = 64 << 20;
-/// How often a version under a legal hold is tried again.
-const RETRY_PERIOD: Duration = Duration::from_secs(60);
-/// Lets a burst of arrivals gather.
-const GATHER_PAUSE: Duration = Duration::from_millis(200);
 
-/// The file, and those of its versions that are not known to be destroyed.
+/// The file, and those of its versions that are not known to be erased.
 pub(crate) struct Ledger {
     folder: Folder,
     pending: Mutex<BTreeSet<ObjectRef>>,
+    /// Held while a copy is erased.
+    pub(super) erasing: Mutex<()>,
 }
 
 impl Ledger {
@@ -44,16 +41,18 @@ impl Ledger {
             folder.write(FILE, &bytes)?;
             write_copy(&folder, &bytes)?;
         }
-        Ok(Self { pending: Mutex::new(all), folder })
+        Ok(Self { pending: Mutex::new(all), erasing: Mutex::new(()), folder })
     }
 
-    pub(super) fn add(&self, objects: &[ObjectRef]) -> Result<(), DataDirError> {
+    pub(super) fn add(&self, object: ObjectRef) -> Result<(), DataDirError> {
         let mut pending = self.pending.lock();
         let mut all = read(&self.folder, FILE)?;
-        all.extend(objects);
+        if !all.insert(object) {
+            return Ok(());
+        }
         let bytes = codec::encode(&all);
         self.folder.write(FILE, &bytes)?;
-        pending.extend(objects);
+        pending.insert(object);
         if self.folder.is_shared()
             && let Err(error) = write_copy(&self.folder, &bytes)
         {
@@ -78,21 +77,11 @@ fn read(folder: &Folder, name: &str) -> Result<BTreeSet<ObjectRef>, DataDirError
 }
 
 impl Subjects {
-    /// Destroys listed versions that arrive again, or whose legal hold has ended. Runs until it is dropped.
-    pub(crate) async fn enforce(self: Arc<Self>) {
-        let mut changed = self.publisher.catalog.subscribe();
-        loop {
-            let _ = tokio::time::timeout(RETRY_PERIOD, changed.changed()).await;
-            tokio::task::block_in_place(|| self.apply_ledger());
-            tokio::time::sleep(GATHER_PAUSE).await;
-        }
-    }
-
-    /// Destroys the listed versions that are in the store.
+    /// Erases the listed versions that are in the store.
     pub(crate) fn apply_ledger(&self) {
         let pending = self.ledger.pending.lock().clone();
         for object in pending {
-            match self.destroy_again(&object) {
+            match self.erase_again(&object) {
                 Ok(true) => drop(self.ledger.pending.lock().remove(&object)),
                 Ok(false) => {}
                 Err(error) => {
@@ -102,10 +91,22 @@ impl Subjects {
         }
     }
 
-    /// Returns whether the version is here, and destroyed.
-    fn destroy_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
-        let mut records = self.publisher.store.object_records(&object.uuid)?;
-        records.retain(|record| record.object == *object);
-        Ok(self.withdrawals.destroy(&records, EraseCause::DataSubject)? == [Destruction::Destroyed])
+    /// Returns whether the version is here, and erased.
+    fn erase_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
+        let stored = || {
+            let records = self.publisher.store.object_records(&object.uuid)?;
+            Ok::<_, ServiceError>(records.into_iter().find(|record| record.object == *object))
+        };
+        let outcome = match stored()? {
+            None => return Ok(false),
+            Some(record) if record.data_key.is_none() => return Ok(true),
+            Some(_) => self.erase_copy(object, &self.publisher.suppressions.erased_values(), false)?,
+        };
+        Ok(match (outcome, stored()?) {
+            (Some(Outcome::Whole(destruction)), _) => destruction == Destruction::Destroyed,
+            // The hub no longer knows the value, or never did: releases before the suppression list kept nothing of it.
+            (None, Some(record)) if !is_redacted_here(&record) => self.destroy_copy(&record)? == Destruction::Destroyed,
+            _ => true,
+        })
     }
 }

@@ -1,27 +1,34 @@
 //! Requests of data subjects: finds a value in everything that the hub keeps, says who got it, and erases or corrects it.
 //!
-//! The value is held in memory for one request, and written nowhere.
+//! The value is held in memory for one request, and written nowhere: the suppression list has only its keyed digests.
 
+mod enforce;
 mod erase;
+mod eraser;
 mod find;
 mod ledger;
-mod needle;
 mod queues;
+mod received;
 mod report;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use cresset_protocol::ids::ObjectUuid;
 
 pub(crate) use ledger::Ledger;
-pub use needle::Needle;
-pub use report::{EraseRequest, ErasedObject, Erasure, FindRequest, Findings, FoundObject, Item, Recipient, Rest};
+pub use queues::rest_of;
+pub use report::{
+    AllowRequest, EraseRequest, ErasedObject, Erasure, FindRequest, Findings, FoundObject, Item, Recipient, Rest,
+};
 
 use crate::error::ServiceError;
 use crate::publish::Publisher;
+pub use crate::suppression::Needle;
 use crate::withdrawal::Withdrawals;
 
-/// Is shown each item that has the value, and says whether to remove it.
+/// Is shown each item that has the value, and says whether to erase it.
 pub type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<bool, ServiceError>;
 
 /// What a gateway keeps beside the stored objects. All calls block.

@@ -1,29 +1,49 @@
 //! Finds a value in what the hub keeps beside its objects: review cases, publishes on hold, and the sources of sightings.
 
+use cresset_protocol::object::cti::CtiObject;
+use cresset_provenance::StoreError;
 use cresset_provenance::desk::Desk;
-use cresset_provenance::queues::QueueNumber;
-use cresset_provenance::{Store, StoreError};
 
+use super::eraser::{Eraser, Method, is_about};
 use super::{Item, Needle, Visit};
+use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
-use crate::publish::{Publisher, hold};
+use crate::publish::{Publisher, hold, requeue, revise};
 use crate::review::{self, Case};
 use crate::sightings::{self, Reporter};
 
 pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
     let store = &*publisher.store;
     for (number, held) in hold::list(publisher)? {
-        let item = || Item::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
-        if is_in_document(store, Desk::Hold, number, needle)? && visit(item())? {
+        if !readable(store.desk_document(Desk::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
+            continue;
+        }
+        // An approval is for one exact document.
+        let planned = hold::planned(publisher, number)?.filter(|_| held.refused.is_none() && held.approvers.is_empty());
+        let rest = planned.and_then(|(plan, document)| {
+            rest_of(publisher, plan.media_type.as_deref(), &document, needle).map(|rest| (plan, rest))
+        });
+        let item = Item::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
+        if visit(item.keeping_rest(rest.is_some()))? {
             hold::undo(publisher, number)?;
+            rest.map_or(Ok(()), |(plan, rest)| requeue::hold(publisher, &held, &plan, rest))?;
         }
     }
     for (number, case) in review::cases(&publisher.review)? {
         // The object of a received case is in the store.
         let Case::Own(case) = case else { continue };
-        let is_found = needle.is_in(&case.title) || is_in_document(store, Desk::Review, number, needle)?;
-        if is_found && visit(Item::new("review case", number.0, Some(&case.uuid)))? {
+        let document = readable(store.desk_document(Desk::Review, number))?.filter(|it| needle.is_in_document(it));
+        if document.is_none() && !needle.is_in(&case.title) {
+            continue;
+        }
+        // The rest of a stored version is published again, or not, as the operator says.
+        let is_stored =
+            own_versions(&publisher.catalog, &case.uuid)?.iter().any(|it| it.object.version >= case.version);
+        let media_type = case.order.media_type.as_deref();
+        let rest = document.filter(|_| !is_stored).and_then(|it| rest_of(publisher, media_type, &it, needle));
+        if visit(Item::new("review case", number.0, Some(&case.uuid)).keeping_rest(rest.is_some()))? {
             store.clear_desk(Desk::Review, &[number])?;
+            rest.map_or(Ok(()), |rest| requeue::review_case(publisher, &case, rest))?;
         }
     }
     for event in store.sighted_events()? {
@@ -37,11 +57,32 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
     Ok(())
 }
 
+/// A document that is not published yet, without a value. It lacks each object that is about the subject as a whole, or that would be
+/// invalid or less restricted without the value; `None` if that leaves nothing.
+pub fn rest_of(publisher: &Publisher, media_type: Option<&str>, document: &[u8], needle: &Needle) -> Option<Vec<u8>> {
+    let format = publisher.format(media_type);
+    let texts = format.split(document).ok()?;
+    let rest = |object: CtiObject| {
+        let text = texts.get(&object.native_digest)?;
+        if !needle.is_in_document(text) {
+            return Some(text.to_vec());
+        }
+        let without = |method| {
+            let eraser = Eraser::new(format.schema(), &object.units, needle, method);
+            let rest = revise::draft(publisher, object.clone(), |_, unit| eraser.edit(unit)).ok();
+            rest.filter(|rest| !needle.is_in_document(rest))
+        };
+        let methods = [Method::Blank, Method::Remove].into_iter().filter(|_| !is_about(&object.units, needle));
+        methods.filter_map(without).next()
+    };
+    let objects = publisher.marked_objects(media_type, document).ok()?;
+    Some(objects.into_iter().filter_map(rest).collect::<Vec<_>>().join(&b'\n')).filter(|rest| !rest.is_empty())
+}
+
 /// A document whose key is gone has nothing.
-fn is_in_document(store: &Store, desk: Desk, number: QueueNumber, needle: &Needle) -> Result<bool, StoreError> {
-    match store.desk_document(desk, number) {
-        Ok(document) => Ok(document.is_some_and(|document| needle.is_in_document(&document))),
-        Err(error) if error.is_of_one_payload() => Ok(false),
-        Err(error) => Err(error),
+fn readable<T>(document: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
+    match document {
+        Err(error) if error.is_of_one_payload() => Ok(None),
+        document => document,
     }
 }

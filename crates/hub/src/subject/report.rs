@@ -71,6 +71,9 @@ pub struct FoundObject {
     pub legal_hold: Option<String>,
     /// Why it cannot be published again, if that was asked for.
     pub obstacle: Option<String>,
+    /// Whether erasing takes only the value out of another hub's object.
+    #[serde(default)]
+    pub keeps_rest: bool,
     /// Hubs that this hub gave a unit with the value.
     pub hubs: BTreeSet<String>,
     /// Accounts and connected servers that are recorded as having got the object, or a part of it.
@@ -96,6 +99,9 @@ pub struct Item {
     pub id: String,
     /// Hyphenated UUID of the object that it is about.
     pub object: Option<String>,
+    /// Whether erasing takes only the value out of it. The rest waits under a new number.
+    #[serde(default)]
+    pub keeps_rest: bool,
 }
 
 /// `POST /v1/subject/erase`: carries out a part of the plan that `find` returned.
@@ -117,12 +123,22 @@ pub struct EraseRequest {
     pub items: BTreeSet<Item>,
 }
 
+/// `POST /v1/subject/allow`.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AllowRequest {
+    /// A value that was erased or corrected.
+    pub value: String,
+    /// Why; recorded, so it must not have the value.
+    pub reason: String,
+}
+
 /// What was done.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Erasure {
     /// One for each object of the request.
     pub objects: Vec<ErasedObject>,
-    /// The items that were removed.
+    /// The items that were deleted, or lost the value.
     pub items: Vec<Item>,
     /// Those that a legal hold keeps.
     pub held_items: Vec<Item>,
@@ -137,10 +153,22 @@ pub struct ErasedObject {
     pub withdrawn: bool,
     /// Versions that were destroyed here.
     pub destroyed: BTreeSet<u64>,
+    /// Versions of another hub that lost the value here, and are still served.
+    #[serde(default)]
+    pub redacted: BTreeSet<u64>,
     /// The ground of a legal hold: the versions are no longer served, and are kept.
     pub legal_hold: Option<String>,
     /// UUID and version under which it was published again.
     pub republished: Option<(String, u64)>,
+    /// Countries of the hubs that got that version.
+    #[serde(default)]
+    pub shared_with: BTreeSet<String>,
+    /// Why no hub got it.
+    #[serde(default)]
+    pub not_released: Option<String>,
+    /// Whether parts of it wait for review.
+    #[serde(default)]
+    pub awaits_review: bool,
     /// Why it was not published again, if that was asked for.
     pub obstacle: Option<String>,
 }
@@ -148,6 +176,18 @@ pub struct ErasedObject {
 impl Item {
     /// An item about an object.
     pub fn new(kind: &str, id: impl ToString, object: Option<&cresset_protocol::ids::ObjectUuid>) -> Self {
-        Self { kind: kind.to_owned(), id: id.to_string(), object: object.map(|uuid| uuid.hyphenated()) }
+        let object = object.map(|uuid| uuid.hyphenated());
+        Self { kind: kind.to_owned(), id: id.to_string(), object, keeps_rest: false }
+    }
+
+    /// The same, and whether erasing leaves a rest of it.
+    #[must_use]
+    pub fn keeping_rest(self, keeps_rest: bool) -> Self {
+        Self { keeps_rest, ..self }
+    }
+
+    /// What tells it from other items.
+    pub(super) fn key(&self) -> (&str, &str, Option<&str>) {
+        (&self.kind, &self.id, self.object.as_deref())
     }
 }

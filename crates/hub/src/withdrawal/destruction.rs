@@ -46,7 +46,10 @@ pub enum Selection {
 /// Destroys withdrawn copies when they are due, for as long as the node runs.
 pub async fn destroy_when_due(service: Arc<Withdrawals>) {
     loop {
-        let pass = || service.settle(service.open_cases()?);
+        let pass = || {
+            service.suppress_earlier_withdrawals()?;
+            service.settle(service.open_cases()?)
+        };
         let next = tokio::task::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
             tracing::warn!(%error, "withdrawn copies cannot be destroyed yet");
             None
@@ -73,6 +76,7 @@ impl Withdrawals {
         cause: EraseCause,
         is_due: bool,
     ) -> Result<Vec<Destruction>, ServiceError> {
+        self.publisher.suppressions.catch_up()?;
         let _destroying = self.destroying.lock();
         let (now, mut update) = (self.log.now(), Update::default());
         let (mut outcomes, mut own, mut envelopes) = (Vec::new(), Vec::new(), Vec::new());

@@ -18,7 +18,7 @@ use super::class::asks_more;
 use super::mass::Recent;
 use super::{Case, Class, Withdrawals, direct};
 use crate::log::erasures::FOLLOWED;
-use crate::review;
+use crate::{review, suppression};
 
 /// Leaves of one log in a round.
 const LEAVES_PER_ROUND: u64 = 8_192;
@@ -127,6 +127,8 @@ impl Withdrawals {
         let (now, mut update) = (self.log.now(), Update::default());
         let mut recent = Recent::of(&self.store, &origin, now)?;
         let was_mass = recent.is_mass(log_size);
+        let copies = withdrawn.iter().filter_map(|(found, copy)| Some((copy.as_ref()?, found.class)));
+        update.cursors = suppression::pending_rows(copies);
         let mut cases: BTreeMap<(LogId, LeafIndex), Case> = BTreeMap::new();
         for (Found { log, index, class, at, needs_person }, copy) in withdrawn {
             let before = match cases.get(&(log, index)) {
@@ -172,6 +174,7 @@ impl Withdrawals {
         }
         recent.save(&origin, &mut update);
         self.store.update(update)?;
+        self.publisher.suppressions.notice_pending();
         self.due.notify_one();
         tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
         Ok(())

@@ -14,8 +14,9 @@ mod mass;
 mod order;
 mod recall;
 mod rows;
+mod suppress;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod too_wide;
 mod views;
 

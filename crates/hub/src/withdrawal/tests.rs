@@ -87,7 +87,7 @@ fn work(hub: &Services) {
     });
 }
 
-fn replicate(from: &Services, to: &Services) {
+pub(crate) fn replicate(from: &Services, to: &Services) {
     mirror(from, to);
     envelopes(from, to).into_iter().for_each(|received| drop(take(&to.ingest, received)));
     work(to);
@@ -126,7 +126,7 @@ fn leaves(hub: &Services, kind: LeafKind) -> usize {
     hub.log.store.entries(&hub.log.id, 0..u64::MAX).unwrap().iter().filter(|entry| entry.leaf.kind == kind).count()
 }
 
-async fn two_hubs() -> (TestHub, Services) {
+pub(crate) async fn two_hubs() -> (TestHub, Services) {
     let owner = TestHub::start(|_| ()).await;
     let peer = owner.start_peer("EE", Formats::default()).await;
     (owner, peer)

@@ -2,6 +2,7 @@
 
 use cresset_hub::access::Removal;
 use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{self, Needle};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::{Contribution, ContributionError, Contributions, Entry, Status};
@@ -48,6 +49,20 @@ impl Contributions {
             }
         };
         self.discard_where(&removal.uuid, is_copy)
+    }
+
+    /// An event without a data subject's value; `None` if it has to go as a whole.
+    pub(crate) fn rest_of(&self, document: &[u8], needle: &Needle) -> Option<Vec<u8>> {
+        subject::rest_of(&self.publisher, None, document, needle)
+    }
+
+    /// Gives an entry another document and a new number, unless it has changed meanwhile.
+    pub(crate) fn replace_document(&self, entry: &Entry, document: Vec<u8>) -> Result<(), ServiceError> {
+        let (event, busy) = (entry.contribution.event, || ServiceError::not_yet("somebody is changing this event"));
+        let _lock = self.try_lock(event).ok_or_else(busy)?;
+        let current = self.queue.about(&event)?.into_iter().find(|current| current.number == entry.number);
+        self.queue.save(current.ok_or_else(busy)?.contribution, document)?;
+        Ok(())
     }
 
     /// Discards those entries of an event that `is_chosen` accepts, and returns them.

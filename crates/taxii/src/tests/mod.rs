@@ -4,6 +4,7 @@ mod hidden;
 mod polling;
 mod protocol;
 mod reading;
+mod returning;
 mod writing;
 
 use std::sync::Arc;

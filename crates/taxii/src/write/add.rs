@@ -15,7 +15,6 @@ use serde_json::Value;
 
 use super::context::with_context;
 use super::envelope::{Detail, Envelope, Posted};
-use super::withdrawn::fingerprint;
 use super::{Draft, Owner, Release, Writer};
 use crate::read::Session;
 use crate::time::Micros;
@@ -80,25 +79,21 @@ impl Writer {
         Ok(Receipt { requested, failures, ..receipt })
     }
 
-    /// Takes out the objects of withdrawn documents, unless the account can still read them elsewhere.
+    /// Takes out the objects that were erased or withdrawn, unless the account can still read them elsewhere.
     fn refuse_withdrawn(
         &self,
         reader: &Reader<'_>,
         objects: &mut Vec<Posted<'_>>,
         failures: &mut Vec<Detail>,
     ) -> Result<(), StoreError> {
-        const CAUSE: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
-        let withdrawn = self.withdrawn_versions()?;
-        let is_withdrawn = |object: &Posted<'_>| {
-            // Every producer uses the same definitions of TLP.
-            !withdrawn.is_empty() && !is_definition(&object.detail.id) && withdrawn.contains(&fingerprint(object.json))
-        };
-        let suspects: Vec<Posted<'_>> = objects.extract_if(.., |object| is_withdrawn(object)).collect();
+        let causes = self.suppressed(objects)?;
+        let mut is_suspect = causes.iter().map(Option::is_some);
+        let suspects: Vec<Posted<'_>> = objects.extract_if(.., |_| is_suspect.next() == Some(true)).collect();
         let novelty = self.compare(reader, &suspects, true)?;
-        for (object, novelty) in suspects.into_iter().zip(novelty) {
+        for ((object, novelty), cause) in suspects.into_iter().zip(novelty).zip(causes.iter().flatten()) {
             match novelty {
                 Novelty::Known => objects.push(object),
-                _ => failures.push(object.detail.saying(CAUSE)),
+                _ => failures.push(object.detail.saying(cause)),
             }
         }
         Ok(())
@@ -121,7 +116,7 @@ impl Writer {
             return Ok(Receipt { known, ..Receipt::default() });
         }
         let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != Novelty::Known).collect();
-        let draft = self.draft(&with_context(objects, &is_new), label)?;
+        let draft = self.draft_of(&by.organisation.uuid, &with_context(objects, &is_new), label)?;
         let owner = Owner { organisation: by.organisation.uuid, account: by.id };
         let kept =
             self.store(by, owner, &draft, if by.publishes { Release::AfterHold } else { Release::AfterReview })?;
@@ -183,7 +178,7 @@ impl Writer {
     }
 }
 
-fn is_definition(id: &str) -> bool {
+pub(super) fn is_definition(id: &str) -> bool {
     id.contains("-definition--")
 }
 

@@ -93,9 +93,7 @@ impl Writer {
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
             let (handle, formats) = (handle?, &self.library.formats);
             let uuid = handle.object.uuid;
-            let Some(owner) = self.owner(&uuid)?.filter(|owner| owner.organisation == by.organisation.uuid) else {
-                continue;
-            };
+            let Some(owner) = self.own_record(by, &uuid)? else { continue };
             let author = reader.as_author(owner.account == by.id);
             let shown = author.derive(&handle, |shown| Document::of(formats, shown.view()))?;
             own.extend(shown.map(|shown| Own { uuid, owner, shown, pending: None }));
@@ -130,7 +128,6 @@ impl Writer {
                 };
                 self.store(by, own.owner, remainder, release)?;
             }
-            self.record_contents(&own.uuid, &[])?;
             if let Some((queue, _)) = own.pending {
                 self.cancel(queue)?;
                 continue;
@@ -152,7 +149,7 @@ impl Writer {
         let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", own.uuid.hyphenated()));
         let view = match &own.pending {
             Some((_, draft)) => self.view(draft)?,
-            None => self.publisher.local_version(&own.uuid)?.and_then(|(_, view)| view).ok_or_else(unreadable)?,
+            None => self.publisher.served_view(&own.uuid)?.ok_or_else(unreadable)?,
         };
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
         let is_removed = |json: &str| {
@@ -164,7 +161,7 @@ impl Writer {
         if kept.is_empty() {
             return Ok(None);
         }
-        let draft = self.draft(&kept, None)?;
+        let draft = self.draft_of(&own.owner.organisation, &kept, None)?;
         // A relationship is as strict as its ends, and a marking needs its definition.
         let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
         for object in self.preview(&draft)?.objects.iter().filter(|object| !object.is_derived) {

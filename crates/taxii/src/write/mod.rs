@@ -8,7 +8,8 @@ mod pending;
 mod status;
 mod withdrawn;
 
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::sync::{Arc, OnceLock};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
@@ -58,7 +59,7 @@ struct Draft {
     uuid: ObjectUuid,
     native: Arc<Vec<u8>>,
     order: PublishOrder,
-    versions: Vec<withdrawn::Fingerprint>,
+    objects: usize,
 }
 
 /// How a document is released.
@@ -79,8 +80,9 @@ pub(crate) struct Writer {
     submissions: Arc<SubmissionQueue>,
     withdrawals: Arc<Withdrawals>,
     owners: KeyValues,
-    /// The fingerprints of each document's objects.
+    /// The fingerprints that release 0.2.0 recorded of each document's objects, and those of destroyed documents once they are read.
     contents: KeyValues,
+    destroyed: OnceLock<HashSet<withdrawn::Fingerprint>>,
     /// Two deletions from one document would each publish the object that the other deletes.
     deleting: Mutex<()>,
 }
@@ -94,6 +96,7 @@ impl Writer {
             withdrawals: context.withdrawals.clone(),
             owners: context.storage.key_values("taxii/owner/"),
             contents: context.storage.key_values("taxii/contents/").encrypted(),
+            destroyed: OnceLock::new(),
             deleting: Mutex::default(),
         }
     }
@@ -102,17 +105,30 @@ impl Writer {
         Ok(self.owners.get(&document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
     }
 
+    /// The owner of a document if that is the account's organisation. A restore loses the record, but the document's id still tells.
+    fn own_record(&self, by: &Account, document: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+        let organisation = by.organisation.uuid;
+        // Which account added it is lost, so nobody sees it as its author.
+        let restored = || Owner { organisation, account: AccountId::of_connector("") };
+        let minted = || self.publisher.was_minted_for(document, &organisation).then(restored);
+        Ok(self.owner(document)?.or_else(minted).filter(|owner| owner.organisation == organisation))
+    }
+
+    /// [`Self::draft_of`] for a bundle that is only examined.
+    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<Draft, ServiceError> {
+        self.draft_of(&ObjectUuid([0; 16]), objects, label)
+    }
+
     /// A bundle of objects with a random id: one that is derived from its content would let recipients of a part guess the rest. `label`
     /// is for objects that state no TLP.
-    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<Draft, ServiceError> {
-        let id = uuid::Uuid::new_v4();
+    fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], label: Option<Tlp>) -> Result<Draft, ServiceError> {
+        let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
         let (format, options) = (self.publisher.format(Some(STIX_MEDIA_TYPE)), Options { label, ..Options::default() });
         let (native, amendments) = take_in(&self.publisher, format, bundle.into_bytes(), options, None)?;
         let order =
             PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), amendments, ..PublishOrder::default() };
-        let versions = objects.iter().copied().map(withdrawn::fingerprint).collect();
-        Ok(Draft { uuid: ObjectUuid(id.into_bytes()), native: Arc::new(native), order, versions })
+        Ok(Draft { uuid: ObjectUuid(id.into_bytes()), native: Arc::new(native), order, objects: objects.len() })
     }
 
     fn parse(&self, draft: &Draft) -> Result<CtiObject, ServiceError> {
@@ -143,7 +159,6 @@ impl Writer {
         // First, so that no document is without its owner after a crash.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
         self.submissions.record_owner(&draft.uuid, &owner.organisation)?;
-        self.record_contents(&draft.uuid, &draft.versions)?;
         if release != Release::AfterReview {
             let request = Request {
                 native: draft.native.clone(),
@@ -158,8 +173,7 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
-        let (version, title) =
-            (self.parse(draft)?.version, format!("{} STIX objects over TAXII", draft.versions.len()));
+        let (version, title) = (self.parse(draft)?.version, format!("{} STIX objects over TAXII", draft.objects));
         let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };
         self.submissions.submit(by, submission, draft.native.to_vec())?;
         Ok(None)

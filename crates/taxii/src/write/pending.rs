@@ -35,7 +35,7 @@ impl Writer {
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
                 let (native, order) = (Arc::new(native), PublishOrder::default());
-                found.push((queue, Draft { uuid, native, order, versions: Vec::new() }));
+                found.push((queue, Draft { uuid, native, order, objects: 0 }));
             }
         }
         Ok(found)

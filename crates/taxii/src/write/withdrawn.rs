@@ -1,18 +1,56 @@
-//! Keeps a client's next full push, or a poll from the start, from publishing again what somebody has withdrawn.
+//! Finds the objects of an envelope that the hub's suppression list refuses, so that they fail alone.
 
 use std::collections::HashSet;
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_interop::Format;
+use cresset_interop::stix::StixFormat;
 use cresset_provenance::StoreError;
 use uuid::Uuid;
 
 use super::Writer;
-
-/// Stands for a version of an object without telling anything about it.
-pub(super) type Fingerprint = [u8; 16];
+use super::add::is_definition;
+use super::envelope::Posted;
 
 /// Of an object's `id` and `modified`.
-pub(super) fn fingerprint(json: &str) -> Fingerprint {
+pub(super) type Fingerprint = [u8; 16];
+
+const DESTROYED: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
+
+impl Writer {
+    /// For each object, why it must not be published again.
+    pub(super) fn suppressed(&self, objects: &[Posted<'_>]) -> Result<Vec<Option<String>>, StoreError> {
+        let (mut screening, destroyed) = (self.publisher.suppressions.screening()?, self.destroyed_before()?);
+        let cause = |object: &Posted<'_>| {
+            // Every producer uses the same definitions.
+            if is_definition(&object.detail.id) {
+                return Ok(None);
+            }
+            if !destroyed.is_empty() && destroyed.contains(&fingerprint(object.json)) {
+                return Ok(Some(DESTROYED.to_owned()));
+            }
+            let Some(screening) = screening.as_mut() else { return Ok(None) };
+            // An invalid object fails later, with its own message.
+            let Ok(part) = StixFormat.parse(object.json.as_bytes()) else { return Ok(None) };
+            Ok(screening.check_part(&part)?.map(|cause| cause.with_remedy()))
+        };
+        objects.iter().map(cause).collect()
+    }
+
+    /// What release 0.2.0 recorded of documents that are destroyed, and that the suppression list therefore cannot read.
+    fn destroyed_before(&self) -> Result<&HashSet<Fingerprint>, StoreError> {
+        if let Some(known) = self.destroyed.get() {
+            return Ok(known);
+        }
+        let mut all = HashSet::new();
+        for case in self.withdrawals.cases()?.into_iter().filter(|case| case.destroyed.is_some()) {
+            let row = case.object.map_or(Ok(None), |object| self.contents.get(&object.uuid.hyphenated()))?;
+            all.extend(row.unwrap_or_default().as_chunks().0.iter().copied::<Fingerprint>());
+        }
+        Ok(self.destroyed.get_or_init(|| all))
+    }
+}
+
+fn fingerprint(json: &str) -> Fingerprint {
     #[derive(Default, serde::Deserialize)]
     struct Name {
         id: String,
@@ -20,21 +58,4 @@ pub(super) fn fingerprint(json: &str) -> Fingerprint {
     }
     let Name { id, modified } = serde_json::from_str(json).unwrap_or_default();
     Uuid::new_v5(&Uuid::NAMESPACE_URL, (id + &modified.unwrap_or_default()).as_bytes()).into_bytes()
-}
-
-impl Writer {
-    /// The versions in withdrawn documents, apart from those that this gateway has replaced itself.
-    pub(super) fn withdrawn_versions(&self) -> Result<HashSet<Fingerprint>, StoreError> {
-        let mut all = HashSet::new();
-        for recall in self.withdrawals.recalls()? {
-            let row = self.contents.get(&recall.uuid.hyphenated())?.unwrap_or_default();
-            all.extend(row.as_chunks().0.iter().copied::<Fingerprint>());
-        }
-        Ok(all)
-    }
-
-    pub(super) fn record_contents(&self, document: &ObjectUuid, versions: &[Fingerprint]) -> Result<(), StoreError> {
-        let row = (!versions.is_empty()).then(|| versions.as_flattened().to_vec());
-        self.contents.apply([(document.hyphenated(), row)])
-    }
 }

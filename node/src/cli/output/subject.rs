@@ -1,6 +1,6 @@
 //! `cresset subject` for people. Nothing here repeats the value, so the output can be filed.
 
-use cresset_hub::subject::{Erasure, Findings, FoundObject, Item, Rest};
+use cresset_hub::subject::{ErasedObject, Erasure, Findings, FoundObject, Item, Rest};
 use cresset_hub::text::clean;
 
 use super::table::Table;
@@ -38,10 +38,13 @@ pub(crate) fn findings(found: &Findings) -> String {
 pub(crate) fn plan(found: &Findings, rest: &Rest) -> String {
     let mut table = Table::new(2);
     found.objects.iter().for_each(|object| table.row([&object.uuid, &action(object, rest)]));
-    if !found.items.is_empty() {
-        let is_correction = matches!(rest, Rest::Replace(_));
-        let action = if is_correction { "no change: edit them, or erase them" } else { "delete each as a whole" };
-        table.row(["other items", action]);
+    for one in &found.items {
+        let action = match rest {
+            Rest::Replace(_) => "no change: edit it, or erase it",
+            _ if one.keeps_rest => "take the value out; the rest goes on waiting",
+            _ => "delete it as a whole",
+        };
+        table.row([&format!("{} {}", one.kind, clean(&one.id)), action]);
     }
     if found.objects.is_empty() && found.items.is_empty() {
         String::new()
@@ -56,6 +59,9 @@ fn action(object: &FoundObject, rest: &Rest) -> String {
     let withdraw = format!("withdraw from all hubs and {destroy} all versions up to {newest}");
     match (rest, &object.obstacle) {
         (Rest::Replace(_), _) if !object.own => format!("no change: ask {} to correct it", object.origin),
+        _ if object.keeps_rest => {
+            format!("take the value out here, and keep the rest; ask {} to erase it", object.origin)
+        }
         _ if !object.own => format!("{destroy} these versions here; ask {} to withdraw them", object.origin),
         (Rest::Replace(_), Some(obstacle)) => format!("no change: {obstacle}; correct it at its source"),
         (_, Some(obstacle)) => format!("{withdraw}; the rest is LOST here: {obstacle}"),
@@ -71,24 +77,42 @@ pub(crate) fn erasure(done: &Erasure) -> String {
     let mut table = Table::new(2);
     for object in &done.objects {
         let steps = [
-            object.republished.as_ref().map(|(uuid, version)| match *uuid == object.uuid {
-                true => format!("published as version {version}"),
-                false => format!("published as {uuid}"),
-            }),
+            republished(object),
+            object.awaits_review.then(|| "parts wait in `cresset review list`".to_owned()),
+            (!object.redacted.is_empty())
+                .then(|| format!("value taken out of {}, the rest stays", list(&object.redacted))),
             object.obstacle.as_ref().map(|obstacle| format!("not published again: {obstacle}")),
             object.withdrawn.then(|| "withdrawn".to_owned()),
             (!object.destroyed.is_empty()).then(|| format!("destroyed {}", list(&object.destroyed))),
             object.legal_hold.as_ref().map(|ground| format!("kept, not served: {ground}")),
         ];
-        table.row([&object.uuid, &list(steps.into_iter().flatten())]);
+        let steps: Vec<String> = steps.into_iter().flatten().collect();
+        table.row([
+            &object.uuid,
+            &if steps.is_empty() { "no longer has the value".to_owned() } else { steps.join("; ") },
+        ]);
     }
     let mut text = format!("Done:\n{}", table.render());
-    text.extend(done.items.iter().map(|one| format!("  deleted {}\n", item(one))));
+    text.extend(done.items.iter().map(|one| match one.keeps_rest {
+        true => format!("  took the value out of {}; the rest waits under a new number\n", item(one)),
+        false => format!("  deleted {}\n", item(one)),
+    }));
     text.extend(done.held_items.iter().map(|one| format!("  a legal hold keeps {}\n", item(one))));
     if done.objects.iter().any(|object| object.withdrawn) {
         text.push_str("`cresset withdrawals UUID` shows which hubs have destroyed their copy.\n");
     }
     text
+}
+
+/// Where the rest of an own object went.
+fn republished(object: &ErasedObject) -> Option<String> {
+    let (uuid, version) = object.republished.as_ref()?;
+    let name = if *uuid == object.uuid { format!("version {version}") } else { uuid.clone() };
+    Some(match &object.not_released {
+        _ if !object.shared_with.is_empty() => format!("published as {name} to {}", list(&object.shared_with)),
+        Some(reason) => format!("kept as {name} at this hub only: {reason}"),
+        None => format!("kept as {name} at this hub only"),
+    })
 }
 
 fn item(item: &Item) -> String {

@@ -1,0 +1,45 @@
+//! Puts what is left of a waiting document in the place of the original.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_policy::plan::file::PlanFile;
+
+use super::hold::HeldPublish;
+use super::intake::{self, Options};
+use super::submit::{self, Request, Terms};
+use super::{PublishError, Publisher, decided, plan};
+use crate::error::ServiceError;
+use crate::order::{PublishOrder, destroy_by_of};
+use crate::review::{self, OwnCase};
+
+/// Puts a document on hold under the terms of a publish that it replaces.
+pub(crate) fn hold(
+    service: &Publisher,
+    held: &HeldPublish,
+    plan: &PlanFile,
+    document: Vec<u8>,
+) -> Result<(), ServiceError> {
+    let tables = || plan.objects.iter().map(|object| &object.table);
+    let order = tables().next().map(|table| PublishOrder::of(table, None)).unwrap_or_default();
+    let (media_type, destroy_by) = (plan.media_type.clone(), tables().filter_map(destroy_by_of).min());
+    let format = service.format(media_type.as_deref());
+    let (native, amendments) = intake::take_in(service, format, document, Options::of_plan(plan), held.publisher)?;
+    let terms = Terms::Order(PublishOrder { media_type, destroy_by, amendments, ..order });
+    let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
+    let request = Request { native: Arc::new(native), terms, publisher: held.publisher, hold_s, keep_at_home: false };
+    submit::release(service, &request).map(drop)
+}
+
+/// Opens a review case for a document under the terms of a case that it replaces. Nothing is released.
+pub(crate) fn review_case(service: &Publisher, case: &OwnCase, document: Vec<u8>) -> Result<(), PublishError> {
+    let (format, overrides) = (service.format(case.order.media_type.as_deref()), case.overrides.unwrap_or_default());
+    let options = Options { label: overrides.label, distribution: overrides.distribution.map(|(_, to)| to) };
+    let (native, amendments) = intake::take_in(service, format, document, options, overrides.user)?;
+    let order = PublishOrder { amendments, ..case.order.clone() };
+    let plans = plan(service, &native, &order)?;
+    // Only an operator's file is asked about its distribution; who that was does not matter.
+    let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
+    let settled = review::note(&service.review, &native, &decided(service, &plans), &order, operator)?;
+    Ok(settled.clear(&service.review, &BTreeSet::new())?)
+}

@@ -1,0 +1,74 @@
+//! Keeps erased values and withdrawn content from being published again, whatever their format and whoever sends them.
+
+use std::collections::HashMap;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_provenance::StoreError;
+
+use super::{Planned, PublishError, Publisher, intake};
+use crate::suppression::{Arrival, Suppressed};
+
+/// Prefix of the rows that name an own object whose served version is wider than one that was refused.
+pub(crate) const OUTDATED: &str = "suppression/outdated/";
+
+/// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
+pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u32>) -> Result<(), PublishError> {
+    let Some(mut screening) = service.suppressions.screening()? else { return Ok(()) };
+    for planned in plans {
+        let object = &planned.parsed.object;
+        let has_stated_version = || Ok(!intake::is_numbered_here(service, &object.uuid, object.version)?);
+        let arrival = Arrival { by_operator: user.is_some(), has_stated_version: &has_stated_version };
+        planned.suppressed = screening.check(object, arrival)?;
+    }
+    Ok(())
+}
+
+/// [`screen`] for a release. A refusal must not keep a stricter label from being obeyed, so it has the served version withdrawn then.
+pub(super) fn screen_release(
+    service: &Publisher,
+    plans: &mut [Planned],
+    user: Option<u32>,
+) -> Result<(), PublishError> {
+    screen(service, plans, user)?;
+    for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
+        if let Some(served) = wider_version(service, object)? {
+            let name = format!("{OUTDATED}{}", object.uuid.hyphenated());
+            service.store.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
+            service.suppressions.outdated.notify_one();
+        }
+    }
+    Ok(())
+}
+
+/// Fails if [`screen`] found anything.
+pub(super) fn check(planned: &Planned) -> Result<(), PublishError> {
+    let Some(Suppressed { cause, unit }) = &planned.suppressed else { return Ok(()) };
+    let place = unit.as_ref().map(|(position, type_name)| format!(" (unit #{position}, {type_name})"));
+    Err(PublishError::Suppressed { cause: *cause, place: place.unwrap_or_default() })
+}
+
+/// The served version of an own object, if a later one states a stricter TLP for any of its elements.
+fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, StoreError> {
+    let served = service.catalog.current(&later.uuid)?.live();
+    let Some(served) = served.filter(|record| record.origin == service.me && record.object.version < later.version)
+    else {
+        return Ok(None);
+    };
+    let Some(view) = service.catalog.open_if_readable(&served.object)? else { return Ok(None) };
+    let mut labels = HashMap::<(ObjectUuid, String), _>::new();
+    for unit in view.units().iter() {
+        if let Some(uuid) = unit.uuid {
+            let strictest = labels.entry((uuid, unit.type_name.clone())).or_insert(unit.marking.tlp);
+            *strictest = unit.marking.tlp.max(*strictest);
+        }
+    }
+    let erased = service.suppressions.values();
+    let is_stricter = later.units.iter().any(|unit| {
+        let before = unit.uuid.and_then(|uuid| labels.get(&(uuid, unit.type_name.clone())));
+        let is_stated = !unit.marking.tlp_is_default && unit.marking.held.is_none();
+        // A unit may be restricted just for the value that its served version has lost.
+        is_stated && before.is_some_and(|before| *before < unit.marking.tlp) && !erased.is_in_unit(&unit)
+    });
+    Ok(is_stricter.then_some(served.object.version.0))
+}

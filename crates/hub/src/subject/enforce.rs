@@ -1,0 +1,83 @@
+//! Keeps erasures in force in the background.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::objects::ObjectStanding;
+
+use super::Subjects;
+use super::received::Outcome;
+use crate::catalog::{Change, ChangeKind, Follower};
+use crate::error::{ErrorKind, ServiceError};
+use crate::publish::returning::OUTDATED;
+use crate::withdrawal::{Class, Order};
+
+/// How often work that failed, or that a legal hold keeps waiting, is tried again.
+const RETRY_PERIOD: Duration = Duration::from_secs(60);
+/// Lets a burst of arrivals gather.
+const GATHER_PAUSE: Duration = Duration::from_millis(200);
+
+impl Subjects {
+    /// Runs until it is dropped.
+    pub(crate) async fn enforce(self: Arc<Self>) {
+        let arrivals = Follower::new(self.publisher.catalog.clone(), "erased-values");
+        tokio::join!(
+            self.follow_ledger(),
+            arrivals.changes(|changes| self.erase_arrivals(changes)),
+            self.follow_refusals()
+        );
+    }
+
+    /// Erases listed versions that arrive again, or whose legal hold has ended.
+    async fn follow_ledger(&self) {
+        let mut changed = self.publisher.catalog.subscribe();
+        loop {
+            let _ = tokio::time::timeout(RETRY_PERIOD, changed.changed()).await;
+            tokio::task::block_in_place(|| self.apply_ledger());
+            tokio::time::sleep(GATHER_PAUSE).await;
+        }
+    }
+
+    /// Other hubs do not know what was erased here, and may send it again.
+    fn erase_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
+        let needle = self.publisher.suppressions.erased_values();
+        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored && !needle.is_empty());
+        for record in stored.map(|change| &change.record).filter(|it| it.standing == ObjectStanding::Admitted) {
+            if let Some(outcome) = self.erase_copy(&record.object, &needle, false)? {
+                let (object, is_whole) = (record.object.uuid.hyphenated(), matches!(outcome, Outcome::Whole(_)));
+                tracing::warn!(object, is_whole, "a received object has a value that was erased here, and loses it");
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow_refusals(&self) {
+        loop {
+            if let Err(error) = tokio::task::block_in_place(|| self.withdraw_outdated()) {
+                tracing::warn!(%error, "a version that is too wide cannot be withdrawn yet");
+            }
+            let _ = tokio::time::timeout(RETRY_PERIOD, self.publisher.suppressions.outdated.notified()).await;
+        }
+    }
+
+    /// Withdraws the served versions of objects whose next version is stricter, and was refused for what it has.
+    fn withdraw_outdated(&self) -> Result<(), ServiceError> {
+        let store = &self.publisher.store;
+        for (name, version) in store.cursors_from(OUTDATED, "", usize::MAX)? {
+            if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
+                let reason = "a later version has a stricter marking, and cannot be published".to_owned();
+                let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };
+                match self.withdrawals.withdraw_up_to(&order, ObjectVersion(u64::from_be_bytes(version))) {
+                    Err(error) if error.kind != ErrorKind::NotFound => return Err(error),
+                    _ => tracing::warn!(
+                        object = name,
+                        "an object is withdrawn, because its stricter version was refused"
+                    ),
+                }
+            }
+            store.remove_cursor(&format!("{OUTDATED}{name}"))?;
+        }
+        Ok(())
+    }
+}

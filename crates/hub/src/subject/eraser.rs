@@ -1,0 +1,109 @@
+//! What becomes of each unit when a value is erased or corrected. Texts keep their other words. An indicator or a tag that is about the
+//! subject goes, and so does an attachment.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::fields::text;
+use cresset_interop::indicator::RULE_TYPES;
+use cresset_interop::json::is_derived;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::units::Units;
+
+use super::Needle;
+use crate::publish::revise::Edit;
+
+/// Stands in a text where the value was.
+const ERASED: &str = "[erased]";
+/// The same in a rule file, where brackets are syntax. It is valid in a name, a string and a regular expression.
+const ERASED_IN_RULES: &str = "erased_on_request";
+
+/// What is done about the value.
+#[derive(Clone, Copy)]
+pub(super) enum Method<'a> {
+    /// A placeholder stands in its place in texts.
+    Blank,
+    /// Every unit with it goes: for a document that is invalid with the placeholder.
+    Remove,
+    /// This stands in its place everywhere.
+    Replace(&'a str),
+}
+
+/// Edits the units of one object.
+pub(super) struct Eraser<'a> {
+    schema: &'a dyn Schema,
+    needle: &'a Needle,
+    method: Method<'a>,
+    replacement: &'a str,
+    /// For each element that values are derived from, such as a STIX indicator: whether all of them are the subject's.
+    sources: BTreeMap<[u8; 16], bool>,
+}
+
+impl<'a> Eraser<'a> {
+    pub(super) fn new(schema: &'a dyn Schema, units: &Units, needle: &'a Needle, method: Method<'a>) -> Self {
+        let replacement = match method {
+            Method::Replace(with) => with,
+            _ if units.of_kind(UnitKind::Object).any(|unit| is_rule(&unit)) => ERASED_IN_RULES,
+            _ => ERASED,
+        };
+        let mut sources = BTreeMap::new();
+        for unit in units.of_kind(UnitKind::Attribute).filter(|_| !matches!(method, Method::Replace(_))) {
+            if let Some(value) = schema.value(&unit).filter(|value| is_derived(value))
+                && let Some(source) = elements_around(value).next()
+            {
+                *sources.entry(source).or_insert(true) &= needle.is_in_field(value);
+            }
+        }
+        Self { schema, needle, method, replacement, sources }
+    }
+
+    pub(super) fn edit(&self, unit: &Unit) -> Edit {
+        let (needle, may_go) = (self.needle, unit.kind != UnitKind::Container);
+        // References to an element have its UUID too.
+        if may_go && unit.uuid.is_some_and(|uuid| self.sources.get(&uuid.0) == Some(&true)) {
+            return Edit::Remove;
+        }
+        if !needle.is_in_unit(unit) {
+            return Edit::Keep;
+        }
+        let mut fields = Vec::new();
+        // Generalised forms are derived again.
+        for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
+            if !needle.is_in_field(field) {
+                fields.push(field.clone());
+                continue;
+            }
+            let (content, roles) = (text(field).unwrap_or_default(), self.schema.roles(unit, field));
+            let changed = needle.replace(&content, self.replacement);
+            let can_change =
+                !needle.is_in_path(field) && !roles.has(FieldRoles::ATTACHMENT) && !needle.is_in_content(&changed);
+            // The prose of a rule is what it looks for.
+            let is_about_subject = roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_rule(unit)));
+            let must_go = match self.method {
+                Method::Blank => is_about_subject,
+                Method::Remove => true,
+                Method::Replace(_) => false,
+            };
+            if may_go && (must_go || !can_change) {
+                return Edit::Remove;
+            }
+            let value = serde_json::Value::from(changed).to_string();
+            fields.extend(can_change.then(|| Attribute { path: field.path.clone(), value }));
+        }
+        Edit::Replace(fields)
+    }
+}
+
+/// The UUIDs of the elements that a field is in, outermost first.
+pub(super) fn elements_around(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
+    field.path.iter().filter_map(|step| if let PathStep::Uuid(uuid) = step { Some(*uuid) } else { None })
+}
+
+/// Whether a value is in the object's own fields, such as its title, so that all of it is about the subject.
+pub(super) fn is_about(units: &Units, needle: &Needle) -> bool {
+    units.of_kind(UnitKind::Container).any(|unit| needle.is_in_unit(&unit))
+}
+
+fn is_rule(unit: &Unit) -> bool {
+    unit.kind == UnitKind::Object && RULE_TYPES.contains(&unit.type_name.as_str())
+}

@@ -1,0 +1,125 @@
+//! Erases a value from other hubs' objects. A view verifies with hashes in place of any of its fields, so the rest of it can stay.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::log::public::EraseCause;
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::redact::redact_attributes;
+use cresset_protocol::object::view::{VerifiedView, verify};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+
+use super::eraser::{Eraser, Method, elements_around, is_about};
+use super::{Needle, Subjects};
+use crate::catalog::stored_view;
+use crate::error::ServiceError;
+use crate::publish::revise::Edit;
+use crate::withdrawal::Destruction;
+
+/// What became of a received copy.
+pub(super) enum Outcome {
+    /// It is served without the value.
+    Redacted,
+    /// It is destroyed as a whole, or hidden under a legal hold.
+    Whole(Destruction),
+}
+
+/// What is left of a view.
+pub(super) struct Redacted {
+    payload: Vec<u8>,
+    view: VerifiedView,
+}
+
+impl Subjects {
+    /// Takes a value out of a received copy, or else destroys the copy. `None` if it does not have the value, or cannot be read.
+    ///
+    /// What `is_ordered` goes into the ledger. A copy that has just arrived need not: after a restore it arrives again.
+    pub(super) fn erase_copy(
+        &self,
+        object: &ObjectRef,
+        needle: &Needle,
+        is_ordered: bool,
+    ) -> Result<Option<Outcome>, ServiceError> {
+        let (_only_one, catalog) = (self.ledger.erasing.lock(), &self.publisher.catalog);
+        let Some(record) = catalog.store.object(object)? else { return Ok(None) };
+        let has_value = |view: &VerifiedView| view.units().iter().any(|unit| needle.is_in_unit(&unit));
+        let Some(view) = catalog.open_if_readable(object)?.filter(has_value) else { return Ok(None) };
+        let rest = self.redacted(&record, &view, needle)?;
+        if is_ordered || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
+            self.ledger.add(*object).map_err(|error| ServiceError::internal(error.to_string()))?;
+        }
+        let rest = rest.map(|rest| self.new_copy(&record, &rest)).transpose()?;
+        Ok(Some(match (self.destroy_copy(&record)?, rest) {
+            (Destruction::Destroyed, Some(rest)) => match self.withdrawals.store_unless_withdrawn(rest)? {
+                true => Outcome::Redacted,
+                false => Outcome::Whole(Destruction::Destroyed),
+            },
+            (destruction, _) => Outcome::Whole(destruction),
+        }))
+    }
+
+    pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<Destruction, ServiceError> {
+        // This also closes the review case of a held version.
+        self.withdrawals.hide(record)?;
+        let outcome = self.withdrawals.destroy(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
+        Ok(outcome.unwrap_or(Destruction::Destroyed))
+    }
+
+    /// A copy without the value; `None` if it has to go as a whole.
+    pub(super) fn redacted(
+        &self,
+        record: &ObjectRecord,
+        view: &VerifiedView,
+        needle: &Needle,
+    ) -> Result<Option<Redacted>, ServiceError> {
+        let (catalog, uuid) = (&self.publisher.catalog, &record.object.uuid);
+        if record.standing != ObjectStanding::Admitted
+            || is_about(view.units(), needle)
+            || self.withdrawals.legal_hold(uuid)?.is_some()
+            || self.was_pulled(uuid)?
+        {
+            return Ok(None);
+        }
+        let Some(stored) = catalog.store.read_payload(&record.object)? else { return Ok(None) };
+        let mut whole = Vec::new();
+        stored_view::split(stored)?.1.read_to_end(&mut whole).map_err(StoreError::of_stream)?;
+
+        let eraser = Eraser::new(catalog.formats.schema(&record.format), view.units(), needle, Method::Blank);
+        let is_removed = |unit: &Unit| matches!(eraser.edit(unit), Edit::Remove);
+        let elements = view.units().iter().filter(|unit| matches!(unit.kind, UnitKind::Attribute | UnitKind::Object));
+        let gone: BTreeSet<_> =
+            elements.filter(|unit| is_removed(unit)).filter_map(|unit| Some(unit.uuid?.0)).collect();
+        let keep = |unit: &Unit, field: Option<&Attribute>| match field {
+            None => !is_removed(unit),
+            Some(field) => !needle.is_in_field(field) && !elements_around(field).any(|uuid| gone.contains(&uuid)),
+        };
+        let Ok(payload) = redact_attributes(&whole, view.share(), &keep) else { return Ok(None) };
+        let is_useful = |rest: &VerifiedView| {
+            rest.units().iter().any(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag))
+                && catalog.formats.check(rest).is_ok()
+        };
+        Ok(verify(&payload, view.share()).ok().filter(is_useful).map(|view| Redacted { payload, view }))
+    }
+
+    /// A server that pulls takes only newer versions, so all that it can be told is that the whole object is gone.
+    fn was_pulled(&self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
+        for gateway in &self.gateways {
+            if gateway.recipients(uuid)?.iter().any(|recipient| recipient.how == "pulled") {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn new_copy(&self, record: &ObjectRecord, Redacted { payload, view }: &Redacted) -> Result<NewObject, StoreError> {
+        let catalog = &self.publisher.catalog;
+        let mut stored = catalog.store.payload_writer(&record.object)?;
+        let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);
+        front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
+        // No envelope has this copy, which is what `ownership::is_redacted_here` knows it by.
+        let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
+        catalog.new_object(record, view.units(), stored.finish()?)
+    }
+}

@@ -1,0 +1,332 @@
+//! Erasures and withdrawals in every format, and what happens when their content is sent again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cresset_interop::convert::to_stix;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+use super::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
+use crate::error::ServiceError;
+use crate::publish::request::PublishQuery;
+use crate::publish::response::PublishedObject;
+use crate::review;
+use crate::startup::Services;
+use crate::startup::fixture::TestHub;
+use crate::withdrawal::tests::{replicate, two_hubs};
+use crate::withdrawal::{Class, Order, Selection};
+
+const NAME: &str = "Zoë Canary";
+const TIME: &str = "2026-03-01T12:00:00.000Z";
+
+fn indicator(number: u8, description: &str) -> Value {
+    json!({
+        "type": "indicator", "spec_version": "2.1", "id": format!("indicator--8e2e2d2b-17d4-4cbf-938f-{number:012}"),
+        "created": TIME, "modified": TIME, "valid_from": TIME, "description": description, "pattern_type": "stix",
+        "pattern": format!("[domain-name:value = 'kept-{number}.stix.example']"),
+    })
+}
+
+fn bundle(number: u8, objects: &[Value]) -> String {
+    let id = format!("bundle--0b5c1d2e-17d4-4cbf-938f-{number:012}");
+    json!({ "type": "bundle", "id": id, "objects": objects }).to_string()
+}
+
+/// The second event has the comment.
+fn batch(events: u8, comment: &str) -> String {
+    let event = |number: u8| {
+        let comment = if number == 2 { comment } else { "kept" };
+        let ip = format!("203.0.113.{number}");
+        json!({ "classification.type": "scanner", "source.ip": ip, "time.source": TIME, "comment": comment })
+            .to_string()
+    };
+    Vec::from_iter((1..=events).map(event)).join("\n")
+}
+
+fn event(version: u64, label: &str, comment: &str) -> String {
+    let attribute = |number: u8, comment: &str| {
+        json!({ "uuid": format!("7d0c1b52-3f0e-4b8b-9d5e-{number:012}"), "timestamp": "1780000000", "type": "domain",
+            "category": "Network activity", "to_ids": true, "value": format!("kept-{number}.misp.example"), "comment": comment })
+    };
+    let event = json!({ "uuid": "7d0c1b52-3f0e-4b8b-9d5e-000000000099", "info": "Lures", "timestamp": version.to_string(),
+        "distribution": "3", "published": true, "Tag": [{ "name": label }], "Attribute": [attribute(1, ""), attribute(2, comment)] });
+    json!({ "Event": event }).to_string()
+}
+
+/// A file of each format that names somebody. All but the event need a label.
+fn files(name: &str) -> Vec<(&'static str, String)> {
+    let remark = format!("Registered by {name} in March");
+    let advisory = json!({ "document": {
+        "category": "csaf_base", "csaf_version": "2.0", "title": "A flaw that is kept",
+        "publisher": { "category": "vendor", "name": "Vendor", "namespace": "https://vendor.example" },
+        "notes": [{ "category": "general", "text": remark }],
+        "tracking": { "id": "V-1", "status": "final", "version": "1", "initial_release_date": TIME, "current_release_date": TIME,
+            "revision_history": [{ "date": TIME, "number": "1", "summary": "First" }] },
+    }});
+    let yara = format!(
+        "rule kept {{\n  meta:\n    author = \"{name}\"\n  strings:\n    $a = \"dropper\"\n  condition:\n    $a\n}}\n"
+    );
+    let sigma = format!(
+        "title: kept\nid: 0e3a9c52-6d1b-4f0a-8c77-000000000001\nauthor: {name}\nlogsource:\n  product: linux\n\
+         detection:\n  selection:\n    Image: /tmp/dropper\n  condition: selection\n"
+    );
+    vec![
+        ("stix", bundle(1, &[indicator(1, "A beacon"), indicator(2, &remark)])),
+        ("intelmq", batch(3, &remark)),
+        ("list", format!("type,value,comment\ndomain,kept-1.list.example,\ndomain,kept-2.list.example,{remark}\n")),
+        ("yara", yara),
+        ("sigma", sigma),
+        ("file", format!("These notes are kept. {remark}.\n")),
+        ("csaf", advisory.to_string()),
+        ("misp", event(1_780_000_000, "tlp:green", &remark)),
+    ]
+}
+
+fn query(format: &str) -> PublishQuery {
+    let title = ["list", "yara", "sigma", "file"].contains(&format).then(|| format!("a {format}"));
+    let (format, label) = (Some(format.to_owned()), Some("green".to_owned()));
+    PublishQuery { format, title, label, hold_s: Some(0), ..PublishQuery::default() }
+}
+
+async fn publish_with(hub: &Services, file: &str, query: PublishQuery) -> Result<PublishedObject, ServiceError> {
+    Ok(hub.publisher.publish_file(Some(1_001), file.into(), query).await?.objects.remove(0))
+}
+
+async fn publish(hub: &Services, format: &str, file: &str) -> ObjectUuid {
+    let published = publish_with(hub, file, query(format)).await.unwrap_or_else(|error| panic!("{format}: {error}"));
+    assert!(!published.views.is_empty(), "{format}: {published:?}");
+    ObjectUuid::parse_hyphenated(&published.uuid).unwrap()
+}
+
+async fn refusal(hub: &Services, format: &str, file: &str) -> String {
+    publish_with(hub, file, query(format)).await.map(|published| published.version).expect_err(format).message
+}
+
+fn find(hub: &Services, value: &str) -> Findings {
+    let (mut objects, mut from) = (Vec::new(), None);
+    loop {
+        let request = FindRequest { value: value.into(), rest: Rest::Republish, from };
+        let step = block_in_place(|| hub.subjects.find(&request)).unwrap();
+        objects.extend(step.objects);
+        if step.next.is_none() {
+            return Findings { objects, ..step };
+        }
+        from = step.next;
+    }
+}
+
+fn erase(hub: &Services, value: &str) -> Erasure {
+    let found = find(hub, value);
+    let (objects, items) = (found.objects.into_iter().map(|one| one.uuid).collect(), found.items.into_iter().collect());
+    let request =
+        EraseRequest { value: value.into(), rest: Rest::Republish, reason: "request 7".into(), objects, items };
+    block_in_place(|| hub.subjects.erase(&request, 1_001)).unwrap()
+}
+
+fn withdraw(hub: &Services, uuid: ObjectUuid, class: Class) {
+    let order = Order { uuid, class, reason: "a complaint".into(), by: "a test".into() };
+    block_in_place(|| hub.withdrawals.withdraw(&order)).unwrap();
+}
+
+/// The document of the served version; empty if there is none.
+fn served(hub: &Services, uuid: &ObjectUuid) -> String {
+    let record = hub.catalog.current(uuid).unwrap().live();
+    let view = record.and_then(|record| hub.catalog.open_if_readable(&record.object).unwrap());
+    view.map(|view| String::from_utf8(hub.catalog.formats.rebuild(&view).unwrap()).unwrap()).unwrap_or_default()
+}
+
+/// What a platform reads of an object over TAXII.
+fn as_stix(hub: &Services, uuid: &ObjectUuid) -> Vec<Value> {
+    let view = hub.catalog.open(&hub.catalog.current(uuid).unwrap().live().unwrap().object).unwrap().unwrap();
+    let objects = to_stix(&hub.catalog.formats, &view).unwrap().objects;
+    objects.iter().map(|object| serde_json::from_str(&object.json).unwrap()).collect()
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let wait = async {
+        while !block_in_place(&condition) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("it does not happen");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_every_format_the_rest_keeps_its_recipients_and_the_value_does_not_return() {
+    let hub = TestHub::start(|_| ()).await;
+    let (owner, mut objects) = (&hub.services, Vec::new());
+    for (format, file) in files(NAME) {
+        let to_lu = PublishQuery { to: Some("LU".into()), only: true, ..query(format) };
+        objects.push((format, publish_with(owner, &file, to_lu).await.unwrap().uuid));
+    }
+    hub.pass(5);
+    let done = erase(owner, NAME);
+    for (format, uuid) in &objects {
+        let erased = done.objects.iter().find(|object| object.uuid == *uuid).expect(format);
+        assert!(erased.withdrawn && !erased.destroyed.is_empty(), "{format}: {erased:?}");
+        // Only its publisher can add a revision to an advisory.
+        if *format != "csaf" {
+            assert_eq!(erased.shared_with, BTreeSet::from(["LU".to_owned()]), "{format}: {erased:?}");
+            let rest = served(owner, &ObjectUuid::parse_hyphenated(uuid).unwrap());
+            assert!(rest.contains("kept") && rest.contains("erased") && !rest.contains("Canary"), "{format}: {rest}");
+        }
+    }
+    for (format, file) in files(NAME).into_iter().chain(files("ZOE\u{308}  canary")) {
+        let message = refusal(owner, format, &file).await;
+        assert!(message.contains("cresset subject allow") && !message.contains("Canary"), "{format}: {message}");
+    }
+    let found = find(owner, NAME);
+    assert!(found.objects.is_empty() && found.items.is_empty(), "{found:?}");
+
+    publish(owner, "misp", &event(1_780_000_100, "tlp:green", "Registered by Zoë Canaryson")).await;
+    let allow = |value: &str| owner.subjects.allow(&AllowRequest { value: value.into(), reason: "consent".into() });
+    assert!(allow("Somebody Else").is_err() && allow("zoë canary").is_ok());
+    let uuid = publish(owner, "misp", &event(1_780_000_200, "tlp:green", NAME)).await;
+    assert!(served(owner, &uuid).contains(NAME));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not() {
+    for class in [Class::Error, Class::PersonalData] {
+        let hub = TestHub::start(|_| ()).await;
+        let owner = &hub.services;
+        for ((format, file), (_, corrected)) in files(NAME).into_iter().zip(files("a customer")) {
+            let uuid = publish(owner, format, &file).await;
+            withdraw(owner, uuid, class);
+            block_in_place(|| owner.withdrawals.confirm(Selection::Object(uuid))).unwrap();
+            // These two state their versions.
+            if !["csaf", "misp"].contains(&format) {
+                publish(owner, format, &corrected).await;
+            }
+            let message = refusal(owner, format, &file).await;
+            assert!(message.contains(&format!("cresset withdrawals allow {}", uuid.hyphenated())), "{message}");
+            if !["csaf", "misp"].contains(&format) {
+                assert!(block_in_place(|| owner.withdrawals.allow(&uuid)).unwrap());
+                assert_eq!(publish(owner, format, &file).await, uuid, "{format}");
+            }
+        }
+        // Saving it again at its source takes an error back, but leaves the personal data in it.
+        let saved = event(1_780_000_100, "tlp:green", &format!("Registered by {NAME} in March"));
+        assert_eq!(publish_with(owner, &saved, query("misp")).await.is_ok(), class == Class::Error);
+        publish(owner, "misp", &event(1_780_000_200, "tlp:green", "")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
+    let (hub, peer) = two_hubs().await;
+    let (owner, remark) = (&hub.services, format!("Registered by {NAME} in March"));
+    let stix = publish(owner, "stix", &bundle(1, &[indicator(1, "A beacon"), indicator(2, &remark)])).await;
+    let misp = publish(owner, "misp", &event(1_780_000_000, "tlp:green", &remark)).await;
+    replicate(owner, &peer);
+    let (read, converted) = (as_stix(&peer, &stix), as_stix(&peer, &misp));
+    hub.pass(5);
+    erase(owner, NAME);
+    replicate(owner, &peer);
+    for uuid in [stix, misp] {
+        block_in_place(|| peer.withdrawals.confirm(Selection::Object(uuid))).unwrap();
+    }
+
+    let mut renamed = indicator(7, &remark);
+    renamed["modified"] = "2026-03-02T12:00:00.000Z".into();
+    for echo in [read, converted, vec![renamed]] {
+        assert!(refusal(&peer, "stix", &bundle(2, &echo)).await.contains("was withdrawn"));
+    }
+    let refused = refusal(&peer, "misp", &event(1_780_000_900, "tlp:green", &remark)).await;
+    assert!(refused.contains("was withdrawn"), "{refused}");
+    // What this hub has seen itself is not the owner's to take back.
+    publish(&peer, "list", "kept-2.stix.example\nkept-2.misp.example\n").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_outlasts_the_loss_of_either_copy_and_has_no_value() {
+    let mut hub = TestHub::start(|_| ()).await;
+    let (yara, list) = (files(NAME).remove(3).1, "withdrawn.example\n");
+    publish(&hub.services, "yara", &yara).await;
+    withdraw(&hub.services, publish(&hub.services, "list", list).await, Class::PersonalData);
+    erase(&hub.services, NAME);
+    let journal = hub.config.fence_dir().join("suppressed.cbor");
+    let stored = String::from_utf8_lossy(&std::fs::read(&journal).unwrap()).to_lowercase();
+    assert!(!stored.contains("canary") && !stored.contains("withdrawn.example"));
+    for is_restored in [true, false, true] {
+        let store = hub.services.log.store.clone();
+        if is_restored {
+            let names = store.cursor_names("suppression/entry/").unwrap();
+            store.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
+        } else {
+            std::fs::write(&journal, b"\xa3\x00damaged").unwrap();
+        }
+        drop(store);
+        hub = hub.restart().await;
+        assert!(refusal(&hub.services, "yara", &yara).await.contains("subject allow"));
+        assert!(refusal(&hub.services, "list", list).await.contains("withdrawals allow"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_received_batch_loses_only_the_person_also_when_it_arrives_later() {
+    let (hub, peer) = two_hubs().await;
+    let (owner, address) = (&hub.services, "203.0.113.7");
+    let first = publish(owner, "intelmq", &batch(200, &format!("Reported by {NAME}"))).await;
+    replicate(owner, &peer);
+    let events = |uuid| served(&peer, uuid).matches("source.ip").count();
+    assert!(find(&peer, address).objects[0].keeps_rest);
+
+    erase(&peer, address);
+    assert!(events(&first) == 199 && find(&peer, address).objects.is_empty());
+    erase(&peer, NAME);
+    assert!(events(&first) == 199 && find(&peer, NAME).objects.is_empty());
+
+    let second = publish(owner, "intelmq", &batch(10, "nothing")).await;
+    replicate(owner, &peer);
+    until(|| events(&second) == 9).await;
+    assert_eq!(events(&first), 199);
+    withdraw(owner, first, Class::Error);
+    replicate(owner, &peer);
+    assert_eq!(events(&first), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_batch_loses_only_the_person() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    publish_with(owner, &batch(20, "on hold"), PublishQuery { hold_s: Some(600), ..query("intelmq") }).await.unwrap();
+    publish_with(owner, &batch(20, "unlabelled"), PublishQuery { label: None, ..query("intelmq") }).await.unwrap();
+    let done = erase(owner, "203.0.113.7");
+    let kept = Vec::from_iter(done.items.iter().map(|item| (item.kind.as_str(), item.keeps_rest)));
+    assert_eq!(kept, [("publish on hold", true), ("review case", true)]);
+    assert!(find(owner, "203.0.113.7").items.is_empty());
+    assert_eq!(find(owner, "203.0.113.8").items.len(), 2);
+    let (held, cases) = (owner.publisher.held().unwrap(), review::cases(&owner.review).unwrap());
+    assert_eq!((held.len(), held[0].1.hubs.len(), held[0].1.due.0 - owner.log.now().0, cases.len()), (1, 2, 600, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stricter_label_is_obeyed_although_its_version_is_refused() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    let uuid = publish(owner, "misp", &event(1_780_000_000, "tlp:green", NAME)).await;
+    erase(owner, NAME);
+    refusal(owner, "misp", &event(1_780_000_100, "tlp:green", NAME)).await;
+    assert!(owner.log.store.cursor_names(crate::publish::returning::OUTDATED).unwrap().is_empty());
+    assert!(served(owner, &uuid).contains("kept"));
+    refusal(owner, "misp", &event(1_780_000_200, "tlp:red", NAME)).await;
+    until(|| served(owner, &uuid).is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_indicator_or_a_rule_about_the_subject_goes_as_a_whole() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    let stix = publish(owner, "stix", &bundle(1, &[indicator(1, "A beacon"), indicator(2, "A home page")])).await;
+    let rule = |name: &str| {
+        format!("rule {name} {{\n  strings:\n    $a = \"kept-{}.stix.example\"\n  condition:\n    $a\n}}\n", name.len())
+    };
+    let yara = publish(owner, "yara", &(rule("a") + &rule("ab"))).await;
+    erase(owner, "kept-2.stix.example");
+    for rest in [served(owner, &stix), served(owner, &yara)] {
+        assert!(rest.contains("kept-1") && !rest.contains("erased") && !rest.contains("home page"), "{rest}");
+    }
+}

@@ -1,0 +1,91 @@
+//! The entries of the suppression list (`protocol-spec/13-withdrawal.md`, 13.6).
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::log::private::WithdrawCode;
+use minicbor::{Decode, Encode};
+
+use super::key::Digest;
+use super::needle::Spelling;
+
+/// What is remembered of one value, or of one version of an object.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Entry {
+    #[n(0)]
+    pub(super) name: String,
+    /// POSIX seconds, and higher with each change. Of two copies of an entry the later one counts.
+    #[n(1)]
+    pub(super) changed: u64,
+    #[n(2)]
+    pub(super) content: Content,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub(super) enum Content {
+    /// A value that was erased for a data subject.
+    #[n(0)]
+    Erased(#[n(0)] Vec<Spelling>),
+    /// A wrong value that was corrected. Other hubs' objects may keep it.
+    #[n(1)]
+    Corrected(#[n(0)] Vec<Spelling>),
+    #[n(2)]
+    Withdrawn(#[n(0)] Withdrawn),
+    /// An operator allowed it to be published again.
+    #[n(3)]
+    Allowed,
+    /// It made room for newer entries.
+    #[n(4)]
+    Evicted,
+}
+
+/// A withdrawn version. Its lists are sorted.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Withdrawn {
+    #[n(0)]
+    pub(super) object: ObjectUuid,
+    #[n(1)]
+    pub(super) version: ObjectVersion,
+    #[n(2)]
+    pub(super) class: WithdrawCode,
+    #[n(3)]
+    pub(super) is_own: bool,
+    /// The newest version of its withdrawal. An earlier one may be just what the correction returns to.
+    #[n(4)]
+    pub(super) is_newest: bool,
+    /// Each of these identifies a part of it.
+    #[n(5)]
+    pub(super) identities: Vec<Digest>,
+    /// For personal data its values and texts, else its exact digests.
+    #[n(6)]
+    pub(super) content: Vec<Digest>,
+    /// For personal data, everything that it says but its title.
+    #[n(7)]
+    pub(super) details: Vec<Digest>,
+    #[n(8)]
+    pub(super) title: Option<Digest>,
+}
+
+impl Withdrawn {
+    /// The digests by which the list finds it.
+    pub(super) fn indexed(&self) -> impl Iterator<Item = Digest> {
+        self.identities.iter().chain(&self.content).copied()
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.identities.len() + self.content.len() + self.details.len()
+    }
+}
+
+pub(super) fn name_of_value(digest: Digest) -> String {
+    format!("value/{digest:016x}")
+}
+
+/// What the names of an object's versions start with.
+pub(super) fn name_of_object(object: &ObjectUuid) -> String {
+    format!("object/{}/", object.hyphenated())
+}
+
+pub(super) fn name_of_version(object: &ObjectUuid, version: ObjectVersion) -> String {
+    format!("{}{}", name_of_object(object), version.0)
+}

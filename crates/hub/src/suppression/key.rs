@@ -1,0 +1,38 @@
+//! The secret under which erased and withdrawn content is remembered.
+
+use std::hash::Hasher;
+
+use aws_lc_rs::hmac;
+
+/// The start of a MAC. Nobody without the key can search for a collision, so 64 bits suffice.
+pub(crate) type Digest = u64;
+
+/// Makes digests that tell nothing without the token.
+#[derive(Clone)]
+pub(crate) struct Key {
+    mac: hmac::Key,
+    filter: (u64, u64),
+}
+
+impl Key {
+    /// Derives it from another secret of the hub.
+    pub(crate) fn derive(secret: &[u8]) -> Self {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"cresset/suppression/1\n");
+        let key = Self { mac: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()), filter: (0, 0) };
+        Self { filter: (key.digest("filter", &[0]), key.digest("filter", &[1])), ..key }
+    }
+
+    /// The digest of some bytes; `purpose` keeps unrelated ones apart.
+    pub(crate) fn digest(&self, purpose: &str, bytes: &[u8]) -> Digest {
+        let tag = hmac::sign(&self.mac, &[purpose.as_bytes(), b"\0", bytes].concat());
+        tag.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+
+    /// A digest that is cheap enough for every word of a document, and too short to identify one.
+    #[expect(deprecated, reason = "`DefaultHasher` takes no key, and its results may change with Rust's version")]
+    pub(super) fn filter(&self, word: &str) -> u16 {
+        let mut hasher = std::hash::SipHasher::new_with_keys(self.filter.0, self.filter.1);
+        hasher.write(word.as_bytes());
+        hasher.finish() as u16
+    }
+}

@@ -1,0 +1,157 @@
+//! The suppression list in memory, indexed so that a lookup does not depend on its length.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_protocol::log::leaf::WithdrawReason;
+
+use super::entry::{Content, Entry, Withdrawn};
+use super::key::{Digest, Key};
+use super::needle::Needle;
+
+/// Digests of withdrawn versions that are kept: some 130 MB of memory, or a million indicators.
+const DIGESTS_MAX: usize = 4_000_000;
+/// Versions that are compared for one digest, the latest entries first. Only an object's own versions share that many.
+const VERSIONS_PER_DIGEST_MAX: usize = 64;
+
+pub(super) struct List {
+    key: Key,
+    entries: Vec<Entry>,
+    positions: BTreeMap<String, usize>,
+    index: BTreeSet<(Digest, usize)>,
+    digests: usize,
+    /// Erased and corrected values.
+    pub(super) values: Arc<Needle>,
+    /// Erased values only.
+    pub(super) erased: Arc<Needle>,
+}
+
+impl List {
+    pub(super) fn new(key: Key) -> Self {
+        let empty = Arc::new(Needle::of(&key, []));
+        let (entries, positions, index) = Default::default();
+        Self { key, entries, positions, index, digests: 0, values: empty.clone(), erased: empty }
+    }
+
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Entry> {
+        self.entries.get(*self.positions.get(name)?)
+    }
+
+    /// The entries whose names start with a prefix.
+    pub(super) fn below(&self, prefix: &str) -> impl Iterator<Item = &Entry> {
+        let named = self.positions.range(prefix.to_owned()..).take_while(move |(name, _)| name.starts_with(prefix));
+        named.filter_map(|(_, position)| self.entries.get(*position))
+    }
+
+    pub(super) fn has_withdrawn(&self) -> bool {
+        !self.index.is_empty()
+    }
+
+    /// The positions of the withdrawn versions with a digest.
+    pub(super) fn holders(&self, digest: Digest) -> impl Iterator<Item = usize> {
+        let found = self.index.range((digest, 0)..=(digest, usize::MAX));
+        found.rev().take(VERSIONS_PER_DIGEST_MAX).map(|(_, position)| *position)
+    }
+
+    pub(super) fn withdrawn(&self, position: usize) -> Option<&Withdrawn> {
+        match &self.entries.get(position)?.content {
+            Content::Withdrawn(withdrawn) => Some(withdrawn),
+            _ => None,
+        }
+    }
+
+    /// Adds entries, each in place of an earlier one with its name.
+    pub(super) fn extend(&mut self, entries: impl IntoIterator<Item = Entry>) {
+        let mut has_values = false;
+        for entry in entries {
+            if self.get(&entry.name).is_some_and(|known| known.changed >= entry.changed) {
+                continue;
+            }
+            has_values |= !matches!(entry.content, Content::Withdrawn(_) | Content::Evicted);
+            let position = *self.positions.entry(entry.name.clone()).or_insert(self.entries.len());
+            if let Some(Entry { content: Content::Withdrawn(earlier), .. }) = self.entries.get(position) {
+                for digest in earlier.indexed() {
+                    self.index.remove(&(digest, position));
+                }
+                self.digests -= earlier.size();
+            }
+            if let Content::Withdrawn(withdrawn) = &entry.content {
+                self.index.extend(withdrawn.indexed().map(|digest| (digest, position)));
+                self.digests += withdrawn.size();
+            }
+            match self.entries.get_mut(position) {
+                Some(earlier) => *earlier = entry,
+                None => self.entries.push(entry),
+            }
+        }
+        if has_values {
+            (self.values, self.erased) = (self.needle(true), self.needle(false));
+        }
+    }
+
+    /// The names of the versions that must go for the list to fit: superseded ones, then errors, then the oldest. Values always stay.
+    pub(super) fn surplus(&self) -> Vec<String> {
+        let Some(mut excess) = self.digests.checked_sub(DIGESTS_MAX).filter(|excess| *excess > 0) else {
+            return Vec::new();
+        };
+        let versions = self.entries.iter().enumerate().filter_map(|(at, entry)| Some((entry, self.withdrawn(at)?)));
+        let mut versions: Vec<_> = versions.collect();
+        versions.sort_by_key(|(entry, it)| (it.is_newest, it.class.0 != WithdrawReason::Error, entry.changed));
+        let surplus = versions.into_iter().take_while(|(_, withdrawn)| {
+            let is_needed = excess > 0;
+            excess = excess.saturating_sub(withdrawn.size());
+            is_needed
+        });
+        surplus.map(|(entry, _)| entry.name.clone()).collect()
+    }
+
+    fn needle(&self, with_corrected: bool) -> Arc<Needle> {
+        let spellings = self.entries.iter().flat_map(|entry| match &entry.content {
+            Content::Erased(spellings) => spellings.as_slice(),
+            Content::Corrected(spellings) if with_corrected => spellings.as_slice(),
+            _ => &[],
+        });
+        Arc::new(Needle::of(&self.key, spellings.copied()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+    use cresset_protocol::log::private::WithdrawCode;
+
+    use super::*;
+
+    fn entry(name: &str, changed: u64, class: WithdrawReason, details: usize) -> Entry {
+        let withdrawn = Withdrawn {
+            object: ObjectUuid([1; 16]),
+            version: ObjectVersion(1),
+            class: WithdrawCode(class),
+            is_own: true,
+            is_newest: true,
+            identities: vec![changed],
+            content: Vec::new(),
+            details: vec![0; details],
+            title: None,
+        };
+        Entry { name: name.to_owned(), changed, content: Content::Withdrawn(withdrawn) }
+    }
+
+    #[test]
+    fn the_later_copy_counts_and_errors_make_room_first() {
+        let mut list = List::new(Key::derive(b"secret"));
+        list.extend([
+            entry("a", 2, WithdrawReason::PersonalData, DIGESTS_MAX / 2),
+            entry("a", 1, WithdrawReason::Error, 0),
+        ]);
+        assert_eq!((list.holders(2).count(), list.holders(1).count(), list.surplus().len()), (1, 0, 0));
+        list.extend([entry("b", 3, WithdrawReason::Error, DIGESTS_MAX / 2)]);
+        assert_eq!(list.surplus(), ["b"]);
+        list.extend([Entry { name: "b".to_owned(), changed: 4, content: Content::Evicted }]);
+        assert_eq!((list.holders(3).count(), list.surplus().len()), (0, 0));
+    }
+}

@@ -1,0 +1,161 @@
+//! The suppression list: keyed digests of erased values and withdrawn objects, which keep them from being published again.
+//!
+//! The list is in the database, so backups have it, and beside the fence, so a restore does not take it back.
+
+mod entry;
+mod journal;
+mod key;
+mod list;
+mod needle;
+mod screening;
+mod withdrawn;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
+
+use self::entry::{Content, Entry, name_of_object, name_of_value, name_of_version};
+use self::journal::Journal;
+use self::list::List;
+use crate::catalog::Catalog;
+use crate::error::ServiceError;
+use crate::log::LocalLog;
+
+pub(crate) use key::Key;
+pub use needle::Needle;
+pub(crate) use screening::Arrival;
+pub use screening::{Cause, Screening, Suppressed};
+pub(crate) use withdrawn::pending_rows;
+
+/// Prefix of the rows with entries.
+const ENTRY: &str = "suppression/entry/";
+
+/// Remembers what must not be published again. Every method blocks.
+pub struct Suppressions {
+    log: Arc<LocalLog>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) key: Key,
+    list: RwLock<List>,
+    /// Locked while entries are changed.
+    journal: Mutex<Journal>,
+    /// Whether versions may have been withdrawn that have no entry yet.
+    has_pending: AtomicBool,
+    /// Held while they get one.
+    catching_up: Mutex<()>,
+    /// Notified when a refused version is stricter than the one that is served.
+    pub(crate) outdated: Notify,
+}
+
+impl Suppressions {
+    /// An empty list, until it is [loaded](Self::load).
+    pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, key: Key, fence_dir: &Path) -> Self {
+        Self {
+            log,
+            catalog,
+            list: RwLock::new(List::new(key.clone())),
+            key,
+            journal: Mutex::new(Journal::new(fence_dir)),
+            has_pending: AtomicBool::new(true),
+            catching_up: Mutex::new(()),
+            outdated: Notify::new(),
+        }
+    }
+
+    /// Reads both copies of the list, and gives each what it lacks.
+    pub(crate) fn load(&self) -> Result<(), StoreError> {
+        let (journal, mut list) = (self.journal.lock(), self.list.write());
+        let rows = self.catalog.store.cursors_from(ENTRY, "", usize::MAX)?;
+        list.extend(rows.into_iter().filter_map(|(_, row)| minicbor::decode(&row).ok()));
+        let (mut copied, is_intact) = journal.read();
+        let is_current = |entry: &Entry| list.get(&entry.name).is_some_and(|known| known.changed == entry.changed);
+        let is_same = is_intact && copied.len() == list.entries().len() && copied.iter().all(is_current);
+        copied.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
+        if !copied.is_empty() {
+            copied.sort_by_key(|entry| entry.changed);
+            self.catalog.store.change_cursors(copied.iter().map(row))?;
+            list.extend(copied);
+        }
+        if !is_same {
+            journal.replace(list.entries());
+        }
+        Ok(())
+    }
+
+    /// Remembers a value that was erased, or else corrected.
+    pub(crate) fn suppress_value(&self, value: &str, is_erased: bool) -> Result<(), ServiceError> {
+        let spellings = needle::spellings(&self.key, value)?;
+        let Some(name) = spellings.first().map(|canonical| name_of_value(canonical.digest)) else { return Ok(()) };
+        let content = if is_erased { Content::Erased(spellings) } else { Content::Corrected(spellings) };
+        let is_known =
+            |known: &Entry| known.content == content || (!is_erased && matches!(known.content, Content::Erased(_)));
+        if self.list.read().get(&name).is_some_and(is_known) {
+            return Ok(());
+        }
+        Ok(self.put(vec![(name, content)])?)
+    }
+
+    /// Lets an erased or corrected value be published again; `false` if it is not on the list.
+    pub fn allow_value(&self, value: &str) -> Result<bool, ServiceError> {
+        let spellings = needle::spellings(&self.key, value)?;
+        Ok(spellings.first().map_or(Ok(false), |canonical| self.allow(&name_of_value(canonical.digest)))?)
+    }
+
+    /// Lets the content of an object's withdrawn versions be published again; `false` if none is on the list.
+    pub fn allow_object(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
+        self.catch_up()?;
+        self.allow(&name_of_object(object))
+    }
+
+    /// Whether an operator allowed the content of a withdrawn version.
+    pub(crate) fn is_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
+        self.list.read().get(&name_of_version(object, version)).is_some_and(|entry| entry.content == Content::Allowed)
+    }
+
+    /// Matches every erased value.
+    pub(crate) fn erased_values(&self) -> Arc<Needle> {
+        self.list.read().erased.clone()
+    }
+
+    /// Matches every erased or corrected value.
+    pub(crate) fn values(&self) -> Arc<Needle> {
+        self.list.read().values.clone()
+    }
+
+    fn allow(&self, prefix: &str) -> Result<bool, StoreError> {
+        let allowed = |entry: &Entry| (entry.name.clone(), Content::Allowed);
+        let changes: Vec<_> = self.list.read().below(prefix).map(allowed).collect();
+        let is_listed = !changes.is_empty();
+        self.put(changes).map(|()| is_listed)
+    }
+
+    /// Stores entries, and evicts as many as it takes for the list to fit.
+    fn put(&self, mut changes: Vec<(String, Content)>) -> Result<(), StoreError> {
+        let journal = self.journal.lock();
+        while !changes.is_empty() {
+            let entry = |(name, content): (String, Content)| {
+                let after_last = self.list.read().get(&name).map_or(0, |known| known.changed.saturating_add(1));
+                Entry { name, changed: after_last.max(self.log.now().0), content }
+            };
+            let entries: Vec<Entry> = changes.into_iter().map(entry).collect();
+            self.catalog.store.change_cursors(entries.iter().map(row))?;
+            journal.append(&entries);
+            let mut list = self.list.write();
+            list.extend(entries);
+            changes = list.surplus().into_iter().map(|name| (name, Content::Evicted)).collect();
+            if !changes.is_empty() {
+                tracing::warn!(versions = changes.len(), "the suppression list is full and forgets withdrawn versions");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn row(entry: &Entry) -> (String, Option<Vec<u8>>) {
+    (format!("{ENTRY}{}", entry.name), Some(codec::encode(entry)))
+}

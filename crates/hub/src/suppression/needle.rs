@@ -1,0 +1,315 @@
+//! Where a text has a data subject's identifier. It is matched by digest, so an erased value can be found without being kept.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::ops::Range;
+
+use cresset_interop::extract;
+use cresset_interop::fields::text;
+use cresset_interop::observable::{Observable, Token, TokenKind, is_file_extension, tokens};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+use data_encoding::BASE64_MIME;
+use minicbor::{Decode, Encode};
+
+use super::key::{Digest, Key};
+use crate::error::ServiceError;
+
+/// Shorter values match too much to erase by.
+const CHARS_MIN: usize = 3;
+const CHARS_MAX: usize = 512;
+/// Shortest text that may be an attachment in Base64.
+const ATTACHMENT_CHARS_MIN: usize = 16;
+/// Tokens after a mailbox in which the extension of a file name is looked for.
+const TAIL_TOKENS_MAX: usize = 32;
+
+/// One way to write a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Spelling {
+    /// Of all its tokens.
+    #[n(0)]
+    pub(super) digest: Digest,
+    /// [`Key::filter`] of the first.
+    #[n(1)]
+    start: u16,
+    #[n(2)]
+    tokens: usize,
+    #[n(3)]
+    context: Context,
+}
+
+/// Where a spelling means its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+enum Context {
+    #[n(0)]
+    Anywhere,
+    /// Unless it is part of a longer mailbox.
+    #[n(1)]
+    Mailbox,
+    /// Only in the name of a file.
+    #[n(2)]
+    FileName,
+}
+
+/// The spellings of a value that differ in their tokens, the canonical one first. Errors do not repeat the value.
+pub(super) fn spellings(key: &Key, value: &str) -> Result<Vec<Spelling>, ServiceError> {
+    let value = value.trim();
+    if !(CHARS_MIN..=CHARS_MAX).contains(&value.chars().count()) || !value.contains(char::is_alphanumeric) {
+        return Err(ServiceError::usage(format!(
+            "the value must have {CHARS_MIN} to {CHARS_MAX} characters, with a letter or digit among them"
+        )));
+    }
+    let observable = Observable::read(value);
+    let canonical = observable.to_string();
+    let context = if canonical.contains('@') { Context::Mailbox } else { Context::Anywhere };
+    let mut texts = vec![(canonical.clone(), context), (value.to_owned(), context)];
+    if matches!(observable, Observable::Mailbox(_)) {
+        texts.extend(["_", "_at_"].map(|at| (canonical.replace('@', at), Context::FileName)));
+    }
+    let spelling = |(text, context): (String, Context)| {
+        let tokens: Vec<Token> = tokens(&text).collect();
+        let start = key.filter(&tokens.first()?.text);
+        Some(Spelling { digest: digest(key, tokens.iter()), start, tokens: tokens.len(), context })
+    };
+    let mut spellings: Vec<Spelling> = texts.into_iter().filter_map(spelling).collect();
+    spellings.dedup();
+    Ok(spellings)
+}
+
+fn digest<'t>(key: &Key, tokens: impl Iterator<Item = &'t Token>) -> Digest {
+    key.digest("tokens", tokens.flat_map(|token| [token.text.as_str(), "\0"]).collect::<String>().as_bytes())
+}
+
+/// Matches values as whole words, in every spelling that search knows. It has no `Debug`, so that it cannot be logged.
+#[derive(Clone)]
+pub struct Needle {
+    key: Key,
+    /// The numbers of tokens of the spellings, by their start.
+    lengths: HashMap<u16, BTreeSet<usize>>,
+    contexts: HashMap<Digest, Context>,
+}
+
+impl Needle {
+    /// For one value. Errors do not repeat it.
+    pub fn new(value: &str) -> Result<Self, ServiceError> {
+        // Nothing of it is stored, so its key need not be secret.
+        let key = Key::derive(b"needle");
+        Ok(Self::of(&key, spellings(&key, value)?))
+    }
+
+    pub(super) fn of(key: &Key, spellings: impl IntoIterator<Item = Spelling>) -> Self {
+        let mut needle = Self { key: key.clone(), lengths: HashMap::new(), contexts: HashMap::new() };
+        for spelling in spellings {
+            needle.lengths.entry(spelling.start).or_default().insert(spelling.tokens);
+            needle.contexts.entry(spelling.digest).or_insert(spelling.context);
+        }
+        needle
+    }
+
+    /// Whether it matches nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.contexts.is_empty()
+    }
+
+    /// Whether a text has it.
+    pub fn is_in(&self, text: &str) -> bool {
+        self.occurrences(text).next().is_some()
+    }
+
+    /// Whether a document has it: as it is, or in a JSON string with escapes, or in an attachment.
+    pub fn is_in_document(&self, document: &[u8]) -> bool {
+        let document = String::from_utf8_lossy(document);
+        self.is_in(&document)
+            || json_strings(&document).any(|token| match token.contains('\\') {
+                true => serde_json::from_str(token).is_ok_and(|text: String| self.is_in_content(&text)),
+                false => decoded(token.trim_matches('"')).iter().any(|text| self.is_in(text)),
+            })
+    }
+
+    /// Whether any field of a unit has it.
+    pub(crate) fn is_in_unit(&self, unit: &Unit) -> bool {
+        unit.attributes.iter().any(|field| self.is_in_field(field))
+    }
+
+    /// Whether the name or the content of a field has it.
+    pub(crate) fn is_in_field(&self, field: &Attribute) -> bool {
+        self.is_in_path(field) || text(field).is_some_and(|text| self.is_in_content(&text))
+    }
+
+    /// Whether a key or the name of a tag has it.
+    pub(crate) fn is_in_path(&self, field: &Attribute) -> bool {
+        names(field).any(|name| self.is_in(name))
+    }
+
+    /// Whether a text has it, or what the text encodes.
+    pub(crate) fn is_in_content(&self, text: &str) -> bool {
+        self.is_in(text) || decoded(text).iter().any(|text| self.is_in(text))
+    }
+
+    /// The spellings that a unit has.
+    pub(super) fn found_in(&self, unit: &Unit) -> BTreeSet<Digest> {
+        let mut found = BTreeSet::new();
+        let mut search = |text: &str| found.extend(self.occurrences(text).map(|(_, digest)| digest));
+        for field in &unit.attributes {
+            let content = text(field).unwrap_or_default();
+            names(field).chain([&*content]).for_each(&mut search);
+            decoded(&content).iter().for_each(|text| search(text));
+        }
+        found
+    }
+
+    /// A text with every occurrence replaced.
+    pub(crate) fn replace<'t>(&self, text: &'t str, with: &str) -> Cow<'t, str> {
+        let (mut replaced, mut done) = (String::new(), 0);
+        for (found, _) in self.occurrences(text) {
+            // An occurrence may overlap the one before.
+            replaced.extend(text.get(done..found.start).into_iter().flat_map(|between| [between, with]));
+            done = done.max(found.end);
+        }
+        if done == 0 { text.into() } else { (replaced + text.get(done..).unwrap_or_default()).into() }
+    }
+
+    /// The longest spelling at each token that starts one.
+    fn occurrences(&self, text: &str) -> impl Iterator<Item = (Range<usize>, Digest)> {
+        let (mut rest, mut ahead) = (tokens(text), VecDeque::new());
+        let mut behind: [Option<Token>; 2] = [None, None];
+        std::iter::from_fn(move || {
+            loop {
+                let first = ahead.pop_front().or_else(|| rest.next())?;
+                let lengths = self.lengths.get(&self.key.filter(&first.text));
+                let found = lengths.into_iter().flatten().rev().find_map(|length| {
+                    ahead.extend(rest.by_ref().take((length + TAIL_TOKENS_MAX).saturating_sub(ahead.len())));
+                    let (others, tail) = ahead.make_contiguous().split_at_checked(length.saturating_sub(1))?;
+                    let digest = digest(&self.key, std::iter::once(&first).chain(others));
+                    let range = first.range.start..others.last().unwrap_or(&first).range.end;
+                    self.contexts.get(&digest)?.fits(&behind, tail).then_some((range, digest))
+                });
+                behind = [behind[1].take(), Some(first)];
+                if found.is_some() {
+                    return found;
+                }
+            }
+        })
+    }
+}
+
+impl Context {
+    /// Whether a spelling means its value between these tokens.
+    fn fits(self, behind: &[Option<Token>; 2], tail: &[Token]) -> bool {
+        let joiner = match behind {
+            [Some(word), Some(joiner)] if (word.kind, joiner.kind) == (TokenKind::Word, TokenKind::Joiner) => {
+                Some(joiner.text.as_str())
+            }
+            _ => None,
+        };
+        let joined = tail.iter().take_while(|token| token.kind != TokenKind::Separator);
+        let last_word = joined.filter(|token| token.kind == TokenKind::Word).last();
+        let is_joined = tail.first().is_some_and(|next| next.kind == TokenKind::Joiner) && last_word.is_some();
+        // In `mail_ann@x.example_2026.eml` the underscores separate. `jo.ann@x.example.eml` is about somebody else.
+        let is_file_name = is_joined && last_word.is_some_and(|word| is_file_extension(&word.text));
+        match self {
+            Self::Anywhere => true,
+            Self::Mailbox if !is_joined => joiner.is_none(),
+            Self::Mailbox | Self::FileName => is_file_name && joiner != Some("."),
+        }
+    }
+}
+
+fn names(field: &Attribute) -> impl Iterator<Item = &str> {
+    field.path.iter().filter_map(|step| match step {
+        PathStep::Key(name) | PathStep::Tag(name) => Some(name.as_str()),
+        _ => None,
+    })
+}
+
+/// What a text says besides its characters: as a file in Base64, in a transfer encoding or markup, or as a URL.
+fn decoded(text: &str) -> Vec<String> {
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
+    let may_be_file = text.as_bytes().get(..ATTACHMENT_CHARS_MIN).is_some_and(|start| start.iter().all(is_base64))
+        && !text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let file = may_be_file.then(|| BASE64_MIME.decode(text.as_bytes()).ok()).flatten();
+    let file = file.as_deref().or_else(|| (text.contains('=') || text.contains("</")).then_some(text.as_bytes()));
+    let pieces = file.into_iter().flat_map(|file| extract::read(file).pieces).map(|piece| piece.text);
+    let url = (text.contains("//") && !text.contains(char::is_whitespace)).then(|| Observable::read(text).to_string());
+    pieces.chain(url).filter(|other| other != text.trim_end()).collect()
+}
+
+/// Everything between two quotes, with them. That includes what lies between the strings of a JSON text, which may follow binary data.
+fn json_strings(mut rest: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        rest = rest.get(rest.find('"')?..)?;
+        let mut is_escaped = false;
+        let length = rest.bytes().skip(1).position(|byte| {
+            let ends = byte == b'"' && !is_escaped;
+            is_escaped = byte == b'\\' && !is_escaped;
+            ends
+        })?;
+        let token = rest.get(..length + 2)?;
+        rest = rest.get(length + 1..)?;
+        Some(token)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use data_encoding::BASE64;
+
+    use super::*;
+
+    #[test]
+    fn it_matches_the_subject_and_nobody_else() {
+        let cases = [
+            ("ann@x.example", "Write to ANN@X.example.", true),
+            ("ann@x.example", "ann[at]x[.]example", true),
+            ("ann{at}x(dot)example", "mailto:ann@x.example", true),
+            ("ann@x.example", "https://h.example/?to=ann%40x.example&y", true),
+            ("ann@x.example", "joann@x.example, jo.ann@x.example, jo_ann@x.example, ann@x.example.org", false),
+            ("ann@x.example", "jo.ann@x.example, ann@x.example", true),
+            ("ann@x.example", "C:\\mail\\ann@x.example.pst", true),
+            ("ann@x.example", "invoice_ann@x.example_2026-03.zip", true),
+            ("ann@x.example", "ann_x.example.eml", true),
+            ("ann@x.example", "jo.ann@x.example.eml, or ask Ann x.example", false),
+            ("ann@bücher.example", "ann@xn--bcher-kva.example", true),
+            ("xn--bcher-kva.example", "www.Bücher.example", true),
+            ("192.0.2.4", "192.0.2.4:443", true),
+            ("192.0.2.4", "192.0.2.45 and 192x0x2x4", false),
+            ("2001:db8::7", "from [2001:0DB8:0000:0000:0000:0000:0000:0007]:25", true),
+            ("2001:db8:0:0:0:0:0:7", "from 2001:db8::7.", true),
+            ("2001:db8::7", "2001:db8::7:1 and 2001:db8::71", false),
+            ("Zoë  Müller", "by ZOË\nMÜLLER's account", true),
+            ("Zoë Müller", "CV_Zoe\u{308}_Mu\u{308}ller.docx", true),
+            ("Zoe\u{308} Mu\u{308}ller", "Zoë Mül\u{200b}ler", true),
+            ("Zoe", "Zoe\u{308}", false),
+            ("+43 1 234", "tel:+43 1 234", true),
+            ("山田太郎", "被害者は山田太郎です", true),
+        ];
+        for (value, text, expected) in cases {
+            assert_eq!(Needle::new(value).unwrap().is_in(text), expected, "{value} in {text}");
+        }
+        assert!([" ab ", "...", &"a".repeat(CHARS_MAX + 1)].iter().all(|value| Needle::new(value).is_err()));
+        assert!(Needle::new(&"ſ.".repeat(CHARS_MAX / 2)).is_ok());
+    }
+
+    #[test]
+    fn it_sees_through_escapes_and_attachments() {
+        let needle = Needle::new("Zoë Müller").unwrap();
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| Vec::from_iter("From: Zoë Müller".encode_utf16().flat_map(bytes));
+        let files = [
+            "From: Zoë Müller".as_bytes().to_vec(),
+            [vec![0xff, 0xfe], utf16(u16::to_le_bytes)].concat(),
+            utf16(u16::to_be_bytes),
+            b"From: Zo\xeb M\xfcller".to_vec(),
+            b"From: Zo=C3=AB M=C3=BCl=\r\nler".to_vec(),
+            b"From: Zo=EB M=FCller".to_vec(),
+        ];
+        for file in files {
+            let attachment = format!(r#"{{"a":"\\","data":"{}"}}"#, BASE64.encode(&file));
+            assert!(needle.is_in_document(attachment.as_bytes()), "{file:?}");
+        }
+        assert!(needle.is_in_content("Dear Zo=C3=AB M=C3=BCller,"));
+        assert!(needle.is_in_document(br#"plan"{"x":"\"","comment":"a\nZo\u00eb M\u00fcller"}"#));
+        assert!(!needle.is_in_document(b"{\"comment\":\"Zo\xff\\"));
+        assert_eq!(needle.replace("Zoë Müller, zoe\u{308} müller; Zoë Müllers", "X"), "X, X; Zoë Müllers");
+        assert!(Needle::new("https://x.example/~ann").unwrap().is_in_content("hxxps://X.example:443/%7Eann"));
+    }
+}

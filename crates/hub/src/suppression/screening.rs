@@ -1,0 +1,279 @@
+//! Checks objects against the suppression list (`protocol-spec/13-withdrawal.md`, 13.6).
+//!
+//! Each part of an object costs one lookup. Stored objects are opened only after a hit, because what is still served does not return.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use cresset_interop::fingerprint::{self, Fingerprint};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::Schema;
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+use super::Suppressions;
+use super::entry::Withdrawn;
+use super::key::Digest;
+use super::list::List;
+use crate::catalog::{Query, Term};
+
+/// Served objects that are opened to find one element or value.
+const CANDIDATES_MAX: usize = 8;
+
+/// Why an object must not be published.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Suppressed {
+    /// What it has.
+    pub cause: Cause,
+    /// Position and type of the first unit with that; `None` if it is the object as a whole.
+    pub unit: Option<(usize, String)>,
+}
+
+/// What an object has that is on the suppression list. No message repeats a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Cause {
+    /// A value of a data subject.
+    #[error("it has a value that was erased or corrected here for a data subject")]
+    Erased,
+    /// Content of a withdrawn version.
+    #[error("version {version} of object `{}` was withdrawn, and this has its content again", object.hyphenated())]
+    Withdrawn {
+        /// The withdrawn object.
+        object: ObjectUuid,
+        /// Its version.
+        version: ObjectVersion,
+    },
+}
+
+impl Cause {
+    /// What the sender can do.
+    pub fn remedy(&self) -> String {
+        let command = match self {
+            Self::Erased => "subject allow VALUE".to_owned(),
+            Self::Withdrawn { object, .. } => format!("withdrawals allow {}", object.hyphenated()),
+        };
+        format!("correct it at its source, or let an operator run `cresset {command} --reason TEXT`")
+    }
+
+    /// The cause with its remedy, for a client that gets one line.
+    pub fn with_remedy(&self) -> String {
+        format!("{self}; {}", self.remedy())
+    }
+}
+
+/// How an object reaches the hub.
+#[derive(Clone, Copy)]
+pub(crate) struct Arrival<'a> {
+    /// An operator publishes it, and not a program.
+    pub(crate) by_operator: bool,
+    /// Whether its version comes from its source, and not from this hub.
+    pub(crate) has_stated_version: &'a dyn Fn() -> Result<bool, StoreError>,
+}
+
+/// The check of one request's objects. It keeps what it has learned about served objects.
+pub struct Screening<'s> {
+    service: &'s Suppressions,
+    opened: HashSet<ObjectUuid>,
+    /// The digests of the opened objects, each with its widest TLP.
+    served: HashMap<Digest, Tlp>,
+}
+
+/// A digest of the object that is on the list.
+struct Hit {
+    /// `None` for the object as a whole.
+    source: Option<(usize, Fingerprint)>,
+    tlp: Tlp,
+}
+
+impl Suppressions {
+    /// Starts a check; `None` if the list is empty.
+    pub fn screening(&self) -> Result<Option<Screening<'_>>, StoreError> {
+        self.catch_up()?;
+        let list = self.list.read();
+        let screening = Screening { service: self, opened: HashSet::new(), served: HashMap::new() };
+        Ok((list.has_withdrawn() || !list.values.is_empty()).then_some(screening))
+    }
+}
+
+impl Screening<'_> {
+    /// Checks a part of a client's request, so that a gateway can refuse it and take the others. Publishing checks them again.
+    pub fn check_part(&mut self, part: &CtiObject) -> Result<Option<Cause>, StoreError> {
+        let arrival = Arrival { by_operator: false, has_stated_version: &|| Ok(true) };
+        Ok(self.check(part, arrival)?.map(|suppressed| suppressed.cause))
+    }
+
+    pub(crate) fn check(&mut self, object: &CtiObject, arrival: Arrival<'_>) -> Result<Option<Suppressed>, StoreError> {
+        let found = match self.unit_with_erased_value(object)? {
+            Some(position) => Some((Cause::Erased, Some(position))),
+            None => self.withdrawn_content(object, arrival)?,
+        };
+        let named = |position: usize| Some((position, object.units.get(position)?.type_name.clone()));
+        Ok(found.map(|(cause, position)| Suppressed { cause, unit: position.and_then(named) }))
+    }
+
+    /// A value that the served version still has does not count: its next version may be what removes another one.
+    fn unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
+        let (needle, catalog) = (self.service.values(), &self.service.catalog);
+        if needle.is_empty() {
+            return Ok(None);
+        }
+        let found = object.units.iter().map(|unit| needle.found_in(&unit)).enumerate();
+        let mut found = found.filter(|(_, digests)| !digests.is_empty()).peekable();
+        if found.peek().is_none() {
+            return Ok(None);
+        }
+        let mut served = BTreeSet::new();
+        if let Some(record) = catalog.current(&object.uuid)?.live().filter(|record| record.origin == catalog.me)
+            && let Some(view) = catalog.open_if_readable(&record.object)?
+        {
+            view.units().iter().for_each(|unit| served.extend(needle.found_in(&unit)));
+        }
+        Ok(found.find(|(_, digests)| !digests.is_subset(&served)).map(|(position, _)| position))
+    }
+
+    fn withdrawn_content(
+        &mut self,
+        object: &CtiObject,
+        arrival: Arrival<'_>,
+    ) -> Result<Option<(Cause, Option<usize>)>, StoreError> {
+        let service = self.service;
+        let (list, schema) = (service.list.read(), service.catalog.formats.schema(&object.media_type));
+        let hits = if list.has_withdrawn() { self.hits(&list, schema, object) } else { BTreeMap::new() };
+        if hits.is_empty() {
+            return Ok(None);
+        }
+        let mut by_version = BTreeMap::<usize, Vec<(Digest, &Hit)>>::new();
+        for (digest, hit) in &hits {
+            list.holders(*digest).for_each(|position| by_version.entry(position).or_default().push((*digest, hit)));
+        }
+        let (is_stated, mut details) = ((arrival.has_stated_version)()?, None);
+        for (position, hits) in by_version.into_iter().rev() {
+            let Some(withdrawn) = list.withdrawn(position) else { continue };
+            let cause = Cause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
+            let is_same = withdrawn.is_own && withdrawn.object == object.uuid;
+            if is_same && is_stated && object.version <= withdrawn.version {
+                return Ok(Some((cause, None)));
+            }
+            // Its source saved it again, which is how a withdrawal is taken back. That does not make personal data go away.
+            if is_same && is_stated && !withdrawn.is_personal() {
+                continue;
+            }
+            let shared = hits.iter().filter(|(digest, _)| withdrawn.content.binary_search(digest).is_ok()).count();
+            let may_be_copy = is_same || (shared > 0 && (withdrawn.is_personal() || !is_stated));
+            if withdrawn.is_newest && may_be_copy && shared == withdrawn.content.len() {
+                // Only a new version of the same object can be corrected by its title alone.
+                let rest = || withdrawn.details.iter().chain(withdrawn.title.as_ref().filter(|_| is_same));
+                let details = details.get_or_insert_with(|| self.details(schema, object));
+                if rest().all(|digest| details.contains(digest)) {
+                    [withdrawn.object, object.uuid].iter().try_for_each(|uuid| self.open(uuid))?;
+                    if !rest().chain(&withdrawn.content).all(|digest| self.served.contains_key(digest)) {
+                        return Ok(Some((cause, None)));
+                    }
+                }
+            }
+            let is_correction = is_same || (withdrawn.is_own && arrival.by_operator);
+            if let Some(hit) = self.returning_part(withdrawn, &hits, is_correction)? {
+                return Ok(Some((cause, hit.source.as_ref().map(|(position, _)| *position))));
+            }
+        }
+        Ok(None)
+    }
+
+    fn hits(&self, list: &List, schema: &dyn Schema, object: &CtiObject) -> BTreeMap<Digest, Hit> {
+        let (key, mut hits) = (&self.service.key, BTreeMap::new());
+        let mut look_up = |digest, hit: Hit| {
+            let is_wider = |known: &Hit| hit.tlp < known.tlp;
+            if list.holders(digest).next().is_some() && hits.get(&digest).is_none_or(is_wider) {
+                hits.insert(digest, hit);
+            }
+        };
+        for digest in key.of_exact(schema, &object.units).into_iter().chain([key.of_object(&object.uuid)]) {
+            look_up(digest, Hit { source: None, tlp: object.marking.tlp });
+        }
+        for (position, unit) in object.units.iter().enumerate() {
+            for fingerprint in fingerprint::of_unit(schema, &unit) {
+                let digest = key.of_fingerprint(&fingerprint);
+                look_up(digest, Hit { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
+            }
+        }
+        hits
+    }
+
+    fn details(&self, schema: &dyn Schema, object: &CtiObject) -> HashSet<Digest> {
+        let all = object.units.iter().flat_map(|unit| self.service.key.of_details(schema, &unit));
+        all.map(|(digest, _)| digest).collect()
+    }
+
+    /// A part of a withdrawn version that is served nowhere. A correction may keep any part, because only its author knows which one
+    /// was at fault; but what the owner's next version left out for personal data is known to be.
+    fn returning_part<'h>(
+        &mut self,
+        withdrawn: &Withdrawn,
+        hits: &[(Digest, &'h Hit)],
+        is_correction: bool,
+    ) -> Result<Option<&'h Hit>, StoreError> {
+        let next = self.service.catalog.current(&withdrawn.object)?.live();
+        // The notice that an object is superseded has one unit.
+        let has_successor = next.is_some_and(|next| next.object.version > withdrawn.version && next.units > 1);
+        for (digest, hit) in hits {
+            let is_identity = !is_correction && withdrawn.identities.binary_search(digest).is_ok();
+            let is_left_out =
+                withdrawn.is_personal() && has_successor && withdrawn.content.binary_search(digest).is_ok();
+            // A version that is served under a stricter label does not make up for a recalled one.
+            let tlp = if withdrawn.class.0 == WithdrawReason::SourceProtection { hit.tlp } else { Tlp::Red };
+            if (is_identity || is_left_out) && !self.is_served(&withdrawn.object, *digest, hit, tlp)? {
+                return Ok(Some(hit));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the successor of a withdrawn object, or any other, is served with a digest under a TLP up to `tlp`.
+    fn is_served(&mut self, withdrawn: &ObjectUuid, digest: Digest, hit: &Hit, tlp: Tlp) -> Result<bool, StoreError> {
+        let is_known = |this: &Self| this.served.get(&digest).is_some_and(|served| *served <= tlp);
+        self.open(withdrawn)?;
+        let term = match hit.source.as_ref().map(|(_, fingerprint)| fingerprint) {
+            _ if is_known(self) => return Ok(true),
+            Some(Fingerprint::Version { element, .. } | Fingerprint::Element { element, .. }) => {
+                Term::Element(*element)
+            }
+            Some(Fingerprint::Observation { value, .. } | Fingerprint::Value { value, .. }) => {
+                Term::Exact(value.clone())
+            }
+            Some(Fingerprint::Text(_)) | None => return Ok(false),
+        };
+        let service = self.service;
+        for record in service.catalog.scan(&Query { terms: vec![vec![term]], ..Query::default() }).take(CANDIDATES_MAX)
+        {
+            self.open(&record?.object.uuid)?;
+            if is_known(self) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Learns the digests of an object's served version.
+    fn open(&mut self, uuid: &ObjectUuid) -> Result<(), StoreError> {
+        let Suppressions { catalog, key, .. } = self.service;
+        if !self.opened.insert(*uuid) {
+            return Ok(());
+        }
+        let Some(record) = catalog.current(uuid)?.live() else { return Ok(()) };
+        let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(()) };
+        let schema = catalog.formats.schema(&record.format);
+        let mut add = |digest, tlp: Tlp| {
+            let widest = self.served.entry(digest).or_insert(tlp);
+            *widest = tlp.min(*widest);
+        };
+        key.of_exact(schema, view.units()).into_iter().chain([key.of_object(uuid)]).for_each(|it| add(it, Tlp::Clear));
+        for unit in view.units().iter() {
+            let fingerprints = fingerprint::of_unit(schema, &unit).into_iter().map(|it| key.of_fingerprint(&it));
+            let details = key.of_details(schema, &unit).into_iter().map(|(digest, _)| digest);
+            fingerprints.chain(details).for_each(|digest| add(digest, unit.marking.tlp));
+        }
+        Ok(())
+    }
+}

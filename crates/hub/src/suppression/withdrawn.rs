@@ -1,0 +1,169 @@
+//! Gives withdrawn versions their entries. A withdrawal only queues that, because reading a large object must not delay hiding it.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use cresset_interop::fingerprint::{self, Fingerprint};
+use cresset_protocol::codec;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+
+use super::Suppressions;
+use super::entry::{Content, Withdrawn, name_of_version};
+use super::key::{Digest, Key};
+
+/// Prefix of the rows that name a version without an entry.
+const PENDING: &str = "suppression/pending/";
+/// Versions that get their entries in one write.
+const PAGE: usize = 64;
+
+/// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`Suppressions::notice_pending`].
+pub(crate) fn pending_rows<'r>(
+    withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
+) -> Vec<(String, Option<Vec<u8>>)> {
+    // What was never served has no echo, and its ids may be somebody else's.
+    let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped);
+    let mut copies: Vec<_> = withdrawn.filter(|(record, _)| record.data_key.is_some() && was_served(record)).collect();
+    // Of several views of one version, the fullest is written last.
+    copies.sort_by_key(|(record, _)| (record.object.version, record.units));
+    let newest: BTreeMap<_, _> = copies.iter().map(|(record, _)| (record.object.uuid, record.object.version)).collect();
+    let row = |(record, class): (&ObjectRecord, WithdrawReason)| {
+        let ObjectRef { uuid, version, .. } = record.object;
+        let pending = (record.object, WithdrawCode(class), newest.get(&uuid) == Some(&version));
+        (format!("{PENDING}{uuid}/{}/{}", version.0, class as u8), Some(codec::encode(&pending)))
+    };
+    copies.into_iter().map(row).collect()
+}
+
+impl Suppressions {
+    /// Notes that [`pending_rows`] were written.
+    pub(crate) fn notice_pending(&self) {
+        self.has_pending.store(true, Ordering::SeqCst);
+    }
+
+    /// Gives every queued version its entry. It must precede the destruction of a withdrawn copy.
+    pub(crate) fn catch_up(&self) -> Result<(), StoreError> {
+        let _only_one = self.catching_up.lock();
+        if !self.has_pending.swap(false, Ordering::SeqCst) {
+            return Ok(());
+        }
+        let store = &self.catalog.store;
+        let work = || loop {
+            let rows = store.cursors_from(PENDING, "", PAGE)?;
+            if rows.is_empty() {
+                return Ok(());
+            }
+            let mut changes = BTreeMap::<String, Content>::new();
+            for (object, class, is_newest) in rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()) {
+                let entry = self.entry_of(&object, class, is_newest)?;
+                let name = name_of_version(&object.uuid, object.version);
+                // Rows are ordered by class, and personal data comes directly after error.
+                if !matches!(changes.get(&name), Some(Content::Withdrawn(it)) if it.class.0 != WithdrawReason::Error) {
+                    changes.extend(entry.map(|entry| (name, Content::Withdrawn(entry))));
+                }
+            }
+            self.put(changes.into_iter().collect())?;
+            store.change_cursors(rows.into_iter().map(|(name, _)| (format!("{PENDING}{name}"), None)))?;
+        };
+        work().inspect_err(|_: &StoreError| self.notice_pending())
+    }
+
+    /// `None` if the version cannot be read, or its entry stays as it is.
+    fn entry_of(
+        &self,
+        object: &ObjectRef,
+        class: WithdrawCode,
+        is_newest: bool,
+    ) -> Result<Option<Withdrawn>, StoreError> {
+        let name = name_of_version(&object.uuid, object.version);
+        let is_settled = self.list.read().get(&name).is_some_and(|known| match &known.content {
+            Content::Withdrawn(known) => {
+                known.class == class
+                    || known.class.0 == WithdrawReason::PersonalData
+                    || class.0 == WithdrawReason::Error
+            }
+            _ => true,
+        });
+        let Some(record) = self.catalog.store.object(object)?.filter(|_| !is_settled) else { return Ok(None) };
+        let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
+        let mut entry = Withdrawn {
+            object: object.uuid,
+            version: object.version,
+            class,
+            is_own: record.origin == self.catalog.me,
+            is_newest,
+            identities: vec![self.key.of_object(&object.uuid)],
+            content: Vec::new(),
+            details: Vec::new(),
+            title: None,
+        };
+        entry.fill(&self.key, self.catalog.formats.schema(&record.format), view.units());
+        Ok(Some(entry))
+    }
+}
+
+impl Withdrawn {
+    pub(super) fn is_personal(&self) -> bool {
+        self.class.0 == WithdrawReason::PersonalData
+    }
+
+    fn fill(&mut self, key: &Key, schema: &dyn Schema, units: &Units) {
+        let is_personal = self.is_personal();
+        // A platform that pushes an element back may have changed its time. Its owner may correct it, and so may the source of an error.
+        let in_any_version = !self.is_own && self.class.0 != WithdrawReason::Error;
+        for unit in units.iter() {
+            for fingerprint in fingerprint::of_unit(schema, &unit) {
+                let (is_identity, is_content) = match fingerprint {
+                    Fingerprint::Version { .. } => (true, false),
+                    Fingerprint::Element { is_versioned, .. } | Fingerprint::Observation { is_versioned, .. } => {
+                        (!is_versioned || in_any_version, false)
+                    }
+                    Fingerprint::Value { is_personal: is_of_person, .. } => (is_personal && is_of_person, is_personal),
+                    Fingerprint::Text(_) => (false, is_personal),
+                };
+                let digest = key.of_fingerprint(&fingerprint);
+                self.identities.extend(is_identity.then_some(digest));
+                self.content.extend(is_content.then_some(digest));
+            }
+            if is_personal && self.is_newest {
+                for (digest, is_title) in key.of_details(schema, &unit) {
+                    if is_title { self.title = Some(digest) } else { self.details.push(digest) }
+                }
+            }
+        }
+        if !is_personal && self.is_newest {
+            self.content = key.of_exact(schema, units);
+        }
+        for digests in [&mut self.identities, &mut self.content, &mut self.details] {
+            digests.sort_unstable();
+            digests.dedup();
+            digests.shrink_to_fit();
+        }
+    }
+}
+
+impl Key {
+    pub(super) fn of_object(&self, object: &ObjectUuid) -> Digest {
+        self.digest("object", &object.0)
+    }
+
+    pub(super) fn of_fingerprint(&self, fingerprint: &Fingerprint) -> Digest {
+        self.digest("fingerprint", &fingerprint.to_bytes())
+    }
+
+    /// Each with whether it is the title.
+    pub(super) fn of_details(&self, schema: &dyn Schema, unit: &Unit) -> Vec<(Digest, bool)> {
+        let details = fingerprint::details(schema, unit);
+        details.map(|(text, is_title)| (self.digest("detail", text.as_bytes()), is_title)).collect()
+    }
+
+    pub(super) fn of_exact(&self, schema: &dyn Schema, units: &Units) -> Vec<Digest> {
+        fingerprint::exact(schema, units).iter().map(|digest| self.digest("exact", digest)).collect()
+    }
+}

@@ -1,0 +1,46 @@
+//! Keeps withdrawn content from returning.
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::objects::NewObject;
+use cresset_provenance::{Reception, StoreError};
+
+use super::{Withdrawals, is_withdrawn};
+use crate::suppression::pending_rows;
+
+/// Is there once the withdrawals from before the suppression list are on it.
+const BACKFILLED: &str = "suppression/backfilled";
+
+impl Withdrawals {
+    /// Lets the content of a withdrawn object be published again; `false` if the hub remembers none.
+    pub fn allow(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        self.publisher.suppressions.allow_object(uuid)
+    }
+
+    /// Stores a new copy of a received version, and returns whether it did.
+    pub(crate) fn store_unless_withdrawn(&self, copy: NewObject) -> Result<bool, StoreError> {
+        // No withdrawal is applied between the look and the write.
+        let _following = self.following.lock();
+        let (log, index) = (copy.record.object.log, copy.record.object.index);
+        if is_withdrawn(&self.store, &log, index)? {
+            return Ok(false);
+        }
+        self.store.receive(vec![Reception { object: Some(copy), ..Reception::nothing(log, index) }]).map(|()| true)
+    }
+
+    /// Puts the copies on the suppression list that an earlier release left withdrawn and not destroyed.
+    pub(super) fn suppress_earlier_withdrawals(&self) -> Result<(), StoreError> {
+        if self.store.cursor(BACKFILLED)?.is_some() {
+            return Ok(());
+        }
+        let mut copies = Vec::new();
+        for case in self.cases()?.into_iter().filter(|case| case.destroyed.is_none()) {
+            let record = case.object.map_or(Ok(None), |object| self.store.object(&object))?;
+            copies.extend(record.map(|record| (record, case.class.0)));
+        }
+        if !copies.is_empty() {
+            self.store.change_cursors(pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
+            self.publisher.suppressions.notice_pending();
+        }
+        self.store.set_cursor(BACKFILLED, &[1])
+    }
+}

@@ -1,0 +1,52 @@
+//! What was deleted or erased does not come back with a later request.
+
+use cresset_hub::subject::{EraseRequest, Rest};
+use cresset_protocol::ids::ObjectUuid;
+use tokio::task::block_in_place;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_object_is_refused_alone_until_an_operator_allows_it() {
+    let bench = Bench::start().await;
+    let document = bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned();
+    assert_eq!(bench.delete(&bench.writer, &format!("{}/", id(1))).await.status, 200);
+    let platform = bench.hub.account_of("Platform", AccountKind::Organisation, &[Right::Publishes]);
+    let status = bench.add_as(&platform, &green(1..4)).await;
+    assert_eq!(column(&status["failures"], "id"), ids([1]));
+    assert!(column(&status["failures"], "message")[0].contains(&format!("cresset withdrawals allow {document}")));
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([2, 3]));
+
+    let document = ObjectUuid::parse_hyphenated(&document).unwrap();
+    assert!(block_in_place(|| bench.hub.context.withdrawals.allow(&document)).unwrap());
+    bench.add(&green([1])).await;
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([2, 3, 1]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_value_is_refused_under_any_id() {
+    let bench = Bench::start().await;
+    let objects = vec![bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned()];
+    let (value, reason) = ("beacon1.example.org".to_owned(), "request 7".to_owned());
+    let request = EraseRequest { value, rest: Rest::Republish, reason, objects, items: Default::default() };
+    block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
+    let mut renamed = indicator(1, GREEN);
+    renamed["id"] = id(9).into();
+    let status = bench.add_as(&bench.writer, &[green(1..4), vec![renamed]].concat()).await;
+    assert_eq!(column(&status["failures"], "id"), ids([1, 9]));
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([2, 3]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_its_organisation_deletes_from_a_document_whose_owner_a_restore_has_lost() {
+    let bench = Bench::start().await;
+    let document = bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned();
+    for rows in ["taxii/owner/", "submission-owner/"] {
+        bench.hub.context.storage.key_values(rows).apply([(document.clone(), None)]).unwrap();
+    }
+    let stranger = bench.hub.account_of("Platform", AccountKind::Organisation, &[Right::Publishes]);
+    for (key, status) in [(&stranger, 403), (&bench.writer, 200)] {
+        assert_eq!(bench.delete(key, &format!("{}/", id(1))).await.status, status);
+    }
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([2]));
+}
