@@ -4,7 +4,7 @@ use crate::extract;
 use crate::files::{FileKind, intended_kind};
 use crate::format::Format;
 use crate::intake::{IntakeError, decode};
-use crate::list::{self, List};
+use crate::list::{self, ColumnChoice, Layout, List};
 use crate::misp::{self, MispFormat};
 use crate::registry::Formats;
 
@@ -15,7 +15,8 @@ const TITLE_CHARS_MAX: usize = 1_000;
 const AS_FILE: &str =
     "`--format file` reads it for labels and shares it unchanged; what cannot be read also needs `--not-inspected`";
 const AS_CSV: &str =
-    "save the indicators as CSV and publish that; `--format file` shares it unchanged as a signed file";
+    "save the indicators as .xlsx, .ods or CSV and publish that; `--format file` shares it unchanged as a signed file";
+const NO_LIST: &str = "it is text, but neither rules nor a list of indicators";
 /// Files that are named by their first bytes.
 const SIGNATURES: [(&[u8], &str); 11] = [
     (b"%PDF", "a PDF document"),
@@ -54,11 +55,13 @@ pub struct Imported<'f> {
     pub notes: Vec<String>,
     /// The whole text of a list or a signed file. What of it is in no unit can carry a classification mark too.
     pub list_text: Option<String>,
+    /// What became of each column and line of a list.
+    pub layout: Option<Layout>,
 }
 
 impl<'f> Imported<'f> {
     fn of(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
-        Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
+        Self { format, name: format.name(), document, notes: Vec::new(), list_text: None, layout: None }
     }
 
     /// The media type that a request to publish it states: none for MISP.
@@ -73,6 +76,20 @@ impl Formats {
     /// # Errors
     /// An unknown format, a file of no known format with what it is instead, and a title for a document that has its own.
     pub fn import(&self, file: Vec<u8>, about: About<'_>, bytes_max: usize) -> Result<Imported<'_>, IntakeError> {
+        self.import_with_columns(file, about, &[], bytes_max)
+    }
+
+    /// As [`Formats::import`], with what the publisher says about the columns of a list.
+    ///
+    /// # Errors
+    /// As [`Formats::import`]; a column that the file does not have, or that names victims.
+    pub fn import_with_columns(
+        &self,
+        file: Vec<u8>,
+        about: About<'_>,
+        columns: &[ColumnChoice],
+        bytes_max: usize,
+    ) -> Result<Imported<'_>, IntakeError> {
         let title = about.title.or(about.file_name).unwrap_or("Untitled");
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
             return Err(IntakeError::new(format!("a title has 1 to {TITLE_CHARS_MAX} characters"), "change `--title`"));
@@ -80,11 +97,13 @@ impl Formats {
         if file.is_empty() {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
+        let options = list::Options { title, file_name: about.file_name.unwrap_or_default(), columns };
+        let is_list = about.format.is_some_and(|name| name.eq_ignore_ascii_case(LIST));
+        if (is_list || about.format.is_none()) && list::is_workbook(&file) {
+            return of_list(list::read(&file, options)?, "it is a spreadsheet without indicators");
+        }
         let (format, text) = match about.format {
-            Some(name) if name.eq_ignore_ascii_case(LIST) => {
-                let text = decode(file, bytes_max)?;
-                return of_list(list::read(&text, title)?, &text);
-            }
+            Some(_) if is_list => return of_list(list::read(&decode(file, bytes_max)?, options)?, NO_LIST),
             Some(name) => {
                 let format = self.named(name).ok_or_else(|| self.unknown(name))?;
                 (
@@ -95,24 +114,29 @@ impl Formats {
             None => {
                 refuse_known_binaries(&file)?;
                 let text = decode(file, bytes_max)?;
-                match self.recognise(&text) {
+                // A vendor's README can quote rules beside its indicators.
+                match self.recognise(&text).filter(|_| !is_markdown(&text)) {
                     // It is wrapped already.
                     Some(format) if format.media_type() == FileKind::File.media_type() => {
                         return Ok(Imported::of(format, text));
                     }
                     Some(format) => (format, text),
                     None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
-                    None => match self.as_list(&text, title) {
-                        // A damaged rule file gets the fault of its rule.
-                        Err(error) => (
-                            intended_kind(&text, about.file_name).and_then(|it| self.named(it.name())).ok_or(error)?,
-                            text,
-                        ),
-                        list => return list,
-                    },
+                    None => {
+                        // A damaged rule file gets the fault of its rule, although it may have a hash.
+                        let rules = intended_kind(&text, about.file_name).filter(|_| !is_markdown(&text));
+                        match as_list(&text, options, rules.is_none()) {
+                            Err(error) => (rules.and_then(|it| self.named(it.name())).ok_or(error)?, text),
+                            list => return list,
+                        }
+                    }
                 }
             }
         };
+        if !columns.is_empty() {
+            let cause = format!("a document of the format `{}` has no columns", format.name());
+            return Err(IntakeError::new(cause, "leave out `--column`"));
+        }
         let list_text = (format.media_type() == FileKind::File.media_type()).then(|| extract::read(&text).text());
         match format.wrap(text, title)? {
             (_, false) if about.title.is_some() => {
@@ -153,35 +177,46 @@ impl Formats {
             checked => checked.map(|_| text),
         }
     }
-
-    /// Text is a list if at least half of its lines are indicators.
-    fn as_list(&self, text: &[u8], title: &str) -> Result<Imported<'_>, IntakeError> {
-        refuse_known_binaries(text)?;
-        if text.contains(&0) {
-            return Err(IntakeError::new("it is binary data", AS_FILE));
-        }
-        let list = list::read(text, title)?;
-        if list.understood > 0 && list.understood < list.skipped.len() {
-            let (found, all) = (list.understood, list.understood + list.skipped.len());
-            let hint =
-                "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
-            return Err(IntakeError::new(
-                format!("it is text, and only {found} of its {all} lines are indicators"),
-                hint,
-            ));
-        }
-        of_list(list, text)
-    }
 }
 
-fn of_list(list: List, text: &[u8]) -> Result<Imported<'static>, IntakeError> {
+/// Text is a list if at least half of its lines are indicators, or if it is evidently a report that has some.
+fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Result<Imported<'static>, IntakeError> {
+    refuse_known_binaries(text)?;
+    if text.contains(&0) {
+        return Err(IntakeError::new("it is binary data", AS_FILE));
+    }
+    let list = list::read(text, options)?;
+    if list.understood > 0 && list.understood < list.other_lines && !(may_be_report && list.has_evident_value) {
+        let (found, all) = (list.understood, list.understood + list.other_lines);
+        let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
+        return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
+    }
+    of_list(list, NO_LIST)
+}
+
+fn of_list(list: List, if_empty: &str) -> Result<Imported<'static>, IntakeError> {
     if list.understood == 0 {
         let hint =
             "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
-        return Err(IntakeError::new("it is text, but neither rules nor a list of indicators", hint));
+        return Err(IntakeError::new(if_empty, hint));
     }
-    let list_text = Some(String::from_utf8_lossy(text).into_owned());
-    Ok(Imported { format: &MispFormat, name: LIST, document: list.event, notes: list.notes, list_text })
+    let List { event, notes, layout, text, .. } = list;
+    Ok(Imported {
+        format: &MispFormat,
+        name: LIST,
+        document: event,
+        notes,
+        list_text: Some(text),
+        layout: Some(layout),
+    })
+}
+
+/// Whether a text begins with a heading of Markdown or AsciiDoc and has a block of code.
+fn is_markdown(text: &[u8]) -> bool {
+    let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
+    let has_heading =
+        [&b"# "[..], b"## ", b"= ", b":toc:"].iter().any(|start| text.trim_ascii_start().starts_with(start));
+    has_heading && lines.any(|line| line == b"```" || line == b"----")
 }
 
 /// Whether a text is empty, or begins like JSON or XML and not like `[2001:db8::1]:443` or `[domains]`.
@@ -196,8 +231,8 @@ fn is_markup(text: &[u8]) -> bool {
 fn refuse_known_binaries(file: &[u8]) -> Result<(), IntakeError> {
     let has = |name: &[u8]| file.windows(name.len()).any(|window| window == name);
     if file.starts_with(b"PK\x03\x04") {
-        return Err(match has(b"xl/workbook") || has(b"opendocument.spreadsheet") {
-            true => IntakeError::new("it is a spreadsheet", AS_CSV),
+        return Err(match has(b"xl/workbook") {
+            true => IntakeError::new("it is a binary spreadsheet", AS_CSV),
             false => IntakeError::new(
                 "it is a ZIP archive",
                 "unpack it and publish the files; `--format file` takes an office document, and with `--not-inspected` any archive",

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_hub::publish::file::import;
+use cresset_hub::publish::file::import_with_columns;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
-use cresset_interop::{About, Formats, Imported, intake, misp};
+use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout, intake, misp};
 
 use super::{CommandError, files, folder};
 
@@ -27,6 +27,14 @@ pub(crate) struct FileOptions {
     /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
     #[arg(long, requires = "format")]
     pub(crate) not_inspected: bool,
+    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, first-seen, last-seen, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
+    #[arg(long = "column", value_name = "NAME=MEANING", value_parser = column)]
+    pub(crate) columns: Vec<String>,
+}
+
+/// Checks a `--column`, and keeps its text for the commands that are suggested.
+fn column(text: &str) -> Result<String, String> {
+    text.parse::<ColumnChoice>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
 /// Checked files, those of one format together.
@@ -48,6 +56,8 @@ pub(super) struct Document {
     pub(super) objects: usize,
     /// What of the file is left out.
     pub(super) notes: Vec<String>,
+    /// What became of each column and line of a list.
+    pub(super) layout: Option<Layout>,
     takes_sequence: bool,
     bytes: usize,
     /// Its text, unless it is read again when its turn comes.
@@ -103,7 +113,8 @@ impl Documents {
     }
 
     fn import(&self, file: Vec<u8>, path: &Path) -> Result<Imported<'_>, IntakeError> {
-        let mut imported = import(&self.formats, file, about(&self.options, path))?;
+        let columns = self.options.columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
+        let mut imported = import_with_columns(&self.formats, file, about(&self.options, path), &columns)?;
         if self.options.not_inspected {
             imported.document = accept_uninspected(&imported.document)?;
         }
@@ -205,6 +216,7 @@ fn checked(path: &Path, imported: Imported<'_>) -> Result<Document, IntakeError>
         media_type,
         objects,
         notes: imported.notes,
+        layout: imported.layout,
         takes_sequence: format.takes_sequence(),
         bytes: imported.document.len(),
         text: Some(imported.document),

@@ -10,7 +10,7 @@ const FILES_MAX: usize = 200_000;
 /// What a file must end in, before an optional `.gz`.
 const JSON: &[&str] = &[".json", ".jsonl", ".ndjson"];
 const RULES: &[&str] = &[".yml", ".yaml", ".yar", ".yara"];
-const LISTS: &[&str] = &[".csv", ".tsv", ".txt"];
+const LISTS: &[&str] = &[".csv", ".tsv", ".txt", ".xlsx", ".ods"];
 /// The index of a MISP feed. Its `hashes.csv` is left out by its extension.
 const MANIFEST: &str = "manifest.json";
 

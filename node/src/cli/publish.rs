@@ -27,7 +27,7 @@ const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timesta
 pub(crate) struct PublishArguments {
     #[command(subcommand)]
     pub(crate) command: Option<PublishCommand>,
-    /// MISP, STIX, CSAF, IntelMQ, Sigma or YARA files, or indicator lists as text or CSV, optionally gzipped; a directory of JSON or rule files; or `-` for standard input.
+    /// MISP, STIX, CSAF, IntelMQ, Sigma or YARA files, or indicator lists as text, CSV or Markdown, optionally gzipped; spreadsheets (.xlsx, .ods); a directory of JSON or rule files; or `-` for standard input.
     #[arg(required = true)]
     pub(crate) file: Vec<PathBuf>,
     #[command(flatten)]
@@ -183,7 +183,8 @@ impl Report {
                 object.warnings.extend(document.notes.iter().cloned());
                 uuids.push(object.uuid.clone());
             }
-            self.files.push(FileOutcome::read(&document.path, document.format, uuids));
+            let layout = document.layout.clone().filter(|_| sender.arguments.dry_run);
+            self.files.push(FileOutcome::read(&document.path, document.format, uuids).with_layout(layout));
         }
         self.answer.objects.extend(answer.objects);
         self.answer.plan = answer.plan;
@@ -270,6 +271,7 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
     let mut words = Vec::new();
     let given = [("--format", &arguments.options.format), ("--title", &arguments.options.title)];
     words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
+    words.extend(arguments.options.columns.iter().map(|column| format!("--column {}", quoted(column))));
     if suggested.starts_with("cresset publish ") {
         let given = [
             ("--label", &arguments.label),

@@ -82,6 +82,7 @@ impl Releases for Planner {
             is_author_only,
             approvals: state.approved_by.iter().map(|by| act(by.uid, UnixSeconds(by.at))).collect(),
             outdated: state.outdated,
+            layout: plan.input.layout.clone(),
             objects,
         }))
     }
@@ -113,18 +114,26 @@ impl Releases for Planner {
 impl Planner {
     fn input(&self, reader: &Reader<'_>, source: Source) -> Result<Input, ServiceError> {
         match source {
-            Source::File { content, title, is_unchanged, not_inspected } => {
+            Source::File { content, title, columns, is_unchanged, not_inspected } => {
                 let format = (is_unchanged || not_inspected).then(|| "file".to_owned());
-                let mut query = PublishQuery { format, title, not_inspected, ..PublishQuery::default() };
-                let (document, notes) = block_on(self.documents.publisher.import(content, &mut query))?;
-                Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes })
+                let mut query = PublishQuery { format, title, columns, not_inspected, ..PublishQuery::default() };
+                let (document, notes, layout) =
+                    block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
+                Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes, layout })
             }
             Source::Review { id, role, signs } => self.review_input(reader, id, role, signs),
             Source::Contribution(id) => {
                 self.queues.summary(reader, WaitingKind::Contribution, id)?.ok_or_else(absent)?;
                 let (summary, document) = self.queues.submissions.document(&self.documents.accounts, id)?;
                 let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
-                Ok(Input { origin: Origin::Contribution(id), document, query, may_widen: false, notes: Vec::new() })
+                Ok(Input {
+                    origin: Origin::Contribution(id),
+                    document,
+                    query,
+                    may_widen: false,
+                    notes: Vec::new(),
+                    layout: None,
+                })
             }
             Source::Plan(id) => Ok(self.plans.find(reader, id)?.ok_or_else(absent)?.input.clone()),
         }
@@ -161,7 +170,14 @@ impl Planner {
             retention: case.order.retain_s.map(|seconds| format!("{seconds}s")),
             ..PublishQuery::default()
         };
-        Ok(Input { origin: Origin::Review(id), document, query, may_widen: case.asks_distribution(), notes })
+        Ok(Input {
+            origin: Origin::Review(id),
+            document,
+            query,
+            may_widen: case.asks_distribution(),
+            notes,
+            layout: None,
+        })
     }
 
     fn dry_run(&self, maker: u32, input: Input, terms: Terms) -> Result<PendingPlan, ServiceError> {

@@ -47,6 +47,8 @@ pub(crate) struct Input {
     pub(crate) may_widen: bool,
     /// What of the file is left out.
     pub(crate) notes: Vec<String>,
+    /// What became of each column and line of a list.
+    pub(crate) layout: Option<cresset_interop::Layout>,
 }
 
 /// Where a document came from.

@@ -44,6 +44,8 @@ pub enum Source {
         is_unchanged: bool,
         /// Whether it may go although the hub cannot read it for labels.
         not_inspected: bool,
+        /// What columns of a list mean: `NAME=MEANING`, separated by `;`.
+        columns: Option<String>,
     },
     /// A review case of this hub.
     Review {
@@ -99,6 +101,8 @@ pub struct Plan {
     pub outdated: Option<String>,
     /// The objects of its document.
     pub objects: Vec<PlannedObject>,
+    /// What became of each column and line of a list.
+    pub layout: Option<cresset_interop::Layout>,
 }
 
 /// A person's act on a plan.

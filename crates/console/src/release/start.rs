@@ -56,8 +56,9 @@ pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted:
             form.reject(field, format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20));
         }
         Ok(content) if form.is_valid() => {
+            let (title, columns) = (form.optional("title"), form.optional("columns"));
             let (is_unchanged, not_inspected) = (form.has("unchanged", "yes"), form.has("not_inspected", "yes"));
-            let source = Source::File { content, title: form.optional("title"), is_unchanged, not_inspected };
+            let source = Source::File { content, title, columns, is_unchanged, not_inspected };
             let draft = Draft { source, terms };
             let releases = state.releases.clone();
             match viewer.read(move |reader| Ok(releases.prepare(reader, draft))).await? {

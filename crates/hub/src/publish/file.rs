@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::IntakeError;
-use cresset_interop::{About, Formats, Imported};
+use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout};
 use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
@@ -18,7 +18,17 @@ use crate::error::ServiceError;
 
 /// [`Formats::import`], which also refuses a list with a classification mark in a line that does not become part of its event.
 pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
-    let mut imported = formats.import(file, about, DOCUMENT_BYTES_MAX)?;
+    import_with_columns(formats, file, about, &[])
+}
+
+/// As [`import`], with what the publisher says about the columns of a list.
+pub fn import_with_columns<'f>(
+    formats: &'f Formats,
+    file: Vec<u8>,
+    about: About<'_>,
+    columns: &[ColumnChoice],
+) -> Result<Imported<'f>, IntakeError> {
+    let mut imported = formats.import_with_columns(file, about, columns, DOCUMENT_BYTES_MAX)?;
     if let Some(text) = imported.list_text.take() {
         let field =
             Attribute { path: vec![PathStep::Key("text".into())], value: serde_json::Value::from(text).to_string() };
@@ -53,31 +63,54 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
-        let is_accepted = std::mem::take(&mut query.not_inspected);
-        let (document, notes) = self.convert(file, query).await?;
-        if !is_accepted {
-            return Ok((document, notes));
-        }
-        let accepted = tokio::task::spawn_blocking(move || accept_uninspected(&document)).await;
-        Ok((accepted.map_err(|_| ServiceError::internal("publishing stopped"))?.map_err(PublishError::Intake)?, notes))
+        self.import_with_layout(file, query).await.map(|(document, notes, _)| (document, notes))
     }
 
-    async fn convert(&self, file: Vec<u8>, query: &mut PublishQuery) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
-        let (format, title) = (query.format.take(), query.title.take());
+    /// As [`Publisher::import`], and also gives what became of each column and line of a list.
+    pub async fn import_with_layout(
+        self: &Arc<Self>,
+        file: Vec<u8>,
+        query: &mut PublishQuery,
+    ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
+        let is_accepted = std::mem::take(&mut query.not_inspected);
+        let (document, notes, layout) = self.convert(file, query).await?;
+        if !is_accepted {
+            return Ok((document, notes, layout));
+        }
+        let accepted = tokio::task::spawn_blocking(move || accept_uninspected(&document)).await;
+        Ok((
+            accepted.map_err(|_| ServiceError::internal("publishing stopped"))?.map_err(PublishError::Intake)?,
+            notes,
+            layout,
+        ))
+    }
+
+    async fn convert(
+        &self,
+        file: Vec<u8>,
+        query: &mut PublishQuery,
+    ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
+        let (format, title, columns) = (query.format.take(), query.title.take(), query.columns.take());
         match (&query.media_type, format.is_some() || title.is_some()) {
+            (Some(_), _) if columns.is_some() => {
+                return Err(ServiceError::usage("`media_type` does not go with `columns`"));
+            }
             (Some(_), true) => return Err(ServiceError::usage("`media_type` goes with neither `format` nor `title`")),
-            (Some(_), false) => return Ok((file, Vec::new())),
+            (Some(_), false) => return Ok((file, Vec::new(), None)),
             (None, _) => {}
         }
         let formats = self.catalog.formats.clone();
         let imported = tokio::task::spawn_blocking(move || {
             let about = About { format: format.as_deref(), title: title.as_deref(), file_name: None };
-            let imported = import(&formats, file, about).map_err(PublishError::Intake)?;
-            Ok::<_, ServiceError>((imported.stated_media_type(), imported.document, imported.notes))
+            let columns = columns.iter().flat_map(|all| all.split([';', '\n'])).filter(|one| !one.trim().is_empty());
+            let columns: Vec<ColumnChoice> =
+                columns.map(str::parse).collect::<Result<_, _>>().map_err(PublishError::Intake)?;
+            let imported = import_with_columns(&formats, file, about, &columns).map_err(PublishError::Intake)?;
+            Ok::<_, ServiceError>((imported.stated_media_type(), imported.document, imported.notes, imported.layout))
         });
-        let (media_type, document, notes) =
+        let (media_type, document, notes, layout) =
             imported.await.map_err(|_| ServiceError::internal("publishing stopped"))??;
         query.media_type = media_type.map(str::to_owned);
-        Ok((document, notes))
+        Ok((document, notes, layout))
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/publish?media_type=&format=&title=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishQuery {
@@ -18,6 +18,9 @@ pub struct PublishQuery {
     /// For `publish_file`: release a signed file although the hub cannot read all of it for labels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub not_inspected: bool,
+    /// For `publish_file`: what columns of a list mean, as `NAME=MEANING`, separated by `;` or line breaks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub columns: Option<String>,
     /// Sharing groups by name or hexadecimal id, comma-separated.
     #[serde(default)]
     pub group: Option<String>,

@@ -1,65 +1,247 @@
 //! Recognises the type of one value of a list.
 
-use crate::misp::default_category;
+use super::hint::{Hint, is_in};
 use crate::misp::server::indicator;
-use crate::observable::plain_value;
+use crate::observable::{DomainName, plain_value, refanged};
 
-/// Endings that make a name a file's. A name with any other is a domain: lists are mostly of those.
-const FILE_ENDINGS: &str = "7z apk asp aspx bat bin cab cfg chm cmd conf cpl csv dat db dll dmg doc docm docx elf eml exe gif gz \
-                            hta htm html img ini iso jar jpeg jpg js json jsp lnk log msi pdf php png ppt pptx ps1 py rar rtf \
-                            scr sh so svg sys tar tmp txt vbe vbs wsf xll xls xlsb xlsm xlsx xml xz yaml yml zip";
+/// Longest value.
+const VALUE_BYTES_MAX: usize = 8 << 10;
+/// A time of day has the shape of an ssdeep hash.
+const SSDEEP_BYTES_MIN: usize = 20;
+/// Endings of files that are not top-level domains.
+const FILE_ENDINGS: &str = "7z a3x apk appx arm arm5 arm6 arm7 ashx asp aspx au3 bak bat bin cer cfg chm class cmd conf cpl \
+                            crt crx csv dat db deb dex dll dmg doc docm docx dot dotm drv dylib elf eml exe gif gz hta htm \
+                            html hwp ico img inf ini ipa iso jar jpeg jpg js jse json jsp ko lnk log lua m68k mips mpsl \
+                            msc msg msi msix ocx odt pdb pdf pem php pif pkg plist png ppam ppc ppt pptm pptx ps1 psm1 pyc \
+                            pyd rar rb reg rpm rtf scr sct sh4 sql svg swf sys tar tgz tmp txt url vba vbe vbs vhd vhdx war \
+                            wsf x64 x86 x86_64 xla xlam xll xls xlsb xlsm xlsx xml xsl xz yaml yml";
+/// Endings of files that are top-level domains too.
+const AMBIGUOUS_ENDINGS: &str = "cab java md mov one py sh so zip";
+/// Top-level names that the public suffix list does not have.
+const SPECIAL_DOMAINS: &str = "bazar bit example i2p invalid onion test";
+/// How antivirus products begin their names for malware.
+const MALWARE_CLASSES: &str = "adware backdoor downloader dropper exploit hacktool heur mal msil osx ransom riskware rootkit \
+                               spyware troj trojan virus w32 win win32 win64 worm";
+/// Types that describe, or that ordinary systems have too.
+const NOT_FOR_DETECTION: [&str; 9] =
+    ["AS", "vulnerability", "link", "comment", "text", "other", "filename", "datetime", "port"];
+
+/// Why a value may be something other than what it was read as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Doubt {
+    FileOrDomain,
+    PackageOrDomain,
+    LinkOrIndicator,
+    ContactOrIndicator,
+}
+
+impl Doubt {
+    pub(super) const fn explain(self) -> &'static str {
+        match self {
+            Self::FileOrDomain => "was read as a file name, but could be a domain",
+            Self::PackageOrDomain => "was read as the id of an app, but could be a domain",
+            Self::LinkOrIndicator => "was read as a link to a report, but could be an indicator",
+            Self::ContactOrIndicator => "was read as a contact address, but could be an indicator",
+        }
+    }
+}
 
 /// A value with its MISP type.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    pub(super) type_name: String,
+    pub(super) type_name: &'static str,
     pub(super) value: String,
+    pub(super) is_defanged: bool,
+    /// Whether a header, a heading or a prefix says that it is an indicator.
+    pub(super) is_announced: bool,
+    pub(super) doubt: Option<Doubt>,
 }
 
 impl Entry {
-    /// What a value is by how it is written, with defanging undone.
-    pub(super) fn of(text: &str) -> Option<Self> {
-        let text = text.trim().trim_matches(['"', '\'', '`', '<', '>']);
-        if text.contains(char::is_whitespace) {
+    pub(super) const fn new(type_name: &'static str, value: String) -> Self {
+        Self { type_name, value, is_defanged: false, is_announced: false, doubt: None }
+    }
+
+    /// What a word is by how it is written. The hint chooses among the types that it can have.
+    pub(super) fn of(word: &str, hint: Hint) -> Option<Self> {
+        let word = unwrapped(word);
+        if word.len() < 3 || word.len() > VALUE_BYTES_MAX {
             return None;
         }
-        let found = indicator(text)?;
-        let ending = found.value.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
-        if found.type_name == "filename" && !FILE_ENDINGS.split(' ').any(|known| known == ending) {
-            return Self::domain(text);
+        if let Some(type_name) = token_type(word, hint) {
+            return Some(Self::new(type_name, word.to_owned()));
         }
-        Some(Self { type_name: found.type_name.to_owned(), value: found.value })
-    }
-
-    /// A value whose type a column or its header states. A type that MISP does not have is only a hint.
-    pub(super) fn of_type(text: &str, stated: &str) -> Option<Self> {
-        let stated = stated.trim().to_ascii_lowercase();
-        let stated = if stated.starts_with("file") && stated.ends_with("name") { "filename" } else { &stated };
-        let found = Self::of(text);
-        let family = |type_name: &str| match type_name {
-            "ip-src" | "ip-dst" => "ip",
-            "domain" | "hostname" | "fqdn" => "host",
-            "url" | "link" => "url",
-            "email" | "email-src" | "email-dst" | "target-email" => "mailbox",
-            "md5" | "sha1" | "sha256" | "sha512" => "digest",
-            _ => "",
+        let plain = refang(word);
+        let is_defanged = plain != word;
+        let (wildcard, name) = plain.strip_prefix("*.").map_or(("", &*plain), |name| ("*.", name));
+        let entry = match DomainName::read(name) {
+            Some(domain) if !wildcard.is_empty() => {
+                Self::of_name(name, &domain, hint, is_defanged).filter(Self::is_host)?;
+                Self::new("hostname", format!("*.{domain}"))
+            }
+            Some(domain) => Self::of_name(name, &domain, hint, is_defanged)?,
+            None => Self::of_other(&plain, hint, is_defanged)?,
         };
-        let as_stated = |value: String| Self { type_name: stated.to_owned(), value };
-        match (family(stated), found) {
-            ("host", Some(found)) if found.type_name == "filename" => Self::domain(text),
-            ("ip" | "url" | "mailbox", Some(found)) if family(&found.type_name) == family(stated) => {
-                Some(as_stated(found.value))
-            }
-            ("", _) if default_category(stated).is_some() && !text.trim().is_empty() => {
-                Some(as_stated(plain_value(stated, text.trim()).unwrap_or_else(|| text.trim().to_owned())))
-            }
-            (_, found) => found,
-        }
+        Some(Self { is_defanged, ..entry })
     }
 
-    fn domain(text: &str) -> Option<Self> {
-        // A defanged name is always read as a domain.
-        let found = indicator(&text.replace('.', "[.]"))?;
-        Some(Self { type_name: found.type_name.to_owned(), value: found.value })
+    /// A text that is not recognisable by itself, and whose type is stated: a mutex, a path, a malware name.
+    pub(super) fn of_text(text: &str, hint: Hint) -> Option<Self> {
+        let text = text.trim().trim_matches('`').trim();
+        let (type_name, value) = match hint {
+            _ if text.is_empty() || text.len() > VALUE_BYTES_MAX => return None,
+            Hint::File if text.contains(['.', '/', '\\']) || !text.contains(' ') => ("filename", text.to_owned()),
+            Hint::Name => ("text", text.to_owned()),
+            Hint::Url if text.starts_with('/') => ("uri", text.to_owned()),
+            Hint::Type(name) if takes_text(name) => (name, plain_value(name, text)?),
+            Hint::Host if !text.contains(' ') => ("hostname", DomainName::read(&refang(text))?.to_string()),
+            _ => return None,
+        };
+        Some(Self::new(type_name, value))
     }
+
+    fn of_name(written: &str, name: &DomainName, hint: Hint, is_defanged: bool) -> Option<Self> {
+        let labels: Vec<&str> = name.as_str().split('.').collect();
+        let (first, ending) = (*labels.first()?, *labels.last()?);
+        let suffix = psl::suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
+        let is_public = suffix.is_some() || is_in(SPECIAL_DOMAINS, ending);
+        let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());
+        let is_registered = labels.len() == 2
+            || labels.len() == suffix_labels + 1 && suffix.is_some_and(|it| it.typ() == Some(psl::Type::Icann));
+        let host = || Self::new(if is_registered { "domain" } else { "hostname" }, name.to_string());
+        let other = |type_name, doubt: Option<Doubt>| Self { doubt, ..Self::new(type_name, written.to_owned()) };
+        let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
+        Some(match () {
+            () if is_in(FILE_ENDINGS, ending) => other("filename", None),
+            () if is_public && (is_defanged && hint != Hint::File || matches!(hint, Hint::Host | Hint::Url)) => host(),
+            () if hint == Hint::File && (!is_public || is_in(AMBIGUOUS_ENDINGS, ending)) => other("filename", None),
+            () if hint == Hint::Type("mobile-application-id") => other("mobile-application-id", None),
+            () if is_package && !is_defanged => {
+                other("mobile-application-id", is_public.then_some(Doubt::PackageOrDomain))
+            }
+            () if is_in(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) => other("text", None),
+            () if !is_public => return None,
+            () if is_in(AMBIGUOUS_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged => {
+                other("filename", Some(Doubt::FileOrDomain))
+            }
+            () => host(),
+        })
+    }
+
+    fn of_other(text: &str, hint: Hint, is_defanged: bool) -> Option<Self> {
+        // AsciiDoc writes a link as `https://host/path[title]`.
+        let titled = text.split_once('[').filter(|(url, _)| !is_defanged && url.contains("://") && url.contains('.'));
+        let titled = titled.filter(|(url, _)| !url.contains('?'));
+        let found = indicator(titled.map_or(text, |(url, _)| url))?;
+        let type_name = match (found.type_name, hint) {
+            ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
+            ("ip-dst", _) if found.value.parse().is_ok_and(is_sink) => return None,
+            ("url", _) if !text.contains("://") && !begins_with_host(text, is_defanged) => return None,
+            ("url", _) if !is_defanged && (hint == Hint::Reference || titled.is_some()) => "link",
+            ("ip-dst", Hint::Type("ip-src")) => "ip-src",
+            ("ip-dst|port", Hint::Type("ip-src" | "ip-src|port")) => "ip-src|port",
+            ("email-src", Hint::Type(name)) if name.contains("email") => name,
+            ("md5", Hint::Certificate) => "x509-fingerprint-md5",
+            ("sha1", Hint::Certificate) => "x509-fingerprint-sha1",
+            ("sha256", Hint::Certificate) => "x509-fingerprint-sha256",
+            ("md5", Hint::Type(name)) if name.ends_with("-md5") || name == "imphash" => name,
+            ("sha256", Hint::Type("authentihash")) => "authentihash",
+            (name, _) => name,
+        };
+        Some(Self::new(type_name, found.value))
+    }
+
+    /// Whether it is an indicator wherever it stands: a hash, or a value that its author defanged.
+    pub(super) fn is_evident(&self) -> bool {
+        self.is_defanged || self.is_digest()
+    }
+
+    pub(super) fn is_digest(&self) -> bool {
+        self.value.len() >= 32 && self.value.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+
+    pub(super) fn is_host(&self) -> bool {
+        matches!(self.type_name, "domain" | "hostname")
+    }
+
+    pub(super) fn is_for_detection(&self) -> bool {
+        self.doubt.is_none() && !NOT_FOR_DETECTION.contains(&self.type_name) && !self.is_victim()
+    }
+
+    pub(super) fn is_victim(&self) -> bool {
+        self.type_name.starts_with("target-")
+    }
+
+    /// The same value as a victim's. A hash identifies nobody, and stays what it is.
+    pub(super) fn of_victim(self) -> Self {
+        let type_name = match self.type_name {
+            _ if self.is_victim() || self.is_digest() => return self,
+            "vulnerability" => return self,
+            name if name.contains("email") => "target-email",
+            "url" | "link" => "target-external",
+            "text" | "AS" => "target-org",
+            _ => "target-machine",
+        };
+        Self { type_name, doubt: None, ..self }
+    }
+}
+
+/// Addresses that a hosts file sends names to.
+pub(super) fn is_sink(address: std::net::IpAddr) -> bool {
+    address.is_unspecified()
+        || address.is_loopback()
+        || address.is_multicast()
+        || address == std::net::Ipv4Addr::BROADCAST
+}
+
+/// Whether the values of a MISP type are free text, or several values in one.
+pub(super) fn takes_text(type_name: &str) -> bool {
+    let is_checked = ["ip-src", "ip-dst", "email", "email-src", "email-dst", "vulnerability", "AS", "imphash"];
+    !is_checked.contains(&type_name) && !type_name.ends_with("-md5")
+}
+
+/// `evil.example/a` is a URL, and `Trojan.Agent/Gen` is not.
+fn begins_with_host(text: &str, is_defanged: bool) -> bool {
+    let host = text.split(['/', '?']).next().unwrap_or_default();
+    let hint = if is_defanged { Hint::Host } else { Hint::Any };
+    DomainName::read(host).is_none_or(|name| Entry::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
+}
+
+/// Values that are one run of letters and digits, and registry keys.
+fn token_type(word: &str, hint: Hint) -> Option<&'static str> {
+    let all = |is: fn(u8) -> bool| word.bytes().all(is);
+    let is_base58 = || all(|c| c.is_ascii_alphanumeric() && !b"0OIl".contains(&c));
+    let is_hex = all(|c| c.is_ascii_hexdigit());
+    Some(match (word.len(), word.as_bytes()) {
+        (62, _) if is_hex && hint == Hint::Type("jarm-fingerprint") => "jarm-fingerprint",
+        _ if is_hex => return None,
+        (33..=34, [b'1' | b'3', ..]) if is_base58() => "btc",
+        (42 | 62, [b'b', b'c', b'1', ..]) if all(|c| c.is_ascii_lowercase() || c.is_ascii_digit()) => "btc",
+        (95, [b'4' | b'8', ..]) if is_base58() => "xmr",
+        (32, _) if all(|c| (b'a'..=b'p').contains(&c)) => "chrome-extension-id",
+        _ => return None,
+    })
+}
+
+/// A word without the quotation marks, brackets, emphasis and punctuation around it.
+pub(super) fn unwrapped(word: &str) -> &str {
+    const MARKS: [char; 11] = ['"', '\'', '`', '<', '>', '“', '”', '‘', '’', '«', '»'];
+    let word =
+        if word.ends_with("::") { word } else { word.trim_end_matches([',', ';', ':', '.']) }.trim_matches(MARKS);
+    let pairs = [("**", "**"), ("++", "++"), ("(", ")"), ("[", "]"), ("*", "*")];
+    let inner = pairs.iter().find_map(|(open, close)| word.strip_prefix(open)?.strip_suffix(close));
+    let word = inner.unwrap_or(word).trim_matches(MARKS);
+    word.strip_prefix('\\').filter(|rest| rest.starts_with("http")).unwrap_or(word)
+}
+
+/// Undoes defanging, also in the sloppy forms that only lists have.
+pub(super) fn refang(word: &str) -> String {
+    let mut plain = refanged(word);
+    if plain.contains(['[', ']', '\\']) {
+        for (fanged, clean) in [("[/]", "/"), ("[//]", "//"), ("[s]:", "s:"), ("[.", "."), (".]", "."), ("\\.", ".")] {
+            plain = plain.replace(fanged, clean);
+        }
+        plain = refanged(&plain);
+    }
+    plain
 }

@@ -1,145 +1,284 @@
-//! Collects the indicators of a list and their labels, and writes them as a MISP event.
+//! Collects the values of a list, decides how far each label reaches, and writes a MISP event.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
+use std::mem::take;
 
-use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
 use serde::Serialize;
 
-use super::entry::Entry;
+use super::entry::{Doubt, Entry};
+use super::labels::{Labels, Tag};
+use super::layout::LineOutcome;
+use super::links::{Survey, could_be_contact};
+use super::report::{Line, Note, Report};
 use crate::intake::IntakeError;
-use crate::labels::{Label, labels_in, tlp_label};
+use crate::signs::Signs;
 
 /// Indicators of one list: each has up to eight of the values that an object may have.
 const ENTRIES_MAX: usize = 500_000;
-/// Types that describe and do not detect.
-const NOT_FOR_DETECTION: [&str; 6] = ["AS", "vulnerability", "link", "comment", "text", "other"];
-
-/// What a line, a row or the whole list says about handling.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Labels {
-    tlp: Option<Tlp>,
-    /// As tags.
-    others: BTreeSet<&'static str>,
-}
-
-impl Labels {
-    /// Takes in a line or a cell. A cell that is only `red` or `amber` restricts, whatever its column is called.
-    pub(super) fn read(&mut self, text: &str) {
-        labels_in(text).into_iter().for_each(|label| self.add(label));
-        if text.len() <= "amber + strict".len()
-            && let Label::Tlp(tlp) = tlp_label(text)
-        {
-            self.add(Label::AtLeast(tlp));
-        }
-    }
-
-    /// Takes in a cell of the TLP column.
-    pub(super) fn read_tlp(&mut self, cell: &str) {
-        if !["", "-", "n/a"].contains(&cell.trim()) {
-            self.add(tlp_label(cell));
-        }
-    }
-
-    pub(super) fn add_tag(&mut self, tag: &'static str) {
-        self.others.insert(tag);
-    }
-
-    fn add(&mut self, label: Label<'_>) {
-        match label {
-            Label::Tlp(tlp) => self.tlp = self.tlp.max(Some(tlp)),
-            Label::AtLeast(tlp) if tlp >= Tlp::Amber => self.tlp = self.tlp.max(Some(tlp)),
-            Label::Pap(pap) => self.add_tag(pap.label()),
-            Label::ChathamHouse => self.add_tag("tlp:ex:chr"),
-            // Not a label of TLP, so what has it is held for review.
-            Label::Held(_) => self.add_tag("tlp:unreadable"),
-            _ => {}
-        }
-    }
-
-    fn merge(&mut self, other: &Self) {
-        self.tlp = self.tlp.max(other.tlp);
-        self.others.extend(&other.others);
-    }
-
-    fn tags(&self) -> Vec<Tag> {
-        let tlp = self.tlp.map(|tlp| tlp.label().to_lowercase());
-        tlp.into_iter().chain(self.others.iter().map(|tag| (*tag).to_owned())).map(|name| Tag { name }).collect()
-    }
-}
+/// Values and comments together. The comment of a row is repeated for each of its values.
+const TEXT_BYTES_MAX: usize = 128 << 20;
+/// Addresses and links in a signature block.
+const CONTACTS_MAX: usize = 3;
+const BENIGN: &str = "marked as harmless in the source";
 
 /// One line or row.
 #[derive(Default)]
 pub(super) struct Row {
     pub(super) entries: Vec<Entry>,
     pub(super) comment: String,
-    pub(super) labels: Labels,
+    /// The signs in the comment.
+    pub(super) comment_signs: Signs,
+    /// The signs in all that is not shared.
+    pub(super) signs: Signs,
+    pub(super) distribution: Option<u8>,
     pub(super) to_ids: Option<bool>,
+    pub(super) is_benign: bool,
+    pub(super) first_seen: Option<Timestamp>,
+    pub(super) last_seen: Option<Timestamp>,
+}
+
+impl Row {
+    pub(super) fn mark_as_victims(&mut self) {
+        self.entries = take(&mut self.entries).into_iter().map(Entry::of_victim).collect();
+    }
+}
+
+/// What a label between values applies to, apart from all values below it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// Nothing else: it is in the title of a section.
+    Section,
+    /// The values above too, unless the list begins with a label and so puts its labels first.
+    Open,
+    /// As `Open`, and in any case the values of its paragraph.
+    Paragraph,
+    /// The whole list.
+    List,
+}
+
+struct Attribute {
+    entry: Entry,
+    to_ids: Option<bool>,
+    comment: String,
+    labels: Labels,
+    seen: [Option<Timestamp>; 2],
+    /// Where the report has its line.
+    reported: usize,
 }
 
 #[derive(Default)]
 pub(super) struct Event {
-    pub(super) understood: usize,
-    pub(super) skipped: Vec<usize>,
-    pub(super) repeated: usize,
-    /// What stands above the first indicator.
+    pub(super) report: Report,
+    has_values: bool,
+    /// Whether a later sheet has begun and had no value yet.
+    is_above_sheet: bool,
+    repeated: usize,
+    text_bytes: usize,
     whole: Labels,
-    /// The strictest of the headings between the indicators so far.
+    /// Whether a TLP label stands above the first value.
+    begins_with_label: bool,
+    /// The strictest of the labels between the values so far.
     section: Labels,
-    /// The headings since the last indicator. If none follows, they are a footer and count for the whole list.
+    /// The labels since the last value. If none follows, they are a footer.
     pending: Labels,
-    attributes: Vec<(Attribute, Labels)>,
-    positions: HashMap<Entry, usize>,
+    /// The restrictions that only contact data has followed so far, and how much of that.
+    footer: (Labels, usize),
+    /// The values since the last blank line, and the restrictions below them.
+    paragraph: (Vec<usize>, Labels),
+    attributes: Vec<Attribute>,
+    positions: HashMap<(&'static str, String), usize>,
+    /// The restrictions of values in hidden rows.
+    hidden: HashMap<(&'static str, String), Labels>,
 }
 
 impl Event {
-    /// Takes in the labels of a comment, a title row or a line that is not understood.
-    pub(super) fn heading(&mut self, labels: &Labels) {
-        if self.attributes.is_empty() { self.whole.merge(labels) } else { self.pending.merge(labels) }
+    /// Whether no line has had a value yet.
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_values
     }
 
-    pub(super) fn add(&mut self, number: usize, mut row: Row) -> Result<(), IntakeError> {
-        if row.entries.is_empty() {
-            self.skipped.push(number);
-            return Ok(());
+    /// Whether it has a value that nobody would write in a text that is not about threats.
+    pub(super) fn has_evident_value(&self) -> bool {
+        let is_evident = |entry: &Entry| entry.is_evident() || entry.is_announced && entry.type_name != "link";
+        self.attributes.iter().any(|attribute| is_evident(&attribute.entry))
+    }
+
+    /// Takes in labels from outside the lines, such as a page footer.
+    pub(super) fn label_all(&mut self, labels: Labels) {
+        self.whole.add(labels);
+    }
+
+    /// Takes in the labels of a line without values.
+    pub(super) fn heading(&mut self, labels: Labels, reach: Reach) {
+        if self.is_empty() {
+            self.begins_with_label |= labels.label().is_some();
+            return self.whole.add(labels);
         }
-        self.understood += 1;
-        self.section.merge(&std::mem::take(&mut self.pending));
-        row.labels.merge(&self.section);
+        if labels.is_empty() {
+            return;
+        }
+        self.pending.add(labels);
+        let reach = if self.is_above_sheet && reach != Reach::List { Reach::Section } else { reach };
+        let restrictions = labels.restrictions();
+        self.footer.0.add(restrictions);
+        self.footer.1 = 0;
+        if reach == Reach::List || reach != Reach::Section && !self.begins_with_label {
+            self.whole.add(restrictions);
+        } else if reach == Reach::Paragraph {
+            self.paragraph.1.add(restrictions);
+        }
+    }
+
+    /// Takes in a line with values.
+    pub(super) fn add(&mut self, line: Line, row: Row) -> Result<(), IntakeError> {
+        (self.has_values, self.is_above_sheet) = (true, false);
+        self.section.add(take(&mut self.pending));
+        self.footer.1 += row.entries.len();
+        if self.footer.1 > CONTACTS_MAX || !row.entries.iter().all(could_be_contact) {
+            self.footer = Default::default();
+        }
+        let labels = self.labels_of(&row);
+        let to_ids = if row.is_benign { Some(false) } else { row.to_ids };
+        let reported = self.report.line(line, outcome(&row.entries, to_ids), labels);
+        self.insert(Row { to_ids, ..row }, labels, reported)
+    }
+
+    /// Takes in victims that a line of text names, so that the hub finds them where a comment repeats them.
+    pub(super) fn add_victims(&mut self, entries: Vec<Entry>) -> Result<(), IntakeError> {
+        self.insert(Row { entries, ..Row::default() }, self.section, usize::MAX)
+    }
+
+    /// Takes in a hidden row. Its values are not shared, and its labels count where a visible row repeats them.
+    pub(super) fn add_hidden(&mut self, row: Row) -> Result<(), IntakeError> {
+        let mut labels = self.labels_of(&row);
+        labels.add(row.comment_signs);
+        let (victims, others): (Vec<Entry>, Vec<Entry>) = row.entries.into_iter().partition(Entry::is_victim);
+        for entry in others.into_iter().filter(|_| !labels.restrictions().is_empty()) {
+            self.hidden.entry((entry.type_name, entry.value)).or_default().add(labels.restrictions());
+        }
+        self.add_victims(victims)
+    }
+
+    fn labels_of(&mut self, row: &Row) -> Labels {
+        let mut labels = self.section;
+        labels.add(row.signs);
+        // The hub looks for unclear signs in every comment of an event, and asks about them there.
+        labels.add(Signs { suspected: None, ..row.comment_signs });
+        labels.distribution = row.distribution;
+        for signs in [row.signs, row.comment_signs].into_iter().filter(|signs| signs.is_about_document) {
+            self.whole.add(Labels::from(signs).restrictions());
+        }
+        labels
+    }
+
+    fn insert(&mut self, row: Row, labels: Labels, reported: usize) -> Result<(), IntakeError> {
+        let to_ids = row.to_ids;
+        let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
+        let is_in_order = row.first_seen.zip(row.last_seen).is_none_or(|(first, last)| first <= last);
+        let seen = if is_in_order { [row.first_seen, row.last_seen] } else { [None; 2] };
         for entry in row.entries {
-            if let Some((_, labels)) = self.positions.get(&entry).and_then(|at| self.attributes.get_mut(*at)) {
-                labels.merge(&row.labels);
+            let at = *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
+            self.paragraph.0.push(at);
+            if let Some(earlier) = self.attributes.get_mut(at) {
+                earlier.labels.add(labels);
+                earlier.labels.add(row.comment_signs);
+                earlier.to_ids = if to_ids == Some(false) { to_ids } else { earlier.to_ids };
+                earlier.entry.is_announced |= entry.is_announced || entry.is_defanged;
+                earlier.seen = [earlier.seen[0].into_iter().chain(seen[0]).min(), earlier.seen[1].max(seen[1])];
                 self.repeated += 1;
                 continue;
             }
-            if self.attributes.len() == ENTRIES_MAX {
-                return Err(IntakeError::new(
-                    format!("it has more than {ENTRIES_MAX} indicators"),
-                    "publish it in parts",
-                ));
+            self.text_bytes += entry.value.len() + comment.len();
+            if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
+                let cause =
+                    format!("it has more than {ENTRIES_MAX} indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
+                return Err(IntakeError::new(cause, "publish it in parts"));
             }
-            self.positions.insert(entry.clone(), self.attributes.len());
-            let Entry { type_name, value } = entry;
-            let detects = !NOT_FOR_DETECTION.contains(&type_name.as_str()) && !type_name.starts_with("target-");
-            let (to_ids, comment) = (row.to_ids.unwrap_or(detects), row.comment.clone());
-            self.attributes
-                .push((Attribute { type_name, value, to_ids, comment, tags: Vec::new() }, row.labels.clone()));
+            self.attributes.push(Attribute { entry, to_ids, comment: comment.to_owned(), labels, seen, reported });
         }
         Ok(())
     }
 
-    /// The event. It has no UUID and no timestamp: the hub derives both from its content.
-    pub(super) fn finish(mut self, title: &str) -> Vec<u8> {
-        self.whole.merge(&self.pending);
-        // A list in which every indicator has a label is as wide as the widest of them.
-        self.whole.tlp = self.whole.tlp.max(self.attributes.iter().map(|(_, labels)| labels.tlp).min().flatten());
-        let tagged = |(attribute, mut labels): (Attribute, Labels)| {
-            labels.tlp = labels.tlp.filter(|tlp| Some(*tlp) > self.whole.tlp);
-            Attribute { tags: labels.tags(), ..attribute }
-        };
-        let attributes = self.attributes.into_iter().map(tagged).collect();
-        let event = Fields { info: title, published: true, tags: self.whole.tags(), attributes };
-        serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default()
+    /// A description below a hash calls that file harmless.
+    pub(super) fn mark_last_digest_benign(&mut self) {
+        let is_digest = |at: &&usize| self.attributes.get(**at).is_some_and(|it| it.entry.is_digest());
+        let digest = self.paragraph.0.iter().rev().take(CONTACTS_MAX + 2).find(is_digest).copied();
+        if let Some(attribute) = digest.and_then(|at| self.attributes.get_mut(at)) {
+            attribute.to_ids = Some(false);
+            self.report.correct(attribute.reported, LineOutcome::Context);
+        }
     }
+
+    pub(super) fn end_paragraph(&mut self) {
+        let (positions, labels) = take(&mut self.paragraph);
+        for at in positions {
+            self.attributes.get_mut(at).into_iter().for_each(|attribute| attribute.labels.add(labels));
+        }
+    }
+
+    /// Ends a text or a sheet. Its footer counts for the whole list.
+    pub(super) fn end_sheet(&mut self) {
+        self.end_paragraph();
+        self.whole.add(take(&mut self.pending));
+        self.whole.add(take(&mut self.footer).0);
+        (self.section, self.is_above_sheet) = (Labels::default(), true);
+    }
+
+    /// The event. It has no UUID and no timestamp: the hub derives both from its content.
+    pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, Report) {
+        for (key, labels) in &self.hidden {
+            let attribute = self.positions.get(key).and_then(|at| self.attributes.get_mut(*at));
+            attribute.into_iter().for_each(|attribute| attribute.labels.add(*labels));
+        }
+        self.settle_doubts();
+        // A list in which every value has a label is as wide as the widest of them.
+        let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
+        self.whole.add(Signs { label: widest, tlp: widest, ..Signs::default() });
+        let whole = self.whole;
+        let notes = &mut self.report.notes;
+        let stated = whole.describe().filter(|_| whole.is_strict());
+        notes.extend(stated.map(|labels| format!("the whole list is restricted: {labels}")));
+        let repeated = (self.repeated > 0).then(|| format!("repeated indicators, each shared once: {}", self.repeated));
+        notes.extend(repeated);
+        let written =
+            self.attributes.into_iter().map(|Attribute { entry, to_ids, comment, labels, seen, .. }| Written {
+                to_ids: !entry.is_victim() && to_ids.unwrap_or(entry.is_for_detection()),
+                type_name: entry.type_name,
+                value: entry.value,
+                comment,
+                distribution: labels.distribution.map(|level| level.to_string()),
+                first_seen: seen[0].map(|time| time.to_string()),
+                last_seen: seen[1].map(|time| time.to_string()),
+                tags: labels.tags(Some(whole)),
+            });
+        let event = Fields { info: title, published: true, tags: whole.tags(None), attributes: written.collect() };
+        (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
+    }
+
+    /// Decides on links and contacts, and reports every value that has two readings.
+    fn settle_doubts(&mut self) {
+        let survey = Survey::of(self.attributes.iter().map(|attribute| &attribute.entry));
+        for (position, Attribute { entry, reported, .. }) in self.attributes.iter_mut().enumerate() {
+            entry.doubt = entry.doubt.or_else(|| survey.doubt(position, entry));
+            let Some(doubt) = entry.doubt else { continue };
+            if doubt == Doubt::LinkOrIndicator {
+                entry.type_name = "link";
+            }
+            let line = self.report.correct(*reported, LineOutcome::Ambiguous);
+            let what = format!("{}; to have it detected, defang it or name its type", doubt.explain());
+            self.report.note(Note::Ambiguous, line, &what, &entry.value);
+        }
+    }
+}
+
+fn outcome(entries: &[Entry], to_ids: Option<bool>) -> LineOutcome {
+    let of = |entry: &Entry| match to_ids.unwrap_or(entry.is_for_detection()) {
+        _ if entry.is_victim() => LineOutcome::Victim,
+        true => LineOutcome::Indicator,
+        false => LineOutcome::Context,
+    };
+    entries.iter().map(of).min().unwrap_or(LineOutcome::NotUnderstood)
 }
 
 #[derive(Serialize)]
@@ -149,22 +288,23 @@ struct Fields<'t> {
     #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
     tags: Vec<Tag>,
     #[serde(rename = "Attribute")]
-    attributes: Vec<Attribute>,
+    attributes: Vec<Written>,
 }
 
 #[derive(Serialize)]
-struct Attribute {
+struct Written {
     #[serde(rename = "type")]
-    type_name: String,
+    type_name: &'static str,
     value: String,
     to_ids: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     comment: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    distribution: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_seen: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_seen: Option<String>,
     #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
     tags: Vec<Tag>,
-}
-
-#[derive(Serialize)]
-struct Tag {
-    name: String,
 }

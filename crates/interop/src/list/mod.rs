@@ -1,79 +1,133 @@
-//! Lists of indicators, as text or CSV. A list becomes a MISP event at intake, so everything that holds for events holds for it.
+//! Lists of indicators: text, CSV, Markdown and spreadsheets. A list becomes a MISP event at intake, so everything that holds for
+//! events holds for it.
+//!
+//! Only values, their comments and their dates go into the event. Everything else stays at home and is read for signs of restriction.
 
+mod cell;
+mod column;
+mod date;
 mod entry;
 mod event;
-mod rows;
+mod hint;
+mod labels;
+mod layout;
+mod line;
+mod links;
+mod range;
+mod reader;
+mod record;
+mod report;
+mod section;
 mod table;
 #[cfg(test)]
 mod tests;
+mod workbook;
 
+pub use column::ColumnChoice;
+pub use layout::{ColumnUse, Layout, LineOutcome, LineRun};
+pub(crate) use workbook::is_workbook;
+
+use crate::extract::{Piece, Place, windows_1252};
 use crate::intake::IntakeError;
 use crate::labels::printable;
-use event::Event;
+use crate::signs;
+use labels::Labels;
+use reader::Reader;
 
-/// Largest list.
+/// Largest list, and all text of a spreadsheet.
 const LIST_BYTES_MAX: usize = 64 << 20;
-/// Lines that are not understood and are quoted. Further ones are listed by number.
-const QUOTED_MAX: usize = 20;
+
+/// What the publisher says about a list.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Options<'a> {
+    pub(crate) title: &'a str,
+    /// It can carry a label although it is not the title.
+    pub(crate) file_name: &'a str,
+    pub(crate) columns: &'a [ColumnChoice],
+}
 
 /// A list as an event.
 #[derive(Clone, Debug)]
 pub(crate) struct List {
     /// The MISP event.
     pub(crate) event: Vec<u8>,
-    /// Lines that gave an indicator.
+    /// Lines that gave a value.
     pub(crate) understood: usize,
-    /// The numbers of the lines that did not, and are neither blank nor comments nor above a table's header.
-    pub(crate) skipped: Vec<usize>,
+    /// Lines that did not, and are neither blank, nor comments, nor headings.
+    pub(crate) other_lines: usize,
+    /// Whether it has a hash, a defanged value, or one whose type it states.
+    pub(crate) has_evident_value: bool,
     /// What of the file is not in the event, for the publisher.
     pub(crate) notes: Vec<String>,
+    pub(crate) layout: Layout,
+    /// All text of the file.
+    pub(crate) text: String,
 }
 
-/// Reads a decoded file as a list.
+/// Reads a decoded text or a spreadsheet as a list.
 ///
 /// # Errors
-/// A file beyond the limits.
-pub(crate) fn read(file: &[u8], title: &str) -> Result<List, IntakeError> {
+/// A file beyond the limits, a stray quotation mark, an unreadable spreadsheet, and a choice of column that cannot be followed.
+pub(crate) fn read(file: &[u8], options: Options<'_>) -> Result<List, IntakeError> {
     if file.len() > LIST_BYTES_MAX {
         return Err(IntakeError::new(format!("it has more than {} MiB", LIST_BYTES_MAX >> 20), "publish it in parts"));
     }
-    let mut notes = Vec::new();
+    let mut reader = Reader::new(options.columns);
+    let name = options.file_name.rsplit_once('.').map_or(options.file_name, |(stem, _)| stem);
+    let text =
+        if is_workbook(file) { read_workbook(file, name, &mut reader)? } else { read_text(file, name, &mut reader)? };
+    reader.check_choices()?;
+    let Reader { event, other_lines, candidates, .. } = reader;
+    if event.is_empty() && !candidates.is_empty() {
+        let cause =
+            format!("it is a table, and none of its columns is known to hold indicators: {}", candidates.join(", "));
+        return Err(IntakeError::new(cause, "name the column, as in `--column NAME=indicator`"));
+    }
+    let has_evident_value = event.has_evident_value();
+    let (event, report) = event.finish(options.title);
+    let understood = report.count(|outcome| outcome <= LineOutcome::Victim);
+    let (layout, notes) = report.finish();
+    Ok(List { event, understood, other_lines, has_evident_value, notes, layout, text })
+}
+
+fn read_text(file: &[u8], name: &str, reader: &mut Reader<'_>) -> Result<String, IntakeError> {
     let text = std::str::from_utf8(file).map_or_else(
         |_| {
-            notes.push("the file is not UTF-8 and was read as Windows-1252".to_owned());
-            file.iter().copied().map(windows_1252).collect()
+            reader.event.report.notes.push("the file is not UTF-8 and was read as Windows-1252".to_owned());
+            windows_1252(file).into_owned()
         },
         str::to_owned,
     );
     // Old spreadsheets for macOS end lines with a carriage return alone.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let mut event = Event::default();
-    match table::Table::find(&text) {
-        Some(table) => notes.extend(table.read(&text, &mut event)?),
-        None => rows::read(&text, &mut event)?,
+    reader.read(name, &text, &|_| false)?;
+    Ok(text)
+}
+
+fn read_workbook(file: &[u8], name: &str, reader: &mut Reader<'_>) -> Result<String, IntakeError> {
+    let workbook = workbook::read(file)?;
+    let mut all = String::new();
+    reader.event.label_all(Labels::from(signs::in_text(&name.replace('_', " "))).restrictions());
+    for Piece { place, text } in &workbook.outside_cells {
+        let (labels, place) = match place {
+            Place::Margin => (Labels::from(signs::in_text(text)), "a page header or footer"),
+            Place::Property(name) => (Labels::from(signs::in_field(name, text)).restrictions(), "a document property"),
+            // Nothing says which cell a comment is about.
+            _ => (Labels::from(signs::in_cell(text)).restrictions(), "a comment or text box"),
+        };
+        if labels.is_strict() && reader.event.report.notes.is_empty() {
+            reader.event.report.notes.push(format!("{place} restricts the list: `{}`", printable(text)));
+        }
+        reader.event.label_all(labels);
+        all.extend([text.as_str(), "\n"]);
     }
-    notes.extend(skipped_notes(&text, &event.skipped));
-    notes.extend((event.repeated > 0).then(|| format!("repeated indicators, each shared once: {}", event.repeated)));
-    Ok(List { understood: event.understood, skipped: event.skipped.clone(), notes, event: event.finish(title) })
-}
-
-fn skipped_notes(text: &str, skipped: &[usize]) -> Vec<String> {
-    let (quoted, further) = skipped.split_at(skipped.len().min(QUOTED_MAX));
-    let lines = (1..).zip(text.lines()).filter(|(number, _)| quoted.contains(number)).take(quoted.len());
-    let mut notes: Vec<String> = lines
-        .map(|(number, line)| format!("line {number} is not understood and not shared: `{}`", printable(line)))
-        .collect();
-    let ranges = further.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => run.iter().map(usize::to_string).collect(),
-    });
-    let ranges = ranges.collect::<Vec<_>>().join(", ");
-    notes.extend((!further.is_empty()).then(|| format!("also not understood and not shared: lines {ranges}")));
-    notes
-}
-
-/// How spreadsheets in Western Europe save CSV.
-fn windows_1252(byte: u8) -> char {
-    const FROM_0X80: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
-    byte.checked_sub(0x80).and_then(|at| FROM_0X80.chars().nth(at.into())).unwrap_or(byte.into())
+    for sheet in &workbook.sheets {
+        reader.event.report.begin_sheet(&sheet.name);
+        let title = if signs::names_victim(name) { name } else { &sheet.name };
+        reader.read(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
+        all.extend([sheet.name.as_str(), "\n", sheet.text.as_str(), "\n"]);
+    }
+    let hidden = reader.event.report.count(|outcome| outcome == LineOutcome::Hidden);
+    reader.event.report.notes.extend((hidden > 0).then(|| format!("hidden rows, which are not shared: {hidden}")));
+    Ok(all)
 }

@@ -1,220 +1,339 @@
-//! CSV with a header, as spreadsheets save it.
+//! Finds the header of a table, and reads its rows.
 
-use std::collections::BTreeSet;
-
-use cresset_protocol::object::marking::Tlp;
-use csv::StringRecord;
-
+use super::cell::{self, is_blank};
+use super::column::{Column, ColumnChoice, Meaning, columns};
 use super::entry::Entry;
-use super::event::{Event, Labels, Row};
+use super::event::Row;
+use super::hint::{self, Hint, is_in, words};
+use super::labels::{in_remark, restricting};
+use super::line::{self, ROLE_WORDS_MAX, is_comment};
+use super::record::{COLUMNS_MAX, SEPARATORS, Separator, is_decoration};
+use super::{date, range};
 use crate::intake::IntakeError;
-use crate::labels::{Label, printable};
+use crate::signs::{self, Signs};
 
-pub(super) const DELIMITERS: [u8; 4] = *b"\t;,|";
-/// Rows among which the header is looked for, and its most columns.
-const TITLE_ROWS_MAX: usize = 50;
-const COLUMNS_MAX: usize = 256;
+/// Rows whose content decides on columns, and the lines among which they are looked for.
+const SAMPLED_ROWS: usize = 20;
+const SAMPLED_LINES: usize = 60;
+/// Longer lines are not sampled, so that no line is split many times.
+const SAMPLED_BYTES_MAX: usize = 16 << 10;
+const HEADER_BYTES_MAX: usize = 100;
+/// Words of a header that the hub does not know.
+const UNKNOWN_HEADER_WORDS_MAX: usize = 6;
+/// The name of a victim. Shorter cells are codes, and longer ones are prose.
+const VICTIM_BYTES: std::ops::RangeInclusive<usize> = 4..=200;
+const YES: &str = "1 1.0 true yes y x ja j oui sí si wahr vrai tak";
+const NO: &str = "0 0.0 false no n nein non nee nie falsch faux";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Column {
-    /// Indicators of any type.
-    Value,
-    /// Indicators of a type that the header hints at.
-    Typed(&'static str),
-    Type,
-    Comment,
-    Tlp,
-    ToIds,
-    /// Not shared: it may hold anything.
-    Other,
+/// A line that can be a header.
+pub(super) struct Header {
+    separator: Separator,
+    pub(super) cells: Vec<String>,
+    /// Cells whose meaning is known.
+    pub(super) known: usize,
+    pub(super) names_victims: bool,
 }
 
-/// Headers in small letters, without spaces and punctuation.
-const HEADERS: [(Column, &str); 12] = [
-    (
-        Column::Value,
-        "value values indicator indicators indicatorvalue ioc iocs iocvalue observable wert indikator valeur indicateur",
-    ),
-    (
-        Column::Typed(""),
-        "ip ips ipaddress ipadresse ipv4 ipv6 dstip ipdst cidr hash filehash md5 sha1 sha256 sha512 cve",
-    ),
-    (Column::Typed("domain"), "domain domains domainname hostname fqdn"),
-    (Column::Typed("url"), "url urls"),
-    (Column::Typed("email-src"), "sender emailsrc"),
-    (Column::Typed("filename"), "filename"),
-    (Column::Type, "type typ indicatortype ioctype"),
-    (Column::Comment, "comment comments description context note notes remark remarks"),
-    (Column::Comment, "kommentar bemerkung beschreibung commentaire"),
-    (Column::Tlp, "tlp tlplevel tlplabel tlpmarking"),
-    (Column::ToIds, "toids"),
-    (Column::Other, "id date firstseen lastseen source category tags"),
-];
-
-impl Column {
-    fn of(header: &str) -> Option<Self> {
-        let name: String = header.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect();
-        HEADERS.iter().find(|(_, names)| names.split(' ').any(|known| known == name)).map(|(column, _)| *column)
-    }
-
-    const fn has_values(self) -> bool {
-        matches!(self, Self::Value | Self::Typed(_))
-    }
-}
-
-/// The header of a table.
 pub(super) struct Table {
-    delimiter: u8,
-    line: usize,
-    headers: StringRecord,
-    columns: Vec<Column>,
+    pub(super) separator: Separator,
+    pub(super) columns: Vec<Column>,
+    /// Cells of its header whose meaning is known.
+    pub(super) known: usize,
+    /// Which columns have had a filled cell.
+    pub(super) filled: Vec<bool>,
 }
 
-pub(super) fn is_comment(line: &str) -> bool {
-    line.starts_with(['#', '!']) || line.starts_with("//") || line.starts_with("; ")
+/// A row of a table, and a cell of it that was left out.
+pub(super) struct TableRow {
+    pub(super) row: Row,
+    pub(super) unread: Option<String>,
 }
 
-/// The records of a text, each with the number of its first line.
-pub(super) fn records(text: &str, delimiter: u8) -> impl Iterator<Item = (usize, StringRecord)> {
-    let mut reader = csv::ReaderBuilder::new();
-    reader.delimiter(delimiter).has_headers(false).flexible(true).buffer_capacity(text.len().clamp(1, 8 << 10));
-    // Reading fails only on invalid UTF-8 and on I/O, and a string has neither.
-    reader.from_reader(text.as_bytes()).into_records().map_while(Result::ok).map(|record| {
-        let (line, at) =
-            record.position().map_or((1, 0), |position| (position.line() as usize, position.byte() as usize));
-        let blank = text.as_bytes().get(at..).unwrap_or_default().iter().take_while(|byte| **byte == b'\n').count();
-        (line + blank, record)
-    })
+fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec<String>> + 'l {
+    let is_row = |line: &&&str| line.len() <= SAMPLED_BYTES_MAX && !is_comment(line) && !is_decoration(line);
+    let lines = lines.iter().take(SAMPLED_LINES).filter(is_row);
+    let rows = lines.take_while(move |line| separator != Separator::Bars || !line.starts_with(['=', '[']));
+    rows.map(move |line| if separator.divides(line) { separator.split(line) } else { vec![(*line).to_owned()] })
+        .filter(|cells| cells.is_empty() || cells.iter().any(|cell| !cell.is_empty()))
+}
+
+impl Header {
+    /// The first of these lines as a header, with the separator that gives the most known names.
+    pub(super) fn of(lines: &[&str]) -> Option<Self> {
+        let (first, below) = lines.split_first().filter(|(first, _)| first.len() <= SAMPLED_BYTES_MAX)?;
+        // `#` can be the name of the first column.
+        let is_commented = is_comment(first) && !first.get(1..).is_some_and(|rest| rest.starts_with([',', ';', '\t']));
+        let text = if is_commented { first.trim_start_matches(['#', '/', ';', '!', ' ']) } else { first };
+        let candidates = SEPARATORS.into_iter().rev().filter(|separator| separator.divides(text));
+        let headers = candidates.filter_map(|separator| Self::with(text, below, separator, is_commented));
+        headers.max_by_key(|header| (header.known, header.separator != Separator::Spaces, header.cells.len()))
+    }
+
+    fn with(text: &str, below: &[&str], separator: Separator, is_commented: bool) -> Option<Self> {
+        let cells = separator.split(text);
+        let filled = || cells.iter().filter(|cell| !cell.is_empty());
+        let is_name = |cell: &String| {
+            let is_dotted_name =
+                || Hint::named(&words(cell)).is_some() && !cell.contains(|c: char| c == '/' || c == '[');
+            cell.len() <= HEADER_BYTES_MAX
+                && (cell::leading(cell, Hint::Any).entries.is_empty()
+                    || is_dotted_name() && !hint::is_hostile(&words(cell)))
+        };
+        let has_bars = separator == Separator::Bars;
+        if filled().count() < 2 - usize::from(has_bars) || !filled().all(is_name) {
+            return None;
+        }
+        let meanings: Vec<Meaning> = filled().filter_map(|cell| Meaning::of(cell)).collect();
+        let names_victims = meanings.contains(&Meaning::Victim);
+        let next = rows(below, separator).next()?;
+        let fits = next.len() == cells.len();
+        let is_header = if meanings.iter().any(|meaning| meaning.has_values()) || names_victims {
+            let is_divided = || rows(below, separator).take(3).any(|row| row.len() != 1);
+            let is_sure = meanings.len() == filled().count() && !is_commented && separator != Separator::Spaces;
+            let is_mostly_known = names_victims || 2 * meanings.len() > filled().count();
+            has_bars
+                || fits
+                || is_mostly_known && !is_commented && is_divided()
+                || is_sure && meanings.contains(&Meaning::Comment)
+        } else {
+            let is_short = filled().all(|cell| words(cell).len() <= UNKNOWN_HEADER_WORDS_MAX);
+            let has_values = || next.iter().any(|cell| cell::is_values(cell));
+            let is_underlined = has_bars && below.first().is_some_and(|line| line.contains("--"));
+            is_underlined || fits && is_short && !is_commented && has_values()
+        };
+        is_header.then_some(Self { separator, known: meanings.len(), names_victims, cells })
+    }
+
+    /// What it says about the whole table, as in `Notes (TLP:AMBER)`. The name of a label column says nothing.
+    pub(super) fn signs(&self) -> Signs {
+        let is_field = |cell: &&String| matches!(Meaning::of(cell), Some(Meaning::Label | Meaning::Distribution));
+        self.cells
+            .iter()
+            .filter(|cell| !is_field(cell))
+            .map(|cell| signs::in_text(cell))
+            .fold(Signs::default(), Signs::and)
+    }
 }
 
 impl Table {
-    /// The row above the first indicator that has the most known headers.
-    pub(super) fn find(text: &str) -> Option<Self> {
-        let mut best = (0, None);
-        for delimiter in DELIMITERS {
-            let rows: Vec<_> = records(text, delimiter).take(TITLE_ROWS_MAX).collect();
-            for (at, (line, headers)) in rows.iter().enumerate().filter(|(_, (_, row))| row.len() <= COLUMNS_MAX) {
-                let known = headers.iter().filter_map(Column::of).count();
-                let has_value = headers.iter().any(|cell| Entry::of(cell).is_some());
-                // A title may name a domain; data has something in its second cell, or is all there is.
-                if has_value && (best.1.is_some() || headers.iter().filter(|cell| !cell.is_empty()).count() > 1) {
-                    break;
-                }
-                // Above rows of one cell, a known word is a heading in a plain list.
-                let next = rows.iter().skip(at + 1).map(|(_, row)| row).find(|row| row.len() > 1);
-                if known > best.0 && headers.len() > 1 && next.is_some() && !has_value {
-                    let table = columns(headers, next).map(|columns| Self {
-                        delimiter,
-                        line: *line,
-                        headers: headers.clone(),
-                        columns,
-                    });
-                    best = if table.is_some() { (known, table) } else { best };
-                }
-            }
-        }
-        best.1
+    /// The table below a header.
+    pub(super) fn new(header: &Header, below: &[&str], choices: &[ColumnChoice]) -> Result<Self, IntakeError> {
+        let sample: Vec<_> = rows(below, header.separator)
+            .filter(|row| row.len() > 1 || header.cells.len() == 1)
+            .take(SAMPLED_ROWS)
+            .collect();
+        let columns = columns(&header.cells, &sample, choices)?;
+        Ok(Self { separator: header.separator, filled: vec![false; columns.len()], columns, known: header.known })
     }
 
-    /// Reads all rows, and names the columns that are not shared.
-    pub(super) fn read(&self, text: &str, event: &mut Event) -> Result<Option<String>, IntakeError> {
-        let mut unshared = BTreeSet::new();
-        let last_line = text.lines().count();
-        for (line, cells) in records(text, self.delimiter) {
-            let breaks: usize = cells.iter().map(|cell| cell.trim_end().matches('\n').count()).sum();
-            if breaks > 0
-                && line + breaks == last_line
-                && !text.trim_end().lines().last().is_some_and(|last| last.contains('"'))
-            {
-                let cause = format!("invalid CSV: the quotation mark in line {line} is never closed");
-                return Err(IntakeError::new(cause, "close or remove it"));
-            }
-            if cells.iter().all(|cell| cell.trim().is_empty()) {
+    /// The table that begins with the first of these lines and has no header: most lines have its separator, and not only values.
+    pub(super) fn without_header(lines: &[&str], choices: &[ColumnChoice]) -> Result<Option<Self>, IntakeError> {
+        let Some(first) = lines.first().filter(|first| first.len() <= SAMPLED_BYTES_MAX) else { return Ok(None) };
+        let (first, _) = line::without_remark(first);
+        for separator in SEPARATORS.into_iter().filter(|it| *it != Separator::Spaces && it.divides(first)) {
+            let cells = separator.split(first);
+            // `http://evil.example/?a=1,2` and `192.0.2.1|443` are single values.
+            let is_one_value = cell::is_values(first)
+                && (first.contains(['?', '|']) || cells.iter().all(|it| it.is_empty() || cell::is_values(it)));
+            if !cells.iter().any(|cell| cell::is_values(cell)) || is_one_value && separator != Separator::Bars {
                 continue;
             }
-            let is_title = line <= self.line || cells == self.headers || cells.get(0).is_some_and(is_comment);
-            let (row, is_whole) = self.row(&cells);
-            if is_title || row.entries.is_empty() {
-                // A row of data that is not understood is no heading: its label is its own.
-                let is_data = !is_title && cells.iter().filter(|cell| !cell.trim().is_empty()).count() > 1;
-                let mut labels = Labels::default();
-                cells.iter().filter(|_| !is_data).for_each(|cell| labels.read(cell));
-                self.heading_colour(&cells).filter(|_| is_data).into_iter().for_each(|tlp| labels.read(tlp.label()));
-                event.heading(&labels);
-            }
-            if !is_title {
-                let is_unshared = |at: &usize| self.columns.get(*at).is_none_or(|column| *column == Column::Other);
-                let filled = cells.iter().enumerate().filter(|(_, cell)| !cell.trim().is_empty());
-                unshared.extend(filled.map(|(at, _)| at.min(COLUMNS_MAX)).filter(is_unshared));
-                event.add(line, if is_whole { row } else { Row::default() })?;
+            let sample: Vec<_> = rows(lines, separator).take(SAMPLED_ROWS).collect();
+            let divided: Vec<_> = sample.iter().filter(|row| row.len() > 1).cloned().collect();
+            if separator == Separator::Bars || 2 * divided.len() > sample.len() {
+                let width = divided.iter().map(Vec::len).max().unwrap_or(0).max(cells.len());
+                let sample = if divided.is_empty() { &sample } else { &divided };
+                let columns = columns(&vec![String::new(); width], sample, choices)?;
+                let has_values = columns.iter().any(|column| column.meaning.has_values());
+                return Ok(has_values.then(|| Self { separator, filled: vec![false; width], columns, known: 0 }));
             }
         }
-        let name = |at: usize| match self.headers.get(at).filter(|header| !header.is_empty()) {
-            Some(header) => format!("`{}`", printable(header)),
-            None => format!("number {}", at + 1),
-        };
-        let names = unshared.into_iter().map(name).collect::<Vec<_>>().join(", ");
-        Ok((!names.is_empty()).then(|| format!("columns that are not shared: {names}")))
+        Ok(None)
     }
 
-    /// The restriction of a row like `Classification;TLP:RED`. In the TLP column, it may be that of a mistyped indicator instead.
-    fn heading_colour(&self, cells: &StringRecord) -> Option<Tlp> {
+    pub(super) fn has(&self, meaning: Meaning) -> bool {
+        self.columns.iter().any(|column| column.meaning == meaning)
+    }
+
+    pub(super) fn has_header(&self) -> bool {
+        self.columns.iter().any(|column| !column.header.is_empty())
+    }
+
+    /// Reads a row. `outer` is the hint of the heading above the table, and `is_of_victims` whether that names victims.
+    pub(super) fn row(&mut self, cells: &[String], outer: Hint, is_of_victims: bool) -> TableRow {
+        let (mut row, mut unread, mut victims) = (Row::default(), None, Vec::new());
+        let width = self.columns.iter().rposition(|column| !column.header.is_empty()).map_or(COLUMNS_MAX, |at| at + 1);
+        // With an unquoted separator in a cell, every later cell is in the wrong column.
+        let is_shifted = cells.iter().skip(width.max(self.columns.len())).any(|cell| !cell.is_empty());
+        let filled = || cells.iter().enumerate().filter(|(_, cell)| !is_blank(cell));
+        let meaning = |at: usize| self.columns.get(at).map_or(Meaning::Ignore, |column| column.meaning);
+        let stated = filled().find(|(at, _)| meaning(*at) == Meaning::Type).map_or("", |(_, cell)| cell);
+        let mut remarks = Vec::new();
+        for (at, cell) in filled() {
+            let column = self.columns.get(at);
+            let mut signs = match column {
+                Some(column) if column.is_label_field => {
+                    signs::in_field(&column.header, cell).and(signs::in_cell(cell))
+                }
+                _ if meaning(at).has_values() || meaning(at) == Meaning::Comment => Signs::default(),
+                _ => in_remark(cell),
+            };
+            if column.is_some_and(|column| {
+                column.is_label_field && column.header.to_lowercase().contains("distrib") || is_group_id(&column.header)
+            }) || meaning(at) == Meaning::Distribution
+            {
+                let level = distribution(cell, column.is_some_and(|column| is_group_id(&column.header)));
+                row.distribution = row.distribution.into_iter().chain(level).min();
+                signs = if cell.parse::<u32>().is_ok() { Signs::default() } else { signs };
+            }
+            match meaning(at) {
+                Meaning::Values(hint) => {
+                    let end = cells.get(at + 1).filter(|end| meaning(at + 1) == Meaning::RangeEnd && !is_blank(end));
+                    let (mut entries, rest) = values(cell, end, hint, stated, outer);
+                    if entries.is_empty() && Hint::of_type(stated) != Some(Hint::Reference) {
+                        unread = Some(cell.clone());
+                    }
+                    signs = signs.and(match entries.first() {
+                        // A file can be called `Confidential report.docx`.
+                        Some(_) if rest.is_empty() && cell.contains(' ') => {
+                            Signs { suspected: None, ..signs::in_cell(cell) }
+                        }
+                        _ => in_remark(&rest),
+                    });
+                    if is_of_victims && !column.is_some_and(|column| column.is_hostile) {
+                        entries = entries.into_iter().map(Entry::of_victim).collect();
+                    }
+                    row.entries.extend(entries);
+                    remarks.push(rest);
+                }
+                Meaning::Comment if is_shifted => signs = signs.and(in_remark(cell)),
+                Meaning::Comment => {
+                    row.comment_signs = row.comment_signs.and(in_remark(cell));
+                    row.comment.extend([if row.comment.is_empty() { "" } else { "; " }, cell.as_str()]);
+                    remarks.push(cell.clone());
+                }
+                Meaning::Label if column.is_some_and(|column| column.decided_by == "option") => {
+                    signs = signs.and(signs::in_field("TLP", cell));
+                }
+                Meaning::Detection => row.to_ids = flag(cell).or(row.to_ids),
+                Meaning::Benign => row.is_benign |= flag(cell) == Some(true),
+                Meaning::Victim if flag(cell) == Some(true) && !cell.starts_with('1') => {
+                    remarks.push("victim".to_owned())
+                }
+                Meaning::Victim => victims.extend(victim(cell)),
+                Meaning::FirstSeen | Meaning::LastSeen => match date::read(cell) {
+                    None if cell.contains(|c: char| c.is_ascii_digit()) => unread = unread.or(Some(cell.clone())),
+                    time if meaning(at) == Meaning::FirstSeen => row.first_seen = time,
+                    time => row.last_seen = row.last_seen.into_iter().chain(time).min(),
+                },
+                Meaning::Type | Meaning::Ignore | Meaning::Label
+                    if cell.split_whitespace().nth(ROLE_WORDS_MAX).is_none() =>
+                {
+                    // MISP's category for victims.
+                    remarks.push(if cell.eq_ignore_ascii_case("Targeting data") {
+                        "victim".to_owned()
+                    } else {
+                        cell.clone()
+                    });
+                }
+                _ => {}
+            }
+            if cell.contains("misp:should-not-sync") {
+                row.distribution = Some(0);
+            }
+            row.signs = row.signs.and(signs);
+        }
+        let is_word = |remark: &&String| remark.contains(char::is_alphabetic) && !remark.contains(['/', '\\', '@']);
+        remarks.iter().filter(is_word).for_each(|remark| line::describe(&mut row, remark));
+        if hint::is_third_party(&words(stated)) || is_shifted && self.has(Meaning::Victim) {
+            row.mark_as_victims();
+        }
+        row.entries.extend(victims);
+        if !row.entries.is_empty() {
+            filled().for_each(|(at, _)| self.filled.get_mut(at).into_iter().for_each(|filled| *filled = true));
+        }
+        TableRow { row, unread }
+    }
+
+    /// What a row without values says about other rows. The label of a mistyped indicator is its own.
+    pub(super) fn heading_signs(&self, cells: &[String]) -> Signs {
+        let filled: Vec<(usize, &String)> = cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()).collect();
         let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
-        let counts = |(at, _): &(usize, &str)| is_words || self.columns.get(*at) != Some(&Column::Tlp);
-        let colours = cells.iter().enumerate().filter(counts).filter_map(|(_, cell)| Label::colour_in_prose(cell));
-        colours.max().filter(|tlp| *tlp >= Tlp::Amber)
-    }
-
-    /// A row, and whether all its values are understood.
-    fn row(&self, cells: &StringRecord) -> (Row, bool) {
-        let columns = self.columns.iter().copied().chain(std::iter::repeat(Column::Other));
-        let cells =
-            || columns.clone().zip(cells.iter().map(str::trim)).filter(|(_, cell)| !["", "-", "n/a"].contains(cell));
-        let stated = cells().find(|(column, _)| *column == Column::Type).map_or("", |(_, cell)| cell);
-        let (mut row, mut is_whole) = (Row::default(), true);
-        if stated.to_lowercase().contains("victim") {
-            row.labels.add_tag(r#"cresset:identifier="victim""#);
-        }
-        for (column, cell) in cells() {
-            match column {
-                Column::Value | Column::Typed(_) => {
-                    let entry = Entry::of_type(cell, if let Column::Typed(hint) = column { hint } else { stated });
-                    is_whole &= entry.is_some();
-                    row.entries.extend(entry);
-                }
-                Column::Tlp => row.labels.read_tlp(cell),
-                Column::ToIds => {
-                    row.to_ids = Some(!["0", "false", "no", "n", "falsch", "nein"].contains(&&*cell.to_lowercase()))
-                }
-                Column::Comment => {
-                    row.labels.read(cell);
-                    row.comment.push_str(if row.comment.is_empty() { "" } else { "; " });
-                    row.comment.push_str(cell);
-                }
-                Column::Type | Column::Other => row.labels.read(cell),
+        let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
+        match filled.as_slice() {
+            [(_, cell)] => signs::in_cell(cell),
+            [(_, key), (at, value)] if is_words || !is_label(*at) => {
+                let pair =
+                    if signs::field_kind(key).is_some() { signs::in_field(key, value) } else { signs::in_cell(key) };
+                pair.and(signs::in_cell(value))
+            }
+            _ => {
+                let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));
+                let all = counted.map(|(_, cell)| signs::in_text(cell)).fold(Signs::default(), Signs::and);
+                restricting(all)
             }
         }
-        (row, is_whole)
     }
 }
 
-/// The columns of a header. If none is named for indicators, the first that has one in the next row is taken.
-fn columns(headers: &StringRecord, next: Option<&StringRecord>) -> Option<Vec<Column>> {
-    let mut columns: Vec<Column> = headers.iter().map(|header| Column::of(header).unwrap_or(Column::Other)).collect();
-    if columns.contains(&Column::Value) {
-        // Beside a column of indicators, `URL` or `Hostname` is more likely the source or the victim.
-        columns
-            .iter_mut()
-            .filter(|column| matches!(column, Column::Typed(_)))
-            .for_each(|column| *column = Column::Other);
-    } else if !columns.iter().any(|column| column.has_values()) {
-        let is_victims =
-            |header: &str| ["victim", "target", "opfer"].iter().any(|word| header.to_lowercase().contains(word));
-        let mut cells = columns.iter_mut().zip(headers).zip(next?);
-        let ((column, _), _) = cells.find(|((column, header), cell)| {
-            **column == Column::Other && !is_victims(header) && Entry::of(cell).is_some()
-        })?;
-        *column = Column::Value;
+/// The values of a cell, and the text after them.
+fn values(cell: &str, end: Option<&String>, column: Hint, stated: &str, outer: Hint) -> (Vec<Entry>, String) {
+    let hint = match (column, Hint::of_type(stated)) {
+        (Hint::Any | Hint::Digest | Hint::Address, Some(stated)) if column == Hint::Any || stated != Hint::File => {
+            stated
+        }
+        _ => column,
+    };
+    if let Some(end) = end {
+        return (range::of_cells(cell, end, hint).unwrap_or_default(), String::new());
     }
-    Some(columns)
+    let text = line::respaced(cell);
+    let values = match (hint, Hint::topic(&words(stated)).unwrap_or(outer)) {
+        (Hint::Digest, exact @ (Hint::Certificate | Hint::Type(_))) => cell::leading(&text, exact),
+        // A link in the column of indicators is one, whatever the heading says.
+        (Hint::Any, Hint::Reference) => cell::leading(&text, Hint::Any),
+        (Hint::Any, topic) => cell::leading(&text, topic),
+        (hint, _) => cell::stated(&text, hint),
+    };
+    let announced = values.entries.into_iter().map(|entry| Entry { is_announced: true, ..entry });
+    (announced.collect(), values.rest.to_owned())
+}
+
+/// A victim goes into the event, so that the hub finds it where a comment repeats it.
+pub(super) fn victim(cell: &str) -> Vec<Entry> {
+    let mut entries = cell::leading(cell, Hint::Any).entries;
+    entries.retain(|entry| !entry.is_digest());
+    if entries.is_empty()
+        && VICTIM_BYTES.contains(&cell.len())
+        && cell.contains(char::is_alphabetic)
+        && flag(cell).is_none()
+    {
+        entries.push(Entry::new("text", cell.to_owned()));
+    }
+    entries.into_iter().map(Entry::of_victim).collect()
+}
+
+fn flag(cell: &str) -> Option<bool> {
+    let word = words(cell).join(".");
+    [(YES, true), (NO, false)]
+        .into_iter()
+        .find(|(list, _)| !word.is_empty() && is_in(list, &word))
+        .map(|(_, flag)| flag)
+}
+
+fn is_group_id(header: &str) -> bool {
+    header.eq_ignore_ascii_case("sharing_group_id")
+}
+
+/// MISP's level, if it limits. The number of a sharing group means nothing outside its server.
+fn distribution(cell: &str, is_group_id: bool) -> Option<u8> {
+    match cell.to_lowercase().trim_end_matches(".0") {
+        "0" if is_group_id => None,
+        _ if is_group_id => Some(0),
+        "3" | "5" | "all communities" | "inherit event" => None,
+        "2" | "connected communities" => Some(2),
+        "1" | "this community only" => Some(1),
+        "your organisation only" | "your organization only" | "sharing group" => Some(0),
+        other => other.parse::<i64>().is_ok().then_some(0),
+    }
 }

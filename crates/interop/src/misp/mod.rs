@@ -47,7 +47,7 @@ pub use group_ids::resolve_groups;
 pub(crate) use labels::tags_beside_tlp;
 pub use labels::{MispLabels, Receiver, SAYABLE, write_labels};
 pub use stated_pap::states_pap_amber;
-pub(crate) use types::default_category;
+pub(crate) use types::{default_category, known_type};
 
 /// Media type of MISP events.
 pub const MISP_MEDIA_TYPE: &str = "application/vnd.misp.event+json";

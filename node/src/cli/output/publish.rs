@@ -7,6 +7,7 @@ use std::path::Path;
 
 use cresset_hub::publish::response::{HubRelease, LeafPosition, PublishAnswer, PublishedObject, UnitLabel};
 use cresset_hub::text::clean;
+use cresset_interop::Layout;
 use serde::Serialize;
 
 use super::holds::on_hold;
@@ -22,6 +23,9 @@ pub(crate) struct FileOutcome {
     format: Option<&'static str>,
     /// The UUIDs of its objects.
     objects: Vec<String>,
+    /// In a dry run: what became of each column and line of a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    layout: Option<Layout>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,6 +35,10 @@ pub(crate) struct FileOutcome {
 impl FileOutcome {
     pub(crate) fn read(path: &Path, format: &'static str, objects: Vec<String>) -> Self {
         Self { path: path.display().to_string(), format: Some(format), objects, ..Self::default() }
+    }
+
+    pub(crate) fn with_layout(self, layout: Option<Layout>) -> Self {
+        Self { layout, ..self }
     }
 
     pub(crate) fn failed(error: &CommandError) -> Self {
@@ -58,6 +66,7 @@ pub(crate) fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> Strin
     for file in files.iter().filter(|file| file.error.is_none()) {
         let (path, format) = (clean(&file.path), file.format.unwrap_or_default());
         out.push_str(&format!("{path}: read as {format}, {}\n", file.objects.join(", ")));
+        out.extend(file.layout.iter().map(layout));
     }
     for (file, error) in files.iter().filter_map(|file| Some((file, file.error.as_ref()?))) {
         out.push_str(&format!("{}: NOT PUBLISHED: {}\n", clean(&file.path), clean(error)));
@@ -65,6 +74,17 @@ pub(crate) fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> Strin
     }
     out.push_str(&totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
     out + &answer.hold.as_ref().map(on_hold).unwrap_or_default()
+}
+
+/// The columns and lines of a list.
+fn layout(layout: &Layout) -> String {
+    let section = |title: &str, rows: Vec<(String, String)>| {
+        let mut table = Table::new(4);
+        rows.iter().for_each(|(name, fate)| table.row([name, fate]));
+        if rows.is_empty() { String::new() } else { format!("  {title}\n{}", table.render()) }
+    };
+    section("Columns (correct one with --column NAME=MEANING)", layout.column_rows())
+        + &section("Lines", layout.line_rows())
 }
 
 /// One line under several objects.

@@ -1,21 +1,69 @@
+mod restrictions;
+mod spreadsheets;
+mod values;
+
+use cresset_test_support::growth::assert_linear;
 use serde_json::Value;
 
 use super::*;
 use crate::{About, Formats};
 
-/// The event's tags, each attribute as `type value tags (comment)`, and the notes.
-fn listed(file: &[u8]) -> (String, Vec<String>, Vec<String>) {
+/// A list as text.
+#[derive(Debug)]
+struct Listed {
+    /// The event's.
+    tags: String,
+    /// `type value tags (comment)`, with `~` before a value that is not for detection.
+    attributes: Vec<String>,
+    notes: Vec<String>,
+    layout: Layout,
+}
+
+fn import(file: &[u8], columns: &[&str]) -> Result<Listed, IntakeError> {
+    let columns = columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
     let formats = Formats::default();
-    let imported = formats.import(file.to_vec(), About::default(), 1 << 20).unwrap();
+    let imported = formats.import_with_columns(file.to_vec(), About::default(), &columns, 1 << 20)?;
     let event = &serde_json::from_slice::<Value>(&imported.document).unwrap()["Event"];
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let tags =
         |of: &Value| of["Tag"].as_array().into_iter().flatten().map(|tag| text(&tag["name"])).collect::<Vec<_>>();
     let attributes = event["Attribute"].as_array().unwrap().iter().map(|it| {
+        let name = format!("{}{}", if it["to_ids"] == true { "" } else { "~" }, text(&it["type"]));
+        let fields = ["distribution", "first_seen", "last_seen"];
+        let fields = fields.into_iter().filter_map(|key| Some(format!("{key}={}", text(it.get(key)?))));
         let comment = it.get("comment").map(|comment| format!("({})", text(comment)));
-        [text(&it["type"]), text(&it["value"])].into_iter().chain(tags(it)).chain(comment).collect::<Vec<_>>().join(" ")
+        [name, text(&it["value"])]
+            .into_iter()
+            .chain(tags(it))
+            .chain(fields)
+            .chain(comment)
+            .collect::<Vec<_>>()
+            .join(" ")
     });
-    (tags(event).join(" "), attributes.collect(), imported.notes)
+    let (notes, layout) = (imported.notes, imported.layout.unwrap());
+    Ok(Listed { tags: tags(event).join(" "), attributes: attributes.collect(), notes, layout })
+}
+
+fn listed(file: &[u8]) -> (String, Vec<String>, Vec<String>) {
+    let Listed { tags, attributes, notes, .. } = import(file, &[]).unwrap();
+    (tags, attributes, notes)
+}
+
+/// The event's tags and its attributes, separated by `; `.
+fn event(text: &str) -> String {
+    let (tags, attributes, _) = listed(text.as_bytes());
+    Some(tags).filter(|tags| !tags.is_empty()).into_iter().chain(attributes).collect::<Vec<_>>().join("; ")
+}
+
+/// Checks all cases before it fails.
+#[track_caller]
+fn check(cases: &[(&str, &str)]) {
+    let wrong = cases.iter().filter_map(|(list, expected)| {
+        let found = import(list.as_bytes(), &[]).map_or_else(|error| error.to_string(), |_| event(list));
+        (found != *expected).then(|| format!("{list:?}\n  expected {expected}\n     found {found}\n"))
+    });
+    let wrong: String = wrong.collect();
+    assert!(wrong.is_empty(), "{wrong}");
 }
 
 fn refusal(file: &[u8]) -> String {
@@ -34,16 +82,16 @@ fn a_text_list_is_refanged_and_typed_and_its_other_lines_are_named() {
         "ip-dst 198.51.100.7 (C2)",
         "hostname ads.evil.support",
         "md5 d41d8cd98f00b204e9800998ecf8427e (dropper)",
-        "filename invoice.exe",
+        "~filename invoice.exe",
         "url http://evil.example/login",
         "ip-dst 2001:db8::7",
         "ip-dst 203.0.113.0/24",
     ];
     assert_eq!(attributes, expected);
     let expected = [
+        "repeated indicators, each shared once: 1",
         "line 6 is not understood and not shared: `ask Bob about this`",
         "line 12 is not understood and not shared: `198.51.100.999`",
-        "repeated indicators, each shared once: 1",
     ];
     assert_eq!(notes, expected);
 }
@@ -63,7 +111,7 @@ fn a_label_counts_for_what_follows_it_and_a_footer_for_all() {
     assert_eq!(listed(b"# this is not TLP:CLEAR\na.example\n").0, "");
     let (tags, attributes, _) = listed(b"a.example;C2\nb.example;RED\na.example;again, TLP:AMBER\n");
     assert_eq!(tags, "tlp:amber");
-    assert_eq!(attributes, ["domain a.example (C2)", "domain b.example tlp:red (RED)"]);
+    assert_eq!(attributes, ["domain a.example", "domain b.example tlp:red"]);
 }
 
 #[test]
@@ -92,9 +140,8 @@ fn columns_are_found_by_their_header_or_else_by_their_content() {
     let (tags, attributes, _) = listed(b"Domain\tIP Address\tTLP\na.example\t192.0.2.1\tgreen\nb.example\t\tamber\n");
     assert_eq!(tags, "tlp:green");
     assert_eq!(attributes, ["domain a.example", "ip-dst 192.0.2.1", "domain b.example tlp:amber"]);
-    let (_, attributes, notes) = listed(b"Victim,Adresse,Bemerkung\n192.0.2.9,198.51.100.7,Scanner\n");
-    assert_eq!(attributes, ["ip-dst 198.51.100.7 (Scanner)"]);
-    assert_eq!(notes, ["columns that are not shared: `Victim`"]);
+    let (_, attributes, _) = listed(b"Victim,Adresse,Bemerkung\n192.0.2.9,198.51.100.7,Scanner\n");
+    assert_eq!(attributes, ["ip-dst 198.51.100.7 (Scanner)", "~target-machine 192.0.2.9 (Scanner)"]);
 }
 
 #[test]
@@ -108,7 +155,7 @@ fn every_line_that_is_not_understood_has_its_number_in_the_notes() {
 fn a_file_of_no_format_is_named_for_what_it_is() {
     let cases: [(&[u8], &str); 9] = [
         (b"%PDF-1.7\n\xe2\xe3", "it is a PDF document"),
-        (b"PK\x03\x04..xl/workbook.xml", "it is a spreadsheet"),
+        (b"PK\x03\x04..xl/workbook.xml", "the spreadsheet cannot be read"),
         (b"\x01\x02\x03\x04\x00\x05", "it is binary data"),
         (b"<?xml version=\"1.0\"?><ioc/>", "it is XML"),
         (b"{\"playbook\": []}", "it is JSON, but of none of the formats misp"),
@@ -127,9 +174,69 @@ fn a_damaged_list_gives_an_event_or_an_error() {
     let list = "T, TLP:GREEN;;\nvalue;type;tlp\n\"a[.]example\";domain;red\n192.0.2.1:80;ü;\n".as_bytes();
     for cut in 0..list.len() {
         for damaged in [list[..cut].to_vec(), list[cut..].to_vec(), [&list[..cut], b"\"", &list[cut..]].concat()] {
-            if let Ok(list) = read(&damaged, "damaged") {
+            if let Ok(list) = read(&damaged, Options::default()) {
                 assert_eq!(crate::misp::intake::check(&list.event), Ok(1));
             }
         }
+    }
+}
+
+#[test]
+fn the_layout_has_every_column_and_line() {
+    let list = "# Wave 12\nIndicator,Victim,Ticket,TLP\na.example,,1,\nb.example,,2,\n\nc.example,,3,RED\nsee mail,,4,\nx.zip,,5,\n";
+    let layout = import(list.as_bytes(), &[]).unwrap().layout;
+    let text = |rows: Vec<(String, String)>| rows.iter().map(|(a, b)| format!("{a}: {b}")).collect::<Vec<_>>();
+    let columns = [
+        "1 Indicator: indicator",
+        "2 Victim: victims, stay national",
+        "3 Ticket: unknown, not shared",
+        "4 TLP: label, read and not shared",
+    ];
+    assert_eq!(text(layout.column_rows()), columns);
+    let lines = [
+        "indicators: 3-4",
+        "indicators (TLP:RED): 6",
+        "ambiguous, not for detection: 8",
+        "header, not shared: 2",
+        "text, not shared: 1",
+        "not understood, not shared: 7",
+    ];
+    assert_eq!(text(layout.line_rows()), lines);
+}
+
+#[test]
+fn the_operator_corrects_a_column() {
+    let attributes = |list: &str, columns| {
+        import(list.as_bytes(), columns).map(|it| it.attributes.join("; ")).map_err(|it| it.cause)
+    };
+    let list = "Von,Nach,Grund\n192.0.2.1,198.51.100.7,Scan\n";
+    assert!(attributes(list, &[]).unwrap_err().ends_with("known to hold indicators: `Von`, `Nach`, `Grund`"));
+    assert_eq!(attributes(list, &["von=ip-src", "3=comment"]).unwrap(), "ip-src 192.0.2.1 (Scan)");
+    assert_eq!(
+        attributes(list, &["Von=indicator", "Nach=victim"]).unwrap(),
+        "ip-dst 192.0.2.1; ~target-machine 198.51.100.7"
+    );
+    assert_eq!(
+        attributes("src_ip,dst_ip\n192.0.2.1,198.51.100.7\n", &["src_ip=victim", "dst_ip=ip"]).unwrap(),
+        "ip-dst 198.51.100.7; ~target-machine 192.0.2.1"
+    );
+    assert_eq!(attributes("login.zip\n", &["1=domain"]).unwrap(), "domain login.zip");
+    assert_eq!(attributes(list, &["Ziel=ip"]).unwrap_err(), "it has no column `Ziel`");
+    assert_eq!(attributes(list, &["Von=banana"]).unwrap_err(), "invalid column `Von=banana`: unknown meaning");
+}
+
+#[test]
+fn the_cost_of_a_list_is_linear() {
+    for unit in [
+        "a.example,",
+        "http://a.example/x,y",
+        "# TLP:RED\na.example\n",
+        "a.example,\"x\ny\"\n",
+        "|a\n",
+        "x y, z\n",
+        " - ",
+    ] {
+        let list = |bytes: usize| format!("value,comment\n{}", unit.repeat(bytes / unit.len()));
+        assert_linear(unit, 1 << 16, |bytes| drop(read(list(bytes).as_bytes(), Options::default())));
     }
 }

@@ -1,0 +1,117 @@
+//! The values that a cell or a line begins with.
+
+use super::entry::{Entry, refang, takes_text};
+use super::hint::Hint;
+use super::range;
+
+/// Values of one cell or line. With more, it is not understood.
+const VALUES_MAX: usize = 100_000;
+const REGISTRY_ROOTS: [&str; 6] = ["HKEY_", "HKCU\\", "HKLM\\", "HKCR\\", "HKU\\", "HKCC\\"];
+
+/// Some values, and the text after them.
+#[derive(Default)]
+pub(super) struct Values<'t> {
+    pub(super) entries: Vec<Entry>,
+    pub(super) rest: &'t str,
+}
+
+/// Whether a cell says nothing.
+pub(super) fn is_blank(cell: &str) -> bool {
+    ["", "-", "--", "–", "—", "n/a", "na", "null", "none"].iter().any(|blank| cell.eq_ignore_ascii_case(blank))
+}
+
+/// Whether a cell consists of values.
+pub(super) fn is_values(cell: &str) -> bool {
+    let Values { entries, rest } = leading(cell, Hint::Any);
+    !entries.is_empty() && rest.is_empty()
+}
+
+/// The values of a text whose type its column or its prefix states.
+pub(super) fn stated(text: &str, hint: Hint) -> Values<'_> {
+    let mut values = leading(text, hint);
+    let is_whole_text = match hint {
+        // A file can be called `evil.com` or `a@b.zip`, and a "file" can be given by its hash or its URL.
+        Hint::File => !values.entries.first().is_some_and(|first| {
+            first.is_digest() || first.type_name == "url" || first.type_name == "filename" && values.rest.is_empty()
+        }),
+        Hint::Name => true,
+        Hint::Type("uri") => values.entries.is_empty(),
+        Hint::Type(name) => takes_text(name),
+        _ => values.entries.is_empty(),
+    };
+    if let Some(entry) = is_whole_text.then(|| Entry::of_text(text, hint)).flatten() {
+        values = Values { entries: vec![entry], rest: "" };
+    }
+    values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
+    values
+}
+
+/// The run of values at the beginning of a text.
+pub(super) fn leading(text: &str, hint: Hint) -> Values<'_> {
+    let mut values = Values { entries: Vec::new(), rest: skip_separators(text) };
+    if let Some(entry) = path(values.rest, hint) {
+        return Values { entries: vec![entry], rest: "" };
+    }
+    while let Some((entries, rest)) = next(values.rest, hint) {
+        // A name after a hash is that of its file, and a file name after any value describes it.
+        let describes = |first: &Entry, entry: &Entry| {
+            let is_name = !entry.is_for_detection() || entry.is_host() && first.is_digest() && !entry.is_defanged;
+            is_name && first.is_for_detection()
+        };
+        if values.entries.first().zip(entries.first()).is_some_and(|(first, entry)| describes(first, entry)) {
+            break;
+        }
+        if values.entries.len() >= VALUES_MAX {
+            return Values { entries: Vec::new(), rest: text };
+        }
+        values.entries.extend(entries);
+        values.rest = skip_separators(rest);
+    }
+    values
+}
+
+/// A registry key, or a path under a heading for files. Both can have spaces.
+fn path(text: &str, hint: Hint) -> Option<Entry> {
+    let bare = text.trim_start_matches('`');
+    let is_path = || bare.starts_with(['%', '/', '~']) || bare.get(1..3) == Some(":\\");
+    match hint {
+        _ if [" -", " /", " (", "\t"].iter().any(|remark| bare.contains(remark)) => None,
+        _ if REGISTRY_ROOTS.iter().any(|root| bare.starts_with(root)) => Entry::of_text(text, Hint::Type("regkey")),
+        Hint::File | Hint::Type("pdb") if is_path() => Entry::of_text(text, hint),
+        _ => None,
+    }
+}
+
+fn next(text: &str, hint: Hint) -> Option<(Vec<Entry>, &str)> {
+    let (word, after) = piece(text);
+    let (second, after_second) = piece(after.trim_start());
+    let (third, after_third) = piece(after_second.trim_start());
+    if let Some((entries, taken)) = range::read(&[word, second, third], hint) {
+        return Some((entries, *[after, after_second, after_third].get(taken - 1)?));
+    }
+    let entry = Entry::of(word, hint)?;
+    // A URL can have commas, and MISP writes a port as `|443`.
+    if let Some(inside) = after.strip_prefix([',', ';', '|']) {
+        let following = piece(inside).0;
+        let is_port = after.starts_with('|') && following.parse::<u16>().is_ok();
+        let is_in_url = refang(word).contains("://") && !following.is_empty() && Entry::of(following, hint).is_none();
+        if is_port || is_in_url {
+            let end = if is_port { word.len() + 1 + following.len() } else { text.find(' ').unwrap_or(text.len()) };
+            let (whole, rest) = text.split_at_checked(end)?;
+            return Some((vec![Entry::of(whole, hint)?], rest));
+        }
+    }
+    Some((vec![entry], after))
+}
+
+fn is_separator(c: char) -> bool {
+    c.is_whitespace() || matches!(c, ',' | ';' | '|')
+}
+
+fn piece(text: &str) -> (&str, &str) {
+    text.split_at(text.find(is_separator).unwrap_or(text.len()))
+}
+
+fn skip_separators(text: &str) -> &str {
+    text.trim_start_matches(is_separator)
+}

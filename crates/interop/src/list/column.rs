@@ -1,0 +1,270 @@
+//! The meaning of each column of a table: by its header, by its content, by the other columns, or as the operator says.
+
+use std::str::FromStr;
+
+use super::cell::{self, is_blank};
+use super::hint::{self, Hint, has_any, is_in, words};
+use super::layout::ColumnUse;
+use super::range;
+use super::report::short;
+use crate::intake::IntakeError;
+use crate::labels::printable;
+use crate::signs::{self, FieldKind};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Meaning {
+    Values(Hint),
+    /// The last address of a range, or its mask.
+    RangeEnd,
+    Type,
+    Comment,
+    Label,
+    Distribution,
+    /// Whether the row is for detection.
+    Detection,
+    /// Whether it is harmless.
+    Benign,
+    Victim,
+    FirstSeen,
+    LastSeen,
+    /// Not shared: it may hold anything.
+    Ignore,
+}
+
+/// The name of each meaning in `--column`, and its headers in small letters without spaces and punctuation.
+const MEANINGS: [(Meaning, &str, &str); 11] = [
+    (Meaning::Type, "type", "type typ tipo indicatortype ioctype entitytype observabletype valuetype attributetype"),
+    (
+        Meaning::Comment,
+        "comment",
+        "comment comments description descriptions context note notes remark remarks kommentar bemerkung beschreibung \
+         commentaire comentario descripción descrizione opmerking omschrijving opis komentarz",
+    ),
+    (Meaning::Label, "label", ""),
+    (Meaning::Distribution, "distribution", ""),
+    (Meaning::Detection, "detection", "toids ids block malicious ismalicious"),
+    (Meaning::Benign, "benign", "benign isbenign falsepositive fp whitelisted allowlisted allowed deleted revoked"),
+    (Meaning::Victim, "victim", ""),
+    (Meaning::FirstSeen, "first-seen", "firstseen firstobserved firstseendate datefirstseen validfrom gültigab"),
+    (
+        Meaning::LastSeen,
+        "last-seen",
+        "lastseen lastobserved lastseendate datelastseen lastonline validuntil validto expires expiry expiration gültigbis",
+    ),
+    (Meaning::RangeEnd, "range-end", "endip ipend lastip toip ipto rangeend endaddress netmask mask subnetmask"),
+    (Meaning::Ignore, "ignore", ""),
+];
+/// Headers of reports about vulnerable, exposed or infected hosts, such as Shadowserver's and those of scanners.
+const SCAN_HEADERS: &str = "geo naics banner cvss plugin qid vulnerable vulnerability vulnerabilities vuln vulns infection \
+                            patched exposed exposure schwachstelle";
+const SOURCES: &str = "src source srcip ipsrc sender from";
+const DESTINATIONS: &str = "dst dest destination dstip ipdst";
+
+impl Meaning {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Values(hint) => hint.describe(),
+            _ => MEANINGS.iter().find(|(meaning, ..)| *meaning == self).map_or("", |(_, name, _)| name),
+        }
+    }
+
+    /// What a header says by itself.
+    pub(super) fn of(header: &str) -> Option<Self> {
+        let mut words = words(header);
+        words.retain(|word| word != "utc");
+        let joined = words.concat();
+        if joined.is_empty() {
+            return None;
+        }
+        if words.len() > 1 && joined.ends_with("distribution") || joined == "distribution" || joined == "sharinggroupid"
+        {
+            return Some(Self::Distribution);
+        }
+        match signs::field_kind(header) {
+            Some(FieldKind::Victim) => return Some(Self::Victim),
+            // `Notes (TLP:AMBER)` has a label and holds none.
+            Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
+            _ => {}
+        }
+        if signs::names_victim(header) || joined == "to" || has_any(&words, "recipient recipients rcpt empfänger") {
+            return Some(Self::Victim);
+        }
+        let known = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)).map(|(meaning, ..)| *meaning);
+        // The values of these describe an indicator, or link to a ticket.
+        let describes = |hint: &Hint| matches!(hint, Hint::Name | Hint::Reference | Hint::Type("AS"));
+        let is_about_values =
+            has_any(&words, "id status type size count country malware") && Hint::topic(&words) == Some(Hint::Any);
+        known.or_else(|| Hint::named(&words).filter(|hint| !describes(hint) && !is_about_values).map(Self::Values))
+    }
+
+    pub(super) const fn has_values(self) -> bool {
+        matches!(self, Self::Values(_))
+    }
+}
+
+/// What the operator says that a column means: `NAME=MEANING`, where the name can also be the column's number.
+///
+/// Signs of restriction in a column count whatever it is said to mean.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ColumnChoice {
+    pub(super) name: String,
+    pub(super) meaning: Meaning,
+}
+
+impl FromStr for ColumnChoice {
+    type Err = IntakeError;
+
+    fn from_str(text: &str) -> Result<Self, IntakeError> {
+        const HINT: &str = "write NAME=MEANING with indicator, type, comment, label, victim, detection, benign, reference, \
+                            first-seen, last-seen, range-end, ignore, or a type such as domain or ip-src";
+        let invalid = |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", printable(text)), HINT);
+        let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;
+        let known = MEANINGS.iter().find(|(_, name, _)| meaning.trim().eq_ignore_ascii_case(name));
+        let meaning = known.map(|(meaning, ..)| *meaning).or_else(|| Hint::of_type(meaning).map(Meaning::Values));
+        Ok(Self { name: name.trim().to_owned(), meaning: meaning.ok_or_else(|| invalid("unknown meaning"))? })
+    }
+}
+
+impl ColumnChoice {
+    pub(super) fn is_for(&self, number: usize, header: &str) -> bool {
+        self.name.parse() == Ok(number) || !header.is_empty() && self.name.to_lowercase() == header.to_lowercase()
+    }
+}
+
+pub(super) struct Column {
+    pub(super) header: String,
+    pub(super) meaning: Meaning,
+    /// Whether its header calls its values the attacker's.
+    pub(super) is_hostile: bool,
+    /// Whether its header says how to read the signs in its cells.
+    pub(super) is_label_field: bool,
+    pub(super) decided_by: &'static str,
+    words: Vec<String>,
+}
+
+impl Column {
+    fn new(header: &str) -> Self {
+        let (meaning, words) = (Meaning::of(header), words(header));
+        Self {
+            header: header.to_owned(),
+            meaning: meaning.unwrap_or(Meaning::Ignore),
+            is_hostile: hint::is_hostile(&words) && !has_any(&words, "indicator indicators ioc iocs"),
+            is_label_field: matches!(meaning, Some(Meaning::Label | Meaning::Distribution)),
+            decided_by: if meaning.is_some() { "header" } else { "unknown" },
+            words,
+        }
+    }
+
+    fn set(&mut self, meaning: Meaning, decided_by: &'static str) {
+        (self.meaning, self.decided_by) = (meaning, decided_by);
+    }
+
+    fn is_network(&self) -> bool {
+        matches!(self.meaning, Meaning::Values(hint) if hint.is_network())
+    }
+
+    pub(super) fn report(&self, at: usize) -> ColumnUse {
+        use Meaning::{Comment, FirstSeen, LastSeen, RangeEnd, Type, Values};
+        ColumnUse {
+            number: at + 1,
+            name: short(&self.header),
+            meaning: self.meaning.name(),
+            shared: matches!(self.meaning, Values(_) | RangeEnd | Type | Comment | FirstSeen | LastSeen),
+            decided_by: self.decided_by,
+        }
+    }
+}
+
+/// The columns of a table with these headers, which are empty if it has none, and these first rows.
+///
+/// # Errors
+/// A choice that would share a column of victims.
+pub(super) fn columns(
+    headers: &[String],
+    sample: &[Vec<String>],
+    choices: &[ColumnChoice],
+) -> Result<Vec<Column>, IntakeError> {
+    let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
+    let cells = |at: usize| sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank(cell));
+    let most = |at: usize, is: &dyn Fn(&str) -> bool| 2 * cells(at).filter(|cell| is(cell)).count() > cells(at).count();
+    // `Indicator,Data,Note` has the types under `Indicator`.
+    let mut has_type = columns.iter().any(|column| column.meaning == Meaning::Type);
+    for (at, column) in columns.iter_mut().enumerate() {
+        let is_type = |cell: &str| Hint::of_type(cell).is_some() && !cell::is_values(cell);
+        let is_generic = column.meaning == Meaning::Values(Hint::Any);
+        let has_no_value = || !cells(at).any(|cell| !cell::leading(cell, Hint::Any).entries.is_empty());
+        if !has_type && (is_generic || column.meaning == Meaning::Ignore) && most(at, &is_type) {
+            let is_exact = cells(at).any(|cell| !matches!(Hint::of_type(cell), Some(Hint::Any | Hint::Name) | None));
+            has_type = is_exact;
+            column.set(
+                if is_exact { Meaning::Type } else { Meaning::Ignore },
+                if is_exact { "content" } else { "unknown" },
+            );
+        } else if is_generic && !has_type && cells(at).next().is_some() && has_no_value() {
+            column.set(Meaning::Ignore, "unknown");
+        }
+    }
+    by_other_columns(&mut columns);
+    for (at, column) in columns.iter_mut().enumerate() {
+        let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
+        if column.meaning == Meaning::Victim && column.decided_by == "header" && choice.meaning != Meaning::Victim {
+            let cause = format!(
+                "the column `{}` names victims, and `--column` does not override that",
+                printable(&column.header)
+            );
+            return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
+        }
+        column.set(choice.meaning, "option");
+    }
+    let is_main = |column: &Column| matches!(column.meaning, Meaning::Values(hint) if hint != Hint::File);
+    if !columns.iter().any(is_main) {
+        by_content(&mut columns, sample, &most);
+    }
+    Ok(columns)
+}
+
+/// Finds the columns whose hosts are more likely victims or sources than indicators.
+fn by_other_columns(columns: &mut [Column]) {
+    let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
+    let has_generic = any(&|column| column.meaning == Meaning::Values(Hint::Any) && !column.is_hostile);
+    let has_header = |list: &str| any(&|column| has_any(&column.words, list));
+    let is_scan = has_header(SCAN_HEADERS) || has_header("cve") && has_header("port");
+    let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any(&column.words, SOURCES)));
+    for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
+        if is_scan && !has_generic || is_flow && has_any(&column.words, DESTINATIONS) {
+            column.set(Meaning::Victim, "other columns");
+        } else if has_generic {
+            column.set(Meaning::Ignore, "unknown");
+        }
+    }
+}
+
+/// Takes the columns of hashes and defanged values, and one of plain values. Of several with headers, any may be the victims'.
+fn by_content(columns: &mut [Column], sample: &[Vec<String>], most: &dyn Fn(usize, &dyn Fn(&str) -> bool) -> bool) {
+    let begins = |cell: &str, is: fn(&super::entry::Entry) -> bool| {
+        cell::leading(cell, Hint::Any).entries.first().is_some_and(is)
+    };
+    let is_open =
+        |(_, column): &(usize, &Column)| column.decided_by == "unknown" && !hint::is_third_party(&column.words);
+    let open = || columns.iter().enumerate().filter(is_open).map(|(at, _)| at);
+    let has_headers = columns.iter().any(|column| !column.header.is_empty());
+    let is_guessed_scan = columns.iter().any(|column| column.decided_by == "other columns");
+    let mut taken: Vec<usize> = open()
+        .filter(|at| most(*at, &|cell| begins(cell, |entry| entry.is_evident()) && cell::is_values(cell)))
+        .collect();
+    let plain: Vec<usize> =
+        open().filter(|at| most(*at, &|cell| begins(cell, |entry| entry.is_for_detection()))).collect();
+    if let Some(first) = plain.first().filter(|_| !is_guessed_scan && (!has_headers || plain.len() == 1)) {
+        taken.push(*first);
+    }
+    for at in taken {
+        let is_range =
+            |row: &Vec<String>| row.get(at).zip(row.get(at + 1)).is_some_and(|(a, b)| range::is_network(a, b));
+        if let Some(end) = columns.get_mut(at + 1).filter(|_| sample.iter().all(is_range)) {
+            end.set(Meaning::RangeEnd, "content");
+        }
+        if let Some(column) = columns.get_mut(at).filter(|column| column.meaning != Meaning::RangeEnd) {
+            column.set(Meaning::Values(Hint::Any), "content");
+        }
+    }
+}

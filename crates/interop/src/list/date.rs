@@ -1,0 +1,41 @@
+//! Dates in the cells of a table.
+
+use jiff::Timestamp;
+use jiff::civil::{Date, DateTime};
+use jiff::tz::Offset;
+
+const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+/// Digits of POSIX seconds in this century.
+const EPOCH_DIGITS: usize = 10;
+
+/// A time, in UTC unless it has an offset. `None` also for `01/02/2026`, which has two meanings.
+pub(super) fn read(cell: &str) -> Option<Timestamp> {
+    let cell = cell.trim_end_matches("UTC").trim();
+    if cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit()) {
+        return Timestamp::from_second(cell.parse().ok()?).ok();
+    }
+    let time = cell.parse().ok().or_else(|| {
+        let civil = cell.parse::<DateTime>().ok().or_else(|| day(cell).map(DateTime::from))?;
+        Offset::UTC.to_timestamp(civil).ok()
+    });
+    time.filter(|time: &Timestamp| *time >= Timestamp::UNIX_EPOCH)
+}
+
+fn day(cell: &str) -> Option<Date> {
+    let mut parts = cell.split(['-', '/', '.', ',', ' ']).filter(|part| !part.is_empty());
+    let (a, b, c) = (parts.next()?, parts.next()?, parts.next()?);
+    let number = |part: &str| part.parse::<i8>().ok();
+    let month = |part: &str| {
+        let name = part.get(..3)?;
+        (1..).zip(MONTHS).find(|(_, known)| name.eq_ignore_ascii_case(known)).map(|(number, _)| number)
+    };
+    let (year, month, day) = match (month(a), month(b)) {
+        _ if a.len() == 4 && a.starts_with(['1', '2']) => (a, number(b)?, number(c)?),
+        (Some(month), _) => (c, month, number(b)?),
+        (_, Some(month)) => (c, month, number(a)?),
+        _ if cell.contains('.') || number(a)? > 12 || number(a) == number(b) => (c, number(b)?, number(a)?),
+        _ if number(b)? > 12 => (c, number(a)?, number(b)?),
+        _ => return None,
+    };
+    Date::new(year.parse().ok().filter(|_| year.len() == 4)?, month, day).ok()
+}

@@ -1,0 +1,230 @@
+//! What the words of a header, a heading or a prefix say about the values that follow. Words of restriction are in `signs`.
+
+use unicode_normalization::UnicodeNormalization;
+
+use crate::misp::known_type;
+
+/// Longer texts name nothing.
+const NAME_BYTES_MAX: usize = 300;
+/// In a longer remark, "legitimate" describes something other than the value.
+const VERDICT_WORDS_MAX: usize = 12;
+
+/// What a value is said to be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Hint {
+    /// An indicator of any type.
+    #[default]
+    Any,
+    Address,
+    Host,
+    Url,
+    Mailbox,
+    Digest,
+    Certificate,
+    File,
+    /// A link to a report.
+    Reference,
+    /// The name of a malware family or a tool, or another description.
+    Name,
+    /// This MISP type.
+    Type(&'static str),
+}
+
+/// The first line with a word of the text decides.
+const TYPES: [(Hint, &str); 23] = [
+    (Hint::Type("ja3-fingerprint-md5"), "ja3 ja3s ja3hash"),
+    (Hint::Type("jarm-fingerprint"), "jarm"),
+    (Hint::Type("hassh-md5"), "hassh"),
+    (Hint::Type("imphash"), "imphash imphashes"),
+    (Hint::Type("authentihash"), "authentihash"),
+    (Hint::Type("tlsh"), "tlsh"),
+    (Hint::Type("mutex"), "mutex mutexes mutant"),
+    (Hint::Type("regkey"), "registry regkey"),
+    (Hint::Type("user-agent"), "useragent"),
+    (Hint::Type("pdb"), "pdb pdbs"),
+    (Hint::Type("vulnerability"), "cve cves"),
+    (Hint::Type("AS"), "asn"),
+    (Hint::Type("mobile-application-id"), "playstore packagename"),
+    (Hint::Certificate, "certificate certificates x509 thumbprint thumbprints ssl tls zertifikat certificat"),
+    (Hint::Digest, "hash hashes filehash md5 sha1 sha224 sha256 sha384 sha512 ssdeep checksum hashwert sha"),
+    (Hint::Url, "url urls uri uris"),
+    (Hint::Mailbox, "email emails emailaddress sender senders emailsrc absender"),
+    (
+        Hint::Host,
+        "domain domains domainname hostname hostnames host hosts fqdn fqdns subdomain subdomains website websites site \
+         sites nameserver nameservers domäne domaine dominio domein domena",
+    ),
+    (Hint::Address, "ip ips ipv4 ipv6 ipaddress ipadresse cidr subnet subnets netblock srcip ipsrc dstip ipdst"),
+    (Hint::File, "file files filename filenames filepath path paths dateiname datei fichier"),
+    (Hint::Reference, "reference references referenz referenzen quellen références sources tweet tweets"),
+    (Hint::Name, "detection detections family tool tools command commands commandline signature actor"),
+    (Hint::Any, "value values indicatorvalue iocvalue data observable observables artifact artefact wert valeur valor"),
+];
+/// Words that ascribe a value to the attacker, whatever else the text says.
+const HOSTILE: &str = "indicator indicators ioc iocs indikator indikatoren indicateur indicateurs indicador indicatore \
+                       c2 c2s cnc attacker attackers angreifer attaquant malicious malware phishing payload payloads \
+                       dropper trojanized backdoor";
+/// Words that go with a type and say nothing about whose value it is.
+const NEUTRAL: &str = "address addresses adresse adressen addr name names port ports range ranges start first from key keys \
+                       fingerprint fingerprints id src source dst dest destination location download network sample \
+                       samples defanged full final initial landing redirect resolved related associated example \
+                       server servers and or of s";
+/// Words for a party other than the attacker, whose values are never indicators.
+const THIRD_PARTY: &str = "recipient recipients empfänger destinataire rcpt reporter analyst author authors contact kontakt \
+                           customer customers kunde kunden internal intern our sensor honeypot owner employee";
+const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist whitelisted allowlist allowlisted allow \
+                      allowed safe trusted falsepositive falsepositives fp knowngood nonmalicious notmalicious donotblock \
+                      harmlos gutartig legitim unbedenklich fehlalarm légitime bénin legítimo legittimo";
+/// Words that turn a word of [`BENIGN`] into a description of the attack.
+const DECEPTIVE: &str = "not no non fake impersonating impersonates mimics mimicking masquerading masquerades posing \
+                         disguised spoofing spoofed nicht";
+/// Terms of several words, which [`words`] joins.
+const COMPOUNDS: [&str; 19] = [
+    "sha 1",
+    "sha 224",
+    "sha 256",
+    "sha 384",
+    "sha 512",
+    "c c",
+    "c cs",
+    "e mail",
+    "user agent",
+    "play store",
+    "package name",
+    "import hash",
+    "false positive",
+    "false positives",
+    "known good",
+    "non malicious",
+    "not malicious",
+    "do not",
+    "donot block",
+    "command line",
+];
+
+/// The words of a name, in small letters: `FileHash-SHA256` has three.
+pub(super) fn words(text: &str) -> Vec<String> {
+    let (mut spaced, mut small_letters) = (String::new(), 0);
+    for c in text.nfkc().take(NAME_BYTES_MAX) {
+        // One small letter is not enough: `IoCs`.
+        if !c.is_alphanumeric() || c.is_uppercase() && small_letters > 1 {
+            spaced.push(' ');
+        }
+        small_letters = if c.is_lowercase() { small_letters + 1 } else { 0 };
+        spaced.extend(c.to_lowercase().filter(|c| c.is_alphanumeric()));
+    }
+    let mut words: Vec<String> = Vec::new();
+    for word in spaced.split_whitespace() {
+        let joins = |last: &str| {
+            COMPOUNDS.iter().any(|term| term.strip_prefix(last).and_then(|rest| rest.strip_prefix(' ')) == Some(word))
+        };
+        match words.last_mut() {
+            Some(last) if joins(last) && last == "import" => "imphash".clone_into(last),
+            Some(last) if joins(last) && last == "c" => last.push('2'),
+            Some(last) if joins(last) => last.push_str(word),
+            _ => words.push(word.to_owned()),
+        }
+    }
+    words
+}
+
+pub(super) fn is_in(list: &str, word: &str) -> bool {
+    list.match_indices(word).any(|(at, _)| {
+        let is_boundary = |byte: Option<&u8>| byte.is_none_or(|byte| *byte == b' ');
+        is_boundary(list.as_bytes().get(at.wrapping_sub(1))) && is_boundary(list.as_bytes().get(at + word.len()))
+    })
+}
+
+pub(super) fn has_any(words: &[String], list: &str) -> bool {
+    words.iter().any(|word| is_in(list, word))
+}
+
+pub(super) fn is_hostile(words: &[String]) -> bool {
+    has_any(words, HOSTILE)
+}
+
+pub(super) fn is_third_party(words: &[String]) -> bool {
+    has_any(words, THIRD_PARTY)
+}
+
+/// Whether a verdict, a remark or a heading calls its values harmless.
+pub(super) fn is_benign(words: &[String]) -> bool {
+    let verdict = words.iter().position(|word| is_in(BENIGN, word));
+    verdict.is_some_and(|at| {
+        let before = words.get(..at).unwrap_or_default();
+        let is_short = words.len() <= VERDICT_WORDS_MAX && !is_hostile(words);
+        (at == 0 || is_short) && !has_any(before, DECEPTIVE)
+    })
+}
+
+impl Hint {
+    /// The type that a text mentions among any other words.
+    pub(super) fn topic(words: &[String]) -> Option<Self> {
+        let has = |list: &str| has_any(words, list);
+        let fits = |hint: Self| match hint {
+            // "Samples signed with a stolen certificate".
+            Self::Certificate => !has("file files sample samples signed"),
+            Self::Reference | Self::Name => !is_hostile(words),
+            _ => true,
+        };
+        Some(match TYPES.iter().find(|(hint, list)| has(list) && fits(*hint)) {
+            Some((Self::Url, _)) if has("reference references source") => Self::Reference,
+            Some((Self::Url, _)) if has("path paths") => Self::Type("uri"),
+            Some((Self::Address, _)) if has("src source srcip ipsrc") => Self::Type("ip-src"),
+            Some((Self::Mailbox, _)) if has("subject") => Self::Type("email-subject"),
+            Some((hint, _)) => *hint,
+            None if has("malware") && has("name names") => Self::Name,
+            None => return is_hostile(words).then_some(Self::Any),
+        })
+    }
+
+    /// The type that a header or a prefix names. With an unknown word, as in `Branch IP`, the values may be anybody's.
+    pub(super) fn named(words: &[String]) -> Option<Self> {
+        let is_known = |word: &String| is_in(NEUTRAL, word) || TYPES.iter().any(|(_, list)| is_in(list, word));
+        let hint = Self::topic(words).filter(|_| !is_third_party(words))?;
+        // `Emotet C2` and `C2 domain (old)` name values; `Attacker country` does not.
+        let is_attackers =
+            is_hostile(words) && (hint != Self::Any || words.last().is_some_and(|it| is_in(HOSTILE, it)));
+        let is_plain = words.iter().all(|word| is_known(word) || is_in(HOSTILE, word));
+        (is_attackers || is_plain).then_some(hint)
+    }
+
+    /// The type in a cell of the type column, or in `--column`.
+    pub(super) fn of_type(text: &str) -> Option<Self> {
+        let words = words(text);
+        let small = text.trim().to_lowercase();
+        Some(match known_type(&small) {
+            Some("link") => Self::Reference,
+            Some("domain" | "hostname" | "url" | "filename" | "md5" | "sha1" | "sha256" | "sha512") | None => {
+                match words.concat().as_str() {
+                    "description" | "information" | "info" | "source" | "report" | "blog" => Self::Reference,
+                    "malware" | "threat" | "ja4" | "service" | "process" => Self::Name,
+                    "as" => Self::Type("AS"),
+                    _ => Self::named(&words)?,
+                }
+            }
+            Some(name) => Self::Type(name),
+        })
+    }
+
+    /// Whether its values name a machine or a mailbox, which can be a victim's.
+    pub(super) fn is_network(self) -> bool {
+        matches!(self, Self::Address | Self::Host | Self::Url | Self::Mailbox | Self::Type("ip-src" | "ip-dst"))
+    }
+
+    pub(super) const fn describe(self) -> &'static str {
+        match self {
+            Self::Any => "indicator",
+            Self::Address => "ip",
+            Self::Host => "domain",
+            Self::Url => "url",
+            Self::Mailbox => "email",
+            Self::Digest => "hash",
+            Self::Certificate => "certificate",
+            Self::File => "filename",
+            Self::Reference => "reference",
+            Self::Name => "text",
+            Self::Type(name) => name,
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! What a line, a row or a whole list says about handling, and how that is written into a MISP event.
+
+use cresset_protocol::object::marking::{Pap, Tlp};
+use serde::Serialize;
+
+use crate::signs::{self, Signs};
+
+/// Not a label of TLP, so what has it is held until a reviewer gives one.
+const HELD: &str = "tlp:unreadable";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Labels {
+    signs: Signs,
+    /// The narrowest MISP distribution, if it is below 3.
+    pub(super) distribution: Option<u8>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Tag {
+    name: String,
+}
+
+impl From<Signs> for Labels {
+    fn from(signs: Signs) -> Self {
+        // Victims are a matter of single values, and the reach of a sign is decided where it is read.
+        Self { signs: Signs { victim: false, is_about_document: false, ..signs }, distribution: None }
+    }
+}
+
+impl Labels {
+    pub(super) fn is_empty(self) -> bool {
+        self == Self::default()
+    }
+
+    pub(super) fn add(&mut self, other: impl Into<Self>) {
+        let other = other.into();
+        self.signs = self.signs.and(other.signs);
+        self.distribution = self.distribution.into_iter().chain(other.distribution).min();
+    }
+
+    /// The TLP that is stated as a label. TLP:RED always counts as one, since nothing is stricter.
+    pub(super) fn label(self) -> Option<Tlp> {
+        self.signs.tlp.filter(|tlp| self.signs.label.is_some() || *tlp == Tlp::Red)
+    }
+
+    /// Only what restricts, for values that the labels may or may not be meant for.
+    pub(super) fn restrictions(self) -> Self {
+        let tlp = self.signs.tlp.filter(|tlp| *tlp > Tlp::Clear);
+        let pap = self.signs.pap.filter(|pap| matches!(pap, Pap::Amber | Pap::Red));
+        Self { signs: Signs { label: None, tlp, pap, ..self.signs }, ..self }
+    }
+
+    /// Whether it keeps values from some members.
+    pub(super) fn is_strict(self) -> bool {
+        self.signs.tlp.max(self.signs.suspected) >= Some(Tlp::Amber)
+    }
+
+    /// Whether a person has to say what a sign means, inside something with the labels `outer`.
+    pub(super) fn holds(self, outer: Self) -> bool {
+        self.signs.suspected >= Some(Tlp::Amber) && self.signs.holds(outer.signs.tlp)
+    }
+
+    /// The tags of an element inside one with the labels `outer`. A colour that is not a label is written so that it only restricts.
+    pub(super) fn tags(self, outer: Option<Self>) -> Vec<Tag> {
+        let around = outer.unwrap_or_default();
+        let is_strict_row = outer.is_some() && self.signs.tlp >= Some(Tlp::Amber);
+        let label = if is_strict_row { self.signs.tlp } else { self.label() };
+        let floor = self.signs.tlp.max(self.signs.suspected.filter(|tlp| *tlp == Tlp::Green));
+        let floor = floor.filter(|tlp| *tlp > Tlp::Clear && Some(*tlp) > label.max(around.signs.tlp));
+        let name = |tlp: Tlp| tlp.label().to_lowercase();
+        let names = [
+            label.filter(|tlp| Some(*tlp) > around.label()).map(name),
+            floor.map(|tlp| format!("cresset:at-least=\"{}\"", name(tlp))),
+            self.signs.pap.map(|pap| pap.label().to_owned()),
+            self.signs.chatham_house.then(|| "tlp:ex:chr".to_owned()),
+            self.holds(around).then(|| HELD.to_owned()),
+        ];
+        names.into_iter().flatten().map(|name| Tag { name }).collect()
+    }
+
+    /// For the plan.
+    pub(super) fn describe(self) -> Option<String> {
+        let parts = [
+            self.signs.tlp.map(|tlp| tlp.label().to_owned()),
+            self.signs.pap.map(|pap| pap.label().to_owned()),
+            self.distribution.map(|level| format!("distribution {level}")),
+            self.holds(Self::default()).then(|| "unclear restriction".to_owned()),
+        ];
+        Some(parts.into_iter().flatten().collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())
+    }
+}
+
+/// Signs that restrict, and label nothing.
+pub(super) fn restricting(signs: Signs) -> Signs {
+    Signs { is_about_document: signs.is_about_document, ..Labels::from(signs).restrictions().signs }
+}
+
+/// The signs in a remark or a cell, where a colour also restricts as one of its parts: `C2, red`, `C2 RED`.
+pub(super) fn in_remark(text: &str) -> Signs {
+    let last = text.rsplit(' ').next().filter(|word| !word.contains(char::is_lowercase));
+    let parts = text.split([',', ';', '|', '\t', '\n']).flat_map(|part| part.split(" - ")).chain(last);
+    // Whether a colour after `TLP` is a label depends on the whole text.
+    let is_bare = |part: &&str| signs::colour(part).is_some() && !part.to_ascii_lowercase().contains("tlp");
+    let colours = parts.map(str::trim).filter(|part| part.len() < text.len()).filter(is_bare);
+    colours.map(|part| restricting(signs::in_cell(part))).fold(signs::in_cell(text), Signs::and)
+}

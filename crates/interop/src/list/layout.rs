@@ -1,0 +1,136 @@
+//! What became of each column and line of a list, for the plan.
+
+use serde::Serialize;
+
+/// Runs of lines that one row of [`Layout::line_rows`] names.
+const RUNS_SHOWN_MAX: usize = 40;
+
+/// How a list was read. It has the names of columns and sheets, and no values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Layout {
+    /// The columns of its tables. One that several tables have is listed once.
+    pub columns: Vec<ColumnUse>,
+    /// Its lines or rows in order, apart from blank ones.
+    pub lines: Vec<LineRun>,
+}
+
+/// What became of a column.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[non_exhaustive]
+pub struct ColumnUse {
+    /// Its position in its table, from 1.
+    pub number: usize,
+    /// Its header; empty if it has none.
+    pub name: String,
+    /// As `--column` takes it.
+    pub meaning: &'static str,
+    /// Whether its cells go into the event for other hubs.
+    pub shared: bool,
+    /// What decided: `header`, `content`, `other columns`, `option` or `unknown`.
+    pub decided_by: &'static str,
+}
+
+/// Consecutive lines with the same outcome.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct LineRun {
+    /// The sheet of a spreadsheet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sheet: Option<String>,
+    /// From 1.
+    pub first: usize,
+    /// Inclusive.
+    pub last: usize,
+    /// What became of them.
+    pub outcome: LineOutcome,
+    /// The labels that they state or stand under, apart from those of the whole list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels: Option<String>,
+}
+
+/// What became of a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LineOutcome {
+    /// At least one value for detection.
+    Indicator,
+    /// Values that are not for detection: links, names, harmless values.
+    Context,
+    /// A value that has two readings, and is therefore not for detection.
+    Ambiguous,
+    /// Victims' values, which stay national.
+    Victim,
+    /// The header of a table.
+    Header,
+    /// A heading, a comment or prose. It is read for labels and not shared.
+    Text,
+    /// A hidden row. It is read for labels and not shared.
+    Hidden,
+    /// Not shared.
+    NotUnderstood,
+}
+
+impl LineOutcome {
+    const fn describe(self) -> &'static str {
+        match self {
+            Self::Indicator => "indicators",
+            Self::Context => "context, not for detection",
+            Self::Ambiguous => "ambiguous, not for detection",
+            Self::Victim => "victims, stay national",
+            Self::Header => "header, not shared",
+            Self::Text => "text, not shared",
+            Self::Hidden => "hidden, not shared",
+            Self::NotUnderstood => "not understood, not shared",
+        }
+    }
+}
+
+impl Layout {
+    /// For people: each column, and what became of it.
+    pub fn column_rows(&self) -> Vec<(String, String)> {
+        let row = |column: &ColumnUse| {
+            let fate = match (column.shared, column.meaning) {
+                (true, meaning) => meaning.to_owned(),
+                (false, "ignore") if column.decided_by == "unknown" => "unknown, not shared".to_owned(),
+                (false, "ignore") => "ignored, not shared".to_owned(),
+                (false, "victim") => "victims, stay national".to_owned(),
+                (false, meaning) => format!("{meaning}, read and not shared"),
+            };
+            let reason = match column.decided_by {
+                "content" => " (guessed from its content)",
+                "other columns" => " (guessed from the other columns)",
+                "option" => " (as you said)",
+                _ => "",
+            };
+            (format!("{} {}", column.number, column.name).trim_end().to_owned(), fate + reason)
+        };
+        self.columns.iter().map(row).collect()
+    }
+
+    /// For people: each outcome, and the lines that have it.
+    pub fn line_rows(&self) -> Vec<(String, String)> {
+        let mut runs: Vec<&LineRun> = self.lines.iter().collect();
+        runs.sort_by(|a, b| (a.outcome, &a.labels).cmp(&(b.outcome, &b.labels)));
+        let row = |runs: &[&LineRun]| {
+            let first = runs.first()?;
+            let labels = first.labels.as_ref().map(|labels| format!(" ({labels})")).unwrap_or_default();
+            let mut places: Vec<String> = runs.iter().take(RUNS_SHOWN_MAX).map(|run| run.place()).collect();
+            places.extend((runs.len() > RUNS_SHOWN_MAX).then(|| format!("and {} more", runs.len() - RUNS_SHOWN_MAX)));
+            Some((format!("{}{labels}", first.outcome.describe()), places.join(", ")))
+        };
+        runs.chunk_by(|a, b| (a.outcome, &a.labels) == (b.outcome, &b.labels)).filter_map(row).collect()
+    }
+}
+
+impl LineRun {
+    /// `4`, `4-9` or `Sheet1!4-9`.
+    pub(super) fn place(&self) -> String {
+        let sheet = self.sheet.as_ref().map(|name| format!("{name}!")).unwrap_or_default();
+        match self.first == self.last {
+            true => format!("{sheet}{}", self.first),
+            false => format!("{sheet}{}-{}", self.first, self.last),
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! A line outside a table: values with a bullet, a prefix or a remark, or a line of a hosts file or an ad-block list.
+
+use std::borrow::Cow;
+
+use super::cell::{self, Values};
+use super::entry::{Entry, is_sink};
+use super::event::Row;
+use super::hint::{self, Hint, words};
+use super::labels::in_remark;
+use crate::signs;
+
+/// Words before the colon of `Command and control IP address: …`.
+const PREFIX_WORDS_MAX: usize = 8;
+/// Words before the value of `C2 server 203.0.113.7`.
+const BARE_PREFIX_WORDS_MAX: usize = 3;
+/// With more words after a plain name, the line is a sentence that happens to begin with it.
+const REMARK_WORDS_MAX: usize = 14;
+/// Words of a remark or a cell that can say whose or what the value is: `victim`, `TLS certificate`.
+pub(super) const ROLE_WORDS_MAX: usize = 4;
+const BULLETS: [char; 9] = ['-', '*', '+', '•', '·', '–', '—', '▪', '>'];
+
+pub(super) fn is_comment(line: &str) -> bool {
+    line.starts_with(['#', '!']) || line.starts_with("//") || line.starts_with("; ")
+}
+
+/// A line without its bullet or its number.
+pub(super) fn without_bullet(line: &str) -> &str {
+    let after_number = line.trim_start_matches(|c: char| c.is_ascii_digit());
+    let rest = match after_number.strip_prefix(['.', ')']) {
+        Some(rest) if after_number.len() < line.len() => rest,
+        _ => line.trim_start_matches(BULLETS),
+    };
+    if rest.starts_with(char::is_whitespace) { rest.trim_start() } else { line }
+}
+
+/// Joins `evil [.] example`, and separates values that Markdown joins with `<br>`.
+pub(super) fn respaced(text: &str) -> Cow<'_, str> {
+    const FORMS: [(&str, &str); 8] = [
+        (" [.] ", "[.]"),
+        ("[.] ", "[.]"),
+        (" [.]", "[.]"),
+        (" [dot] ", "[.]"),
+        (" [at] ", "[@]"),
+        (" [@] ", "[@]"),
+        ("<br>", " "),
+        ("<br/>", " "),
+    ];
+    let mut text = Cow::Borrowed(text);
+    for (form, plain) in FORMS {
+        if text.contains(form) {
+            text = Cow::Owned(text.replace(form, plain));
+        }
+    }
+    text
+}
+
+/// `Key: value`, where the key is a few words.
+pub(super) fn key_and_value(line: &str) -> Option<(&str, &str)> {
+    let (key, value) = line.split_once([':', '='])?;
+    let is_key =
+        !key.ends_with('[') && !value.starts_with("//") && key.split_whitespace().nth(PREFIX_WORDS_MAX).is_none();
+    is_key.then(|| (key.trim(), value.trim_start_matches('*').trim()))
+}
+
+/// The values of a line, if it has any that can be told from prose. The hint is that of its heading.
+pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
+    let line = respaced(without_bullet(line));
+    if let Some(row) = ad_block(&line) {
+        return Some(row);
+    }
+    let (text, remark) = without_remark(&line);
+    let mut row = Row::default();
+    let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
+    let is_anchored = values.is_some();
+    let Values { entries, rest } = values.unwrap_or(Values { entries: Vec::new(), rest: text });
+    row.entries = entries;
+    // `Mar 19 - hxxp://evil[.]example/a - 76de9d…` has values between its dashes.
+    let mut remarks = Vec::new();
+    for part in rest.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
+        match cell::leading(part, hint) {
+            Values { entries, rest: "" } if entries.first().is_some_and(Entry::is_evident) => {
+                row.entries.extend(entries)
+            }
+            _ => remarks.push(part),
+        }
+    }
+    if row.entries.is_empty() {
+        return None;
+    }
+    let remarks = [remarks.join(" - "), remark.to_owned()];
+    for remark in remarks.iter().map(|remark| remark.trim()).filter(|remark| !remark.is_empty()) {
+        let signs = in_remark(remark);
+        describe(&mut row, remark);
+        if is_anchored {
+            row.comment_signs = row.comment_signs.and(signs);
+            row.comment.push_str(if row.comment.is_empty() { "" } else { "; " });
+            row.comment.push_str(without_brackets(remark));
+        } else {
+            row.signs = row.signs.and(signs);
+        }
+    }
+    Some(row)
+}
+
+/// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
+pub(super) fn describe(row: &mut Row, remark: &str) {
+    let words = words(remark);
+    row.is_benign |= hint::is_benign(&words);
+    if words.len() > ROLE_WORDS_MAX {
+        return;
+    }
+    if !remark.contains(':') && signs::names_victim(remark) {
+        row.mark_as_victims();
+    }
+    if let Some(hint @ (Hint::Certificate | Hint::Type(_))) = Hint::named(&words) {
+        for entry in row.entries.iter_mut().filter(|entry| entry.is_digest()) {
+            entry.type_name = Entry::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
+        }
+    }
+}
+
+/// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless.
+fn ad_block(line: &str) -> Option<Row> {
+    let rule = line.strip_prefix("@@");
+    let pattern = rule.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
+    let end = pattern.find(if line.starts_with('a') { &['/'][..] } else { &['^', '$', ' '][..] });
+    let (target, options) = pattern.split_at(end.unwrap_or(pattern.len()));
+    let entry = Entry { is_announced: true, ..Entry::of(target, Hint::Host)? };
+    Some(Row { entries: vec![entry], is_benign: rule.is_some(), signs: signs::in_cell(options), ..Row::default() })
+}
+
+fn hosts(text: &str) -> Option<Values<'_>> {
+    let (address, names) = text.split_once(char::is_whitespace)?;
+    address.parse().is_ok_and(is_sink).then(|| cell::leading(names, Hint::Host))
+}
+
+fn unprefixed(text: &str, hint: Hint) -> Option<Values<'_>> {
+    let mut values = cell::leading(text, hint);
+    let first = values.entries.first()?;
+    let is_sentence = values.rest.split_whitespace().nth(REMARK_WORDS_MAX).is_some();
+    if is_sentence && !first.is_evident() && !first.type_name.starts_with("ip-") {
+        return None;
+    }
+    for entry in &mut values.entries {
+        entry.is_announced = match entry.type_name {
+            "url" => hint == Hint::Url,
+            "email-src" => hint == Hint::Mailbox,
+            _ => hint != Hint::Any && hint != Hint::Reference,
+        };
+    }
+    Some(values)
+}
+
+/// `MD5: …` and `C2 203.0.113.7`. After a prefix that names no type, only hashes and defanged values count.
+fn prefixed<'t>(text: &'t str, outer: Hint, row: &mut Row) -> Option<Values<'t>> {
+    let bare =
+        text.match_indices(char::is_whitespace).take(BARE_PREFIX_WORDS_MAX).map(|(at, _)| (text.split_at(at), false));
+    key_and_value(text).map(|split| (split, true)).into_iter().chain(bare).find_map(|((prefix, rest), has_colon)| {
+        let words = words(prefix);
+        let is_victim = signs::names_victim(prefix);
+        let is_source = has_colon && words.iter().all(|word| hint::is_in("source blog report link see ref", word));
+        let named = if is_source { Some(Hint::Reference) } else { Hint::named(&words) };
+        // `JA3` above `MD5: …` is the more exact of the two.
+        let hint = match named.or_else(|| Hint::topic(&words)) {
+            None | Some(Hint::Any) => outer,
+            Some(Hint::Digest) if matches!(outer, Hint::Certificate | Hint::Type(_)) => outer,
+            Some(hint) => hint,
+        };
+        let mut values = match named {
+            _ if hint::is_third_party(&words) && !is_victim => return None,
+            Some(named) if has_colon && named == hint && hint != Hint::Name => cell::stated(rest, hint),
+            _ => cell::leading(rest, hint),
+        };
+        let first = values.entries.first()?;
+        let is_taken = match named {
+            _ if is_victim => true,
+            Some(Hint::Reference) => first.type_name == "link" || first.is_evident(),
+            Some(Hint::Name) | None => has_colon && first.is_evident(),
+            Some(_) => true,
+        };
+        if !is_taken {
+            return None;
+        }
+        values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
+        if is_victim {
+            values.entries = values.entries.into_iter().map(Entry::of_victim).collect();
+        }
+        row.signs = signs::in_cell(prefix);
+        row.is_benign = hint::is_benign(&words);
+        Some(values)
+    })
+}
+
+/// A line without the comment at its end, and that comment.
+pub(super) fn without_remark(line: &str) -> (&str, &str) {
+    let start = [" #", "\t#", " //", "\t//", " ; "].iter().filter_map(|mark| line.find(mark)).min();
+    let (values, remark) = line.split_at(start.unwrap_or(line.len()));
+    (values.trim_end(), remark.trim_start_matches(['#', '/', ';', ' ', '\t']))
+}
+
+fn without_brackets(remark: &str) -> &str {
+    let inner = remark.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+    inner.filter(|inner| !inner.contains(['(', ')'])).unwrap_or(remark)
+}

@@ -1,0 +1,74 @@
+//! Tells links to reports and contact addresses from indicators, where nothing in the list says which they are.
+
+use super::entry::{Doubt, Entry};
+use super::hint::{has_any, is_in, words};
+
+/// A list has few links and contacts. With more plain URLs or mailboxes than this, they are what it lists.
+const FEW: usize = 3;
+/// Sites that only describe threats.
+const RESEARCH_SITES: &str = "abuse.ch alienvault.com any.run cisa.gov cve.org first.org fraunhofer.de hybrid-analysis.com \
+                              mitre.org nist.gov tria.ge urlscan.io virustotal.com wikipedia.org";
+const REPORT_WORDS: &str = "advisories advisory analysis article articles blog blogs bulletin labs news publications report \
+                            reports research threat threats whitepaper wiki";
+const PAYLOAD_WORDS: &str = "apk aspx bat bin dll elf exe hta js msi php ps1 sh zip";
+const CONTACTS: &str = "abuse cert cirt contact csirt cti incident incidents intel ncsc research soc threatintel";
+
+/// Whether a value can be part of a signature block.
+pub(super) fn could_be_contact(entry: &Entry) -> bool {
+    let is_site = entry.is_host() && entry.value.starts_with("www.");
+    !entry.is_defanged && (is_site || matches!(entry.type_name, "url" | "link" | "email-src"))
+}
+
+/// The host and the whole of a plain web address.
+fn plain_url(entry: &Entry) -> Option<(&str, &str)> {
+    let rest = entry.value.strip_prefix("https://").or_else(|| entry.value.strip_prefix("http://"))?;
+    let host = rest.split('/').next().filter(|host| host.ends_with(|c: char| c.is_ascii_alphabetic()))?;
+    (entry.type_name == "url" && !entry.is_defanged).then_some((host, rest))
+}
+
+/// What the values of a list say about those that nothing announces.
+pub(super) struct Survey {
+    /// Whether the list has so few plain URLs, or defangs so many values, that a plain URL stands out.
+    are_urls_rare: bool,
+    are_mailboxes_rare: bool,
+    defangs_urls: bool,
+    /// The position of the first indicator that cannot be a link.
+    first_indicator: usize,
+    hosts: std::collections::HashSet<String>,
+}
+
+impl Survey {
+    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e Entry> + Clone) -> Self {
+        let count = |is: fn(&Entry) -> bool| entries.clone().filter(|entry| is(entry)).count();
+        let urls = count(|entry| !entry.is_announced && plain_url(entry).is_some());
+        let mailboxes = count(|entry| entry.type_name == "email-src");
+        let first_indicator = entries.clone().position(|entry| entry.is_for_detection() && !could_be_contact(entry));
+        let defangs_urls = count(|entry| entry.is_defanged && entry.type_name == "url") >= urls;
+        let hosts = entries.clone().filter(|entry| urls > 0 && entry.is_host()).map(|entry| entry.value.clone());
+        Self {
+            are_urls_rare: defangs_urls
+                || first_indicator.is_some() && (urls <= FEW || count(|it| it.is_defanged) > urls),
+            are_mailboxes_rare: mailboxes <= FEW && first_indicator.is_some(),
+            defangs_urls,
+            first_indicator: first_indicator.unwrap_or(0),
+            hosts: hosts.collect(),
+        }
+    }
+
+    /// Why the value at this position is more likely context.
+    pub(super) fn doubt(&self, position: usize, entry: &Entry) -> Option<Doubt> {
+        let is_open = !entry.is_announced && !entry.is_defanged;
+        if let Some((local, _)) = entry.value.split_once('@').filter(|_| entry.type_name == "email-src") {
+            let is_contact = is_open && self.are_mailboxes_rare && has_any(&words(local), CONTACTS);
+            return is_contact.then_some(Doubt::ContactOrIndicator);
+        }
+        let (host, url) = plain_url(entry)?;
+        let site = host.rmatch_indices('.').nth(1).and_then(|(at, _)| host.get(at + 1..)).unwrap_or(host);
+        let is_link = || {
+            let words = words(url);
+            let is_payload = words.last().is_some_and(|last| is_in(PAYLOAD_WORDS, last)) || self.hosts.contains(host);
+            !is_payload && (position < self.first_indicator || self.defangs_urls || has_any(&words, REPORT_WORDS))
+        };
+        (is_in(RESEARCH_SITES, site) || is_open && self.are_urls_rare && is_link()).then_some(Doubt::LinkOrIndicator)
+    }
+}

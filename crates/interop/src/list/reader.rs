@@ -1,0 +1,426 @@
+//! Goes through the lines of a text or a sheet, and hands each to the table that it belongs to, or reads it by itself.
+
+use std::collections::BTreeSet;
+
+use super::cell;
+use super::column::{ColumnChoice, Meaning};
+use super::entry::Entry;
+use super::event::{Event, Reach, Row};
+use super::hint::{self, Hint, words};
+use super::labels::{Labels, restricting};
+use super::layout::LineOutcome;
+use super::line::{self, ROLE_WORDS_MAX, is_comment, key_and_value, without_bullet};
+use super::record::{Separator, is_decoration};
+use super::report::Note;
+use super::section::{self, Section};
+use super::table::{self, Header, Table, TableRow};
+use crate::intake::IntakeError;
+use crate::labels::printable;
+use crate::signs::{self, Signs};
+
+/// Lines of a list, or rows of all sheets, blank ones included.
+pub(super) const LINES_MAX: usize = 2_000_000;
+/// Tables of one list. Finding the columns of each costs as much as reading some hundred rows.
+const TABLES_MAX: usize = 10_000;
+/// A line with more words and no value is prose, and not a mistyped indicator.
+const MISTYPED_WORDS_MAX: usize = 6;
+
+pub(super) struct Reader<'c> {
+    pub(super) event: Event,
+    /// Lines that are neither values, nor headings, nor comments.
+    pub(super) other_lines: usize,
+    choices: &'c [ColumnChoice],
+    unused_choices: BTreeSet<usize>,
+    lines_left: usize,
+    searches_left: usize,
+    section: Section,
+    table: Option<Table>,
+    /// Whether a heading has ended the table, so that only lines with all of its cells continue it.
+    is_interrupted: bool,
+    previous: Previous,
+    /// Columns of a table without values that could hold some.
+    pub(super) candidates: Vec<String>,
+}
+
+/// The line above.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Previous {
+    Blank,
+    Text,
+    Row,
+    /// A value by itself.
+    Value,
+    /// `Key: value` below a value, or with one.
+    Field,
+}
+
+/// The line that is read, and those below it.
+#[derive(Clone, Copy)]
+struct Cursor<'t> {
+    number: usize,
+    line: &'t str,
+    lines: &'t [&'t str],
+    /// The signs that the line has in the context of the whole text.
+    signs: Signs,
+}
+
+impl<'c> Reader<'c> {
+    pub(super) fn new(choices: &'c [ColumnChoice]) -> Self {
+        Self {
+            event: Event::default(),
+            other_lines: 0,
+            choices,
+            unused_choices: (0..choices.len()).collect(),
+            lines_left: LINES_MAX,
+            searches_left: TABLES_MAX,
+            section: Section::default(),
+            table: None,
+            is_interrupted: false,
+            previous: Previous::Blank,
+            candidates: Vec::new(),
+        }
+    }
+
+    /// Reads a text or a sheet. Its name is its first heading. Hidden lines are read for labels only.
+    pub(super) fn read(
+        &mut self,
+        name: &str,
+        text: &str,
+        is_hidden: &dyn Fn(usize) -> bool,
+    ) -> Result<(), IntakeError> {
+        let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
+        self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines)?;
+        let signs = signs::by_line(text);
+        (self.section, self.previous) = (Section::default(), Previous::Blank);
+        self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), Reach::Section);
+        if words(name).len() <= ROLE_WORDS_MAX && signs::names_victim(name) {
+            self.section.title(name);
+        }
+        let mut at = 0;
+        while let Some(rest @ [line, ..]) = lines.get(at..) {
+            let signs = signs.get(&at).copied().unwrap_or_default();
+            let cursor = Cursor { number: at + 1, line: line.trim(), lines: rest, signs };
+            at += self.line(cursor, is_hidden(at + 1))?;
+        }
+        self.end_table();
+        self.event.end_sheet();
+        Ok(())
+    }
+
+    /// Fails if a choice named no column: the operator expects an effect that there is not.
+    pub(super) fn check_choices(&self) -> Result<(), IntakeError> {
+        match self.unused_choices.first().and_then(|at| self.choices.get(*at)) {
+            Some(choice) => Err(IntakeError::new(
+                format!("it has no column `{}`", printable(&choice.name)),
+                "a dry run without `--column` shows the columns with their numbers",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads a line, and gives the number of lines that it takes.
+    fn line(&mut self, cursor: Cursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
+        if cursor.line.chars().all(|c| c.is_whitespace() || ",;\"".contains(c)) {
+            self.event.end_paragraph();
+            self.previous = Previous::Blank;
+            return Ok(1);
+        }
+        if is_decoration(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
+            if cursor.line.starts_with("|=") {
+                self.end_table();
+            }
+            self.record(cursor, LineOutcome::Text, Labels::default());
+            return Ok(1);
+        }
+        if is_hidden {
+            return self.hidden(cursor).map(|()| 1);
+        }
+        let is_comment = is_comment(cursor.line);
+        if self.is_row(cursor) && !is_comment {
+            return self.row(cursor);
+        }
+        let row = if is_comment { None } else { line::read(cursor.line, self.hint()) };
+        if (row.is_none() || self.event.is_empty()) && self.begin_table(cursor, true)? {
+            return Ok(1);
+        }
+        if !is_comment && self.begin_table_without_header(cursor)? {
+            return self.row(cursor);
+        }
+        match row {
+            Some(row) => self.values(cursor, row)?,
+            None => self.text(cursor)?,
+        }
+        Ok(1)
+    }
+
+    fn hint(&mut self) -> Hint {
+        let choice = self.choices.iter().enumerate().rfind(|(_, choice)| self.table.is_none() && choice.is_for(1, ""));
+        match choice.map(|(at, choice)| (at, choice.meaning)) {
+            Some((at, Meaning::Values(hint))) => {
+                self.unused_choices.remove(&at);
+                hint
+            }
+            _ => self.section.hint(),
+        }
+    }
+
+    fn is_row(&self, cursor: Cursor<'_>) -> bool {
+        let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
+        if !table.separator.divides(line) {
+            // A short row, unless it is a heading or the table has no header that it could contradict.
+            let begins_with_value = || !cell::leading(cursor.line, Hint::Any).entries.is_empty();
+            let is_csv = matches!(table.separator, Separator::Character(_));
+            return is_csv
+                && table.has_header()
+                && !self.is_interrupted
+                && (line.starts_with('"') || begins_with_value());
+        }
+        let is_strict = self.is_interrupted || table.separator == Separator::Spaces && !table.has(Meaning::Victim);
+        let fits = || {
+            let cells = table.separator.split(line);
+            // Read as a plain line, a row would have its unknown columns in the comment.
+            let is_short_row = table.has_header() && matches!(table.separator, Separator::Character(_));
+            cells.len() == table.columns.len() || is_short_row && cells.iter().any(|cell| cell::is_values(cell))
+        };
+        !is_strict || fits()
+    }
+
+    fn row(&mut self, cursor: Cursor<'_>) -> Result<usize, IntakeError> {
+        let Some(table) = &mut self.table else { return Ok(1) };
+        let record = table.separator.record(cursor.lines, cursor.number, table.columns.len())?;
+        let TableRow { mut row, unread } = table.row(&record.cells, self.section.hint(), self.section.is_of_victims());
+        let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
+        let has_only_names =
+            row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
+        let signs = if has_only_names { table.heading_signs(&record.cells) } else { Signs::default() };
+        let is_fresh = self.previous != Previous::Row;
+        if has_only_names && self.begin_table(cursor, is_fresh || repeats_header)? {
+            return Ok(1);
+        }
+        let line = self.event.report.at(cursor.number);
+        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
+        // A heading or a footer in a column of names is not one of them.
+        let is_heading = has_only_names && filled.len() == 1 && !Labels::from(signs).is_empty();
+        if row.entries.is_empty() || is_heading {
+            match filled.as_slice() {
+                [title] if unread.is_none() || is_heading || !title.contains('.') => {
+                    let signs = if record.lines == 1 && cursor.signs.is_empty() && title.len() > 20 {
+                        cursor.signs
+                    } else {
+                        signs
+                    };
+                    self.text(Cursor { line: title, signs, ..cursor })?;
+                    self.is_interrupted = false;
+                }
+                _ if unread.is_none() && record.cells.first().is_some_and(|it| Hint::of_type(it).is_some()) => {
+                    self.heading(cursor, signs, Reach::Open, LineOutcome::Text);
+                }
+                [title, ..] if signs::names_victim(title) => {
+                    self.section.title(title);
+                    self.heading(cursor, signs, Reach::Section, LineOutcome::Text);
+                }
+                _ => {
+                    self.other_lines += 1;
+                    self.heading(cursor, signs, Reach::Open, LineOutcome::NotUnderstood);
+                }
+            }
+            return Ok(record.lines);
+        }
+        if let Some(cell) = unread {
+            self.event.report.note(Note::Partial, line, "has a cell that is not understood and not shared", &cell);
+        }
+        row.is_benign |= self.section.is_benign;
+        self.event.add(line, row)?;
+        self.section.content();
+        self.previous = Previous::Row;
+        Ok(record.lines)
+    }
+
+    /// Begins a table if the line is a header. Inside a table that is not `is_fresh`, a header has to be the better one.
+    fn begin_table(&mut self, cursor: Cursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
+        let Some(header) = Header::of(cursor.lines) else { return Ok(false) };
+        if let Some(table) = self.table.as_ref().filter(|_| !self.is_interrupted) {
+            let has_rows = table.filled.contains(&true);
+            let is_better = header.known > table.known || header.names_victims && header.known > 1;
+            if !(is_better || is_fresh && has_rows && header.known >= table.known.min(1)) {
+                return Ok(false);
+            }
+        }
+        self.spend_search()?;
+        let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
+        self.set_table(table);
+        self.heading(cursor, header.signs(), Reach::Section, LineOutcome::Header);
+        self.previous = Previous::Row;
+        Ok(true)
+    }
+
+    /// Tries the first line of each block.
+    fn begin_table_without_header(&mut self, cursor: Cursor<'_>) -> Result<bool, IntakeError> {
+        let is_first =
+            matches!(self.previous, Previous::Blank | Previous::Text) || Separator::Bars.divides(cursor.line);
+        if !is_first || !cursor.line.contains([',', ';', '|', '\t', '│']) || self.searches_left == 0 {
+            return Ok(false);
+        }
+        self.searches_left -= 1;
+        let table = Table::without_header(cursor.lines, self.choices)?;
+        Ok(table.map(|table| self.set_table(table)).is_some())
+    }
+
+    fn spend_search(&mut self) -> Result<(), IntakeError> {
+        let too_many = || IntakeError::new(format!("it has more than {TABLES_MAX} tables"), "publish it in parts");
+        self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
+        Ok(())
+    }
+
+    fn set_table(&mut self, table: Table) {
+        self.end_table();
+        let choices = self.choices;
+        let is_used = |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.is_for(at, &it.header));
+        self.unused_choices.retain(|at| !choices.get(*at).is_some_and(is_used));
+        if !table.columns.iter().any(|column| column.meaning.has_values()) {
+            let open =
+                table.columns.iter().filter(|column| column.decided_by == "unknown" && !column.header.is_empty());
+            self.candidates = open.map(|column| format!("`{}`", printable(&column.header))).collect();
+        }
+        (self.table, self.is_interrupted) = (Some(table), false);
+    }
+
+    fn end_table(&mut self) {
+        let Some(table) = self.table.take().filter(|table| table.filled.contains(&true)) else { return };
+        for (at, (column, is_filled)) in table.columns.iter().zip(&table.filled).enumerate() {
+            if *is_filled || !column.header.is_empty() && column.decided_by != "unknown" {
+                self.event.report.column(column.report(at));
+            }
+        }
+    }
+
+    fn values(&mut self, cursor: Cursor<'_>, mut row: Row) -> Result<(), IntakeError> {
+        let key = key_and_value(without_bullet(cursor.line)).filter(|_| !cell::is_values(cursor.line));
+        if self.section.is_of_victims() && !key.is_some_and(|(key, _)| hint::is_hostile(&words(key))) {
+            row.mark_as_victims();
+        }
+        row.is_benign |= self.section.is_benign;
+        self.event.add(self.event.report.at(cursor.number), row)?;
+        self.section.content();
+        self.previous = if key.is_some() { Previous::Field } else { Previous::Value };
+        Ok(())
+    }
+
+    /// A heading, a comment, prose, or a value that is not understood.
+    fn text(&mut self, cursor: Cursor<'_>) -> Result<(), IntakeError> {
+        // Spreadsheets fill a title row with separators.
+        let line = cursor.line.trim_matches([',', ';', '"', '\t', ' ']);
+        let word_count = line.split_whitespace().take(MISTYPED_WORDS_MAX + 1).count();
+        let mut signs = cursor.signs;
+        if word_count <= ROLE_WORDS_MAX && signs.is_empty() && !line.to_ascii_lowercase().contains("tlp") {
+            signs = signs::in_cell(line.trim_matches(['#', '/', '!', '=', '*', '-', ':', ' ']));
+        }
+        let field = key_and_value(without_bullet(line)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
+        if let Some((key, value)) =
+            line.split_once([',', ';', '\t']).filter(|(key, _)| signs::field_kind(key).is_some())
+        {
+            signs = signs.and(signs::in_field(key, value.trim_matches([',', ';', '"', '\t', ' '])));
+        }
+        let has_value = line.split_whitespace().take(100).any(|word| {
+            Entry::of(word, Hint::Any)
+                .is_some_and(|it| it.is_for_detection() && it.type_name != "url" || it.is_defanged)
+        });
+        let is_mistyped = word_count == 1 && line.contains(|c: char| c.is_ascii_digit()) && line.len() > 8;
+        let is_title = section::is_title(line) && !is_mistyped;
+        let is_marked = is_comment(cursor.line) || section::depth(line) > 0 || line.ends_with(':');
+        let is_known = is_title && self.section.title(line);
+        if !is_title {
+            self.section.prose(line);
+        }
+        let is_text = is_marked
+            || is_known
+            || !signs.is_empty()
+            || !has_value && (word_count > MISTYPED_WORDS_MAX || field.is_some());
+        self.other_lines += usize::from(!is_marked && !is_known && signs.is_empty());
+        let outcome = if is_text { LineOutcome::Text } else { LineOutcome::NotUnderstood };
+        self.heading(cursor, signs, self.reach(cursor, line, signs), outcome);
+        self.is_interrupted |= is_title
+            && (self.previous == Previous::Blank || is_marked && !is_comment(cursor.line) || section::depth(line) > 1);
+        let follows_value = matches!(self.previous, Previous::Value | Previous::Field);
+        self.previous = if follows_value && field.is_some() { Previous::Field } else { Previous::Text };
+        match field {
+            Some((key, name)) if signs.victim && signs::names_victim(key) => {
+                self.section.victim();
+                self.event.add_victims(table::victim(name))
+            }
+            Some((_, description)) if follows_value && hint::is_benign(&words(description)) => {
+                self.event.mark_last_digest_benign();
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn reach(&self, cursor: Cursor<'_>, line: &str, signs: Signs) -> Reach {
+        let word_count = line.split_whitespace().take(MISTYPED_WORDS_MAX + 1).count();
+        let is_section = line.trim_end_matches('*').ends_with(':') || section::depth(line) > 1 && word_count > 2;
+        let is_attached = !matches!(self.previous, Previous::Blank | Previous::Text);
+        let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
+        let is_indented = cursor.lines.first().is_some_and(|raw| without_bullet(raw.trim_start()).len() < raw.len());
+        match () {
+            () if signs.is_about_document => Reach::List,
+            () if is_section => Reach::Section,
+            // A sentence can speak of anything.
+            () if signs.label.is_none() && word_count > MISTYPED_WORDS_MAX => Reach::List,
+            () if is_attached && (is_last || is_indented || self.previous == Previous::Field) => Reach::Paragraph,
+            () => Reach::Open,
+        }
+    }
+
+    /// A hidden row is not shared. What it says restricts its own values where they are repeated, or else the list.
+    fn hidden(&mut self, cursor: Cursor<'_>) -> Result<(), IntakeError> {
+        if self.table.is_none() && self.begin_table(cursor, true)? {
+            return Ok(());
+        }
+        let cells = Separator::Character('\t').split(cursor.lines.first().unwrap_or(&""));
+        let row = match &mut self.table {
+            Some(table) => Some(table.row(&cells, self.section.hint(), self.section.is_of_victims()).row),
+            None => line::read(cursor.line, self.section.hint()),
+        };
+        match row.filter(|row| !row.entries.is_empty()) {
+            Some(row) => {
+                self.record(cursor, LineOutcome::Hidden, row.signs.into());
+                self.event.add_hidden(row)
+            }
+            None => {
+                let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, Signs::and);
+                self.section.title(cursor.line);
+                self.heading(cursor, restricting(signs), Reach::List, LineOutcome::Hidden);
+                Ok(())
+            }
+        }
+    }
+
+    fn heading(&mut self, cursor: Cursor<'_>, signs: Signs, reach: Reach, outcome: LineOutcome) {
+        let labels = Labels::from(signs);
+        self.event.heading(labels, if signs.is_about_document { Reach::List } else { reach });
+        if labels.holds(Labels::default()) {
+            let line = self.event.report.at(cursor.number);
+            self.event.report.note(
+                Note::Restriction,
+                line,
+                "may be a restriction, so the values wait for review",
+                cursor.line,
+            );
+        }
+        self.record(cursor, outcome, labels);
+    }
+
+    fn record(&mut self, cursor: Cursor<'_>, outcome: LineOutcome, labels: Labels) {
+        let report = &mut self.event.report;
+        let line = report.at(cursor.number);
+        report.line(line, outcome, labels);
+        if outcome == LineOutcome::NotUnderstood {
+            report.note(Note::NotUnderstood, line, "is not understood and not shared", cursor.line);
+        }
+    }
+}
+
+pub(super) fn too_many_lines() -> IntakeError {
+    IntakeError::new(format!("it has more than {LINES_MAX} lines or rows"), "publish it in parts")
+}

@@ -1,0 +1,169 @@
+//! Splits the lines of a table into cells.
+//!
+//! The `csv` crate accepts any quotation mark silently, and reads none after `, `. Both would move cells to other columns.
+
+use super::cell::is_values;
+use crate::intake::IntakeError;
+
+/// Cells of one row. What follows them stays in the last one.
+pub(super) const COLUMNS_MAX: usize = 256;
+/// Lines of one row of an AsciiDoc table.
+const ROW_LINES_MAX: usize = 64;
+
+/// What stands between the cells of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Separator {
+    /// CSV.
+    Character(char),
+    /// Markdown and AsciiDoc: a bar before each cell.
+    Bars,
+    /// Columns that are aligned with two or more spaces.
+    Spaces,
+}
+
+pub(super) const SEPARATORS: [Separator; 6] = [
+    Separator::Bars,
+    Separator::Character('\t'),
+    Separator::Character(';'),
+    Separator::Character(','),
+    Separator::Character('|'),
+    Separator::Spaces,
+];
+
+/// A row.
+pub(super) struct Record {
+    pub(super) cells: Vec<String>,
+    pub(super) lines: usize,
+}
+
+/// A line of dashes, a code fence and the like.
+pub(super) fn is_decoration(line: &str) -> bool {
+    let line = line.trim();
+    line.chars().all(|c| c.is_whitespace() || "-=_+|:*~#─┼├┤┌┐└┘┬┴".contains(c))
+        || line.strip_prefix("```").is_some_and(|language| language.chars().all(char::is_alphanumeric))
+}
+
+impl Separator {
+    pub(super) fn divides(self, line: &str) -> bool {
+        let has_bars = line.trim_start().starts_with(['|', '│']) && !line.starts_with("||");
+        match self {
+            Self::Bars => has_bars,
+            Self::Character(separator) => !has_bars && line.contains(separator),
+            Self::Spaces => !has_bars && line.trim().contains("  "),
+        }
+    }
+
+    /// The cells of one line, or none if it has an open quotation mark.
+    pub(super) fn split(self, line: &str) -> Vec<String> {
+        let owned = |cell: &str| cell.trim().to_owned();
+        match self {
+            Self::Character(separator) => quoted(&[line], separator).map(|record| record.cells).unwrap_or_default(),
+            Self::Bars => {
+                let line = line.trim().replace("\\|", "¦");
+                let inner = line.strip_prefix(['|', '│']).unwrap_or(&line);
+                let inner = inner.strip_suffix(['|', '│']).unwrap_or(inner);
+                inner.splitn(COLUMNS_MAX, ['|', '│']).map(owned).collect()
+            }
+            Self::Spaces => {
+                let mut cells = line.split("  ").filter(|cell| !cell.trim().is_empty()).map(owned);
+                let mut first: Vec<String> = cells.by_ref().take(COLUMNS_MAX - 1).collect();
+                first.extend(Some(cells.collect::<Vec<_>>().join(" ")).filter(|rest| !rest.is_empty()));
+                first
+            }
+        }
+    }
+
+    /// The row that begins at the first of these lines, which has this number, in a table of this width.
+    ///
+    /// # Errors
+    /// A quotation mark that makes other rows part of a cell.
+    pub(super) fn record(self, lines: &[&str], number: usize, width: usize) -> Result<Record, IntakeError> {
+        let stray = |fault: &str| {
+            IntakeError::new(format!("invalid CSV: the quotation mark in line {number} {fault}"), "close or remove it")
+        };
+        match self {
+            Self::Character(separator) => match quoted(lines, separator) {
+                Err(Fault::Unclosed) => Err(stray("is never closed")),
+                Ok(record) if !swallows_rows(lines.get(..record.lines).unwrap_or_default(), separator, width) => {
+                    Ok(record)
+                }
+                _ => Err(stray("makes the rows below it part of a cell")),
+            },
+            Self::Bars => Ok(continued(lines, width)),
+            Self::Spaces => Ok(Record { cells: self.split(lines.first().unwrap_or(&"")), lines: 1 }),
+        }
+    }
+}
+
+enum Fault {
+    Unclosed,
+    /// A cell of several lines is closed in the middle of another one.
+    ClosedInsideCell,
+}
+
+/// RFC 4180, with spaces around cells, and quotation marks inside a cell of one line.
+fn quoted(lines: &[&str], separator: char) -> Result<Record, Fault> {
+    let is_padding = |c: char| c.is_whitespace() && c != separator;
+    let mut record = Record { cells: Vec::new(), lines: 1 };
+    let mut rest = *lines.first().unwrap_or(&"");
+    loop {
+        let (mut cell, first_line) = (String::new(), record.lines);
+        let is_last = record.cells.len() + 1 == COLUMNS_MAX;
+        if let Some(mut inside) = rest.trim_start_matches(is_padding).strip_prefix('"').filter(|_| !is_last) {
+            rest = loop {
+                let Some((text, after)) = inside.split_once('"') else {
+                    cell.extend([inside, "\n"]);
+                    inside = lines.get(record.lines).ok_or(Fault::Unclosed)?;
+                    record.lines += 1;
+                    continue;
+                };
+                cell.push_str(text);
+                let Some(after) = after.strip_prefix('"') else { break after };
+                cell.push('"');
+                inside = after;
+            };
+        }
+        let (text, after) = rest.split_once(separator).filter(|_| !is_last).map_or((rest, None), |(a, b)| (a, Some(b)));
+        if record.lines > first_line && !text.trim().is_empty() {
+            return Err(Fault::ClosedInsideCell);
+        }
+        cell.push_str(text);
+        record.cells.push(cell.trim().to_owned());
+        match after {
+            Some(after) => rest = after,
+            None => return Ok(record),
+        }
+    }
+}
+
+/// Whether the lines of one row look like rows themselves: two stray quotation marks make valid CSV.
+fn swallows_rows(lines: &[&str], separator: char, width: usize) -> bool {
+    let [first, middle @ .., last] = lines else { return false };
+    let is_row = |line: &str, cells: usize| {
+        line.split(separator).count() >= cells.max(2)
+            && line.split(separator).take(COLUMNS_MAX).any(|cell| is_values(cell.trim()))
+    };
+    middle.iter().any(|line| is_row(line, width.saturating_sub(1))) || is_row(first, width) && is_row(last, width)
+}
+
+/// AsciiDoc lets a row, and a cell, go on in the next lines.
+fn continued(lines: &[&str], width: usize) -> Record {
+    let first = lines.first().unwrap_or(&"").trim();
+    let single = Record { cells: Separator::Bars.split(first), lines: 1 };
+    if single.cells.len() >= width || first.ends_with(['|', '│']) {
+        return single;
+    }
+    let mut text = first.to_owned();
+    for (count, line) in (2..).zip(lines.iter().skip(1).take(ROW_LINES_MAX).map(|line| line.trim())) {
+        if line.starts_with("|=") || line.starts_with(['=', '#']) {
+            break;
+        }
+        text.extend([" ", line.trim_end_matches(" +")]);
+        match text.matches('|').count() {
+            cells if cells == width => return Record { cells: Separator::Bars.split(&text), lines: count },
+            cells if cells > width => break,
+            _ => {}
+        }
+    }
+    single
+}

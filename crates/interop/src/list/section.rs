@@ -1,0 +1,103 @@
+//! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
+
+use super::hint::{self, Hint, has_any, words};
+use super::line::{is_comment, key_and_value, without_bullet};
+use crate::signs;
+
+/// Words of a heading that has neither markup nor a colon.
+const TITLE_WORDS_MAX: usize = 8;
+/// A sentence with one of these announces the link below it.
+const REPORT_WORDS: &str = "analysis article available blog blogpost details paper post report whitepaper";
+
+#[derive(Default)]
+pub(super) struct Section {
+    hint: Hint,
+    pub(super) is_benign: bool,
+    victims: Option<Victims>,
+    /// Whether anything but headings stands below the last heading.
+    has_content: bool,
+    /// Whether the last line is a sentence that a link completes.
+    expects_link: bool,
+}
+
+/// A heading that names victims.
+struct Victims {
+    /// Its depth in Markdown or AsciiDoc.
+    depth: usize,
+    /// Whether it has subheadings, such as `IP addresses:`, which then do not end it. Unknown until the next line.
+    has_subheadings: Option<bool>,
+}
+
+/// The number of `#` or `=` before a heading.
+pub(super) fn depth(line: &str) -> usize {
+    line.len() - line.trim_start_matches(['#', '=']).len()
+}
+
+/// Whether a line without values is a heading.
+pub(super) fn is_title(line: &str) -> bool {
+    let is_short = line.split_whitespace().nth(TITLE_WORDS_MAX).is_none();
+    let is_statement = key_and_value(line).is_some_and(|(key, value)| !key.is_empty() && !value.is_empty());
+    line.trim_end_matches('*').ends_with(':')
+        || depth(line) > 1
+        || is_short && (is_comment(line) || without_bullet(line).len() == line.len() && !is_statement)
+}
+
+impl Section {
+    pub(super) const fn hint(&self) -> Hint {
+        if self.expects_link { Hint::Reference } else { self.hint }
+    }
+
+    pub(super) const fn is_of_victims(&self) -> bool {
+        self.victims.is_some()
+    }
+
+    /// Takes in a heading, and says whether it understood a word of it.
+    pub(super) fn title(&mut self, line: &str) -> bool {
+        let (words, depth) = (words(line), depth(line));
+        let topic = Hint::topic(&words);
+        // `MD5` below `JA3` or `Benign files` only adds to that heading.
+        let is_subheading = !self.has_content || Hint::named(&words) == Some(Hint::Digest) && words.len() == 1;
+        let keeps_hint = match topic {
+            None | Some(Hint::Any) => !self.has_content && self.hint != Hint::Reference,
+            Some(Hint::Digest) => !self.has_content && matches!(self.hint, Hint::Certificate | Hint::Type(_)),
+            Some(_) => false,
+        };
+        if !keeps_hint {
+            self.hint = topic.unwrap_or_default();
+        }
+        let is_hostile = hint::is_hostile(&words);
+        self.is_benign = hint::is_benign(&words) || self.is_benign && is_subheading && !is_hostile;
+        if let Some(victims) = &mut self.victims {
+            let has_subheadings = *victims.has_subheadings.get_or_insert(true);
+            let is_peer = depth > 1 && depth <= victims.depth;
+            if is_hostile || is_peer || topic.is_some() && !has_subheadings && depth <= victims.depth {
+                self.victims = None;
+            }
+        }
+        let names_victims = signs::names_victim(line);
+        if names_victims {
+            self.victims = Some(Victims { depth, has_subheadings: None });
+        }
+        self.expects_link = topic.is_none() && line.ends_with(':') && has_any(&words, REPORT_WORDS);
+        self.has_content = false;
+        topic.is_some() || names_victims || self.is_benign
+    }
+
+    /// Takes in a line such as `Victim: Example Ltd`, below which that victim's hosts may follow.
+    pub(super) fn victim(&mut self) {
+        self.victims.get_or_insert(Victims { depth: 0, has_subheadings: Some(false) });
+    }
+
+    /// Takes in a sentence.
+    pub(super) fn prose(&mut self, line: &str) {
+        self.content();
+        let words = words(line);
+        self.expects_link = has_any(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::is_hostile(&words);
+    }
+
+    /// Takes in a line with values.
+    pub(super) fn content(&mut self) {
+        (self.has_content, self.expects_link) = (true, false);
+        self.victims.iter_mut().for_each(|victims| _ = victims.has_subheadings.get_or_insert(false));
+    }
+}

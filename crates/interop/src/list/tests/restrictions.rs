@@ -1,0 +1,133 @@
+//! Nothing restricted leaves: labels, victims, and what the reader does not know.
+
+use super::*;
+
+#[test]
+fn a_stray_quotation_mark_is_refused_with_its_line() {
+    const SWALLOWS: &str = "invalid CSV: the quotation mark in line 2 makes the rows below it part of a cell";
+    check(&[
+        ("Indicator,Note,TLP\na.example,\"opens,GREEN\nb.example,secret,RED\nc.example,3\" pipe,GREEN\n", SWALLOWS),
+        // Valid CSV, by accident.
+        ("Indicator,Note,TLP\na.example,\"opens,GREEN\nb.example,secret,RED\nc.example,pipe 3\",GREEN\n", SWALLOWS),
+        ("Indicator;TLP;Note\na.example;GREEN;\"opens\nb.example;RED;closes\"\n", SWALLOWS),
+        (
+            "value,note\na.example,3\" pipe\nb.example,\"so-called\" C2\n",
+            "domain a.example (3\" pipe); domain b.example (so-called C2)",
+        ),
+        (
+            "value,note\n\"a.example\nb.example\",\"one,\ntwo\"\n",
+            "domain a.example (one,\ntwo); domain b.example (one,\ntwo)",
+        ),
+    ]);
+}
+
+#[test]
+fn a_label_restricts_all_that_it_could_govern() {
+    check(&[
+        ("a.example\n\nTLP:RED\nsoc@team.example\n", "tlp:red; domain a.example; ~email-src soc@team.example"),
+        ("TLP:GREEN\na.example\n\nTLP:RED\nwww.team.example\n", "tlp:red; domain a.example; hostname www.team.example"),
+        ("a.example\n# TLP:RED\nb.example\n", "tlp:red; domain a.example; domain b.example"),
+        ("a.example\n\nHosts (TLP:RED):\nb.example\n", "domain a.example; domain b.example tlp:red"),
+        // A wide label is not extended upwards.
+        ("a.example\n# TLP:CLEAR\nb.example\n", "domain a.example; domain b.example tlp:clear"),
+        (
+            "TLP:GREEN\n\nDomain: a.example\n\nDomain: b.example\nTLP: RED\n\nDomain: c.example\n",
+            "tlp:green; domain a.example; domain b.example tlp:red; domain c.example tlp:red",
+        ),
+        ("TLP:GREEN\na.example\nThis list is TLP:RED\nb.example\n", "tlp:red; domain a.example; domain b.example"),
+        ("| Domain |\n|---|\n| a.example |\n\n*TLP:AMBER*\n", "tlp:amber; domain a.example"),
+        ("a.example\nb.example\n\nNicht weitergeben!\n", "tlp:unreadable; domain a.example; domain b.example"),
+        ("value,note\na.example,x\nDo not share,\n", "tlp:unreadable; domain a.example (x)"),
+        ("# Found by our red team\na.example\n", "domain a.example"),
+    ]);
+}
+
+#[test]
+fn a_file_name_restricts_although_it_is_not_the_title() {
+    let about = About { title: Some("Wave"), file_name: Some("wave_TLP_RED.txt"), format: None };
+    let event = Formats::default().import(b"a.example\n".to_vec(), about, 1 << 20).unwrap().document;
+    assert!(String::from_utf8(event).unwrap().contains(r#""Tag":[{"name":"tlp:red"}]"#));
+}
+
+#[test]
+fn labels_are_read_in_any_column_and_language() {
+    check(&[
+        (
+            "a.example\nb.example (RED)\nc.example [RED]\n",
+            "domain a.example; domain b.example tlp:red (RED); domain c.example tlp:red ([RED])",
+        ),
+        (
+            "Indikator;TLP-Stufe\na.example;GRÜN\nb.example;ROT\n",
+            "tlp:green; domain a.example; domain b.example tlp:red",
+        ),
+        ("Indicateur;Niveau TLP\na.example;\nb.example;rouge\n", "domain a.example; domain b.example tlp:red"),
+        (
+            "indicator,Sharing\na.example,Green\nb.example,Amber (members only)\nc.example,Red - named recipients\n",
+            "domain a.example cresset:at-least=\"tlp:green\"; domain b.example tlp:amber; domain c.example tlp:red",
+        ),
+        (
+            "type,value,to_ids,attribute_tag,event_distribution\ndomain,a.example,1,,3\ndomain,b.example,1,\"tlp:red,osint\",3\n\
+             domain,c.example,1,,0\ndomain,d.example,0,,4\n",
+            "domain a.example; domain b.example tlp:red; domain c.example distribution=0; ~domain d.example distribution=0",
+        ),
+        ("value,Ticket\na.example,1\nb.example,do not share\n", "domain a.example; domain b.example tlp:unreadable"),
+    ]);
+}
+
+#[test]
+fn victims_stay_national() {
+    check(&[
+        ("Victim IP,Attacker IP\n198.51.100.1,203.0.113.1\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
+        ("Victim IP    Attacker IP\n198.51.100.1  203.0.113.1\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
+        (
+            "time,src_ip,dst_ip\n2026-12-01,203.0.113.1,198.51.100.1\n",
+            "ip-src 203.0.113.1; ~target-machine 198.51.100.1",
+        ),
+        ("dst_ip,dst_port\n203.0.113.1,443\n", "ip-dst 203.0.113.1"),
+        (
+            "timestamp,ip,port,hostname,asn,geo\n2026-12-01 00:00:01,198.51.100.1,3389,rdp.a.example,64500,AT\n",
+            "~target-machine 198.51.100.1; ~target-machine rdp.a.example",
+        ),
+        (
+            "Adresse,Betroffener,Bearbeiter\n203.0.113.1,Klinikum Nord,Frau Muster\n",
+            "ip-dst 203.0.113.1; ~target-org Klinikum Nord",
+        ),
+        ("value,role\n203.0.113.1,C2\n198.51.100.1,victim\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
+        ("Victim: 198.51.100.1\nC2: 203.0.113.1\n", "~target-machine 198.51.100.1; ip-dst 203.0.113.1"),
+        (
+            "Victims:\nIP addresses:\n198.51.100.1\nDomains:\na.example\nC2 servers:\n203.0.113.1\n",
+            "~target-machine 198.51.100.1; ~target-machine a.example; ip-dst 203.0.113.1",
+        ),
+        (
+            "C2 servers:\n203.0.113.1\nVictims (do not share):\n198.51.100.1\n",
+            "ip-dst 203.0.113.1; ~target-machine 198.51.100.1 tlp:unreadable",
+        ),
+        ("sender,recipient\nx@a.example,y@b.example\n", "email-src x@a.example; ~target-email y@b.example"),
+    ]);
+}
+
+#[test]
+fn what_is_not_known_stays_at_home() {
+    check(&[
+        ("Attacker IP,Branch IP,Handler\n203.0.113.1,198.51.100.1,Frau Muster\n", "ip-dst 203.0.113.1"),
+        (
+            "203.0.113.1,Klinikum Nord,198.51.100.1\n203.0.113.2,Stadtwerke,198.51.100.2\n",
+            "ip-dst 203.0.113.1; ip-dst 203.0.113.2",
+        ),
+        ("IP: 203.0.113.1\nOur gateway: 198.51.100.1\nContact: me@team.example\n", "ip-dst 203.0.113.1"),
+        // The unquoted comma moves half of the owner into the comment's column.
+        ("value,owner,comment\na.example,Muster, Erika,C2\n", "domain a.example"),
+    ]);
+}
+
+#[test]
+fn a_choice_of_column_overrides_no_sign() {
+    let list = b"Indicator,TLP,Victim,distribution\na.example,RED,,0\n";
+    let attributes = import(list, &["TLP=ignore", "distribution=ignore"]).unwrap().attributes;
+    assert_eq!(attributes, ["domain a.example distribution=0"]);
+    assert_eq!(import(list, &["TLP=comment"]).unwrap().tags, "tlp:red");
+    assert_eq!(import(list, &["TLP=ignore"]).unwrap().tags, "tlp:red");
+    for choice in ["Victim=indicator", "3=comment"] {
+        assert!(import(list, &[choice]).unwrap_err().cause.contains("names victims"), "{choice}");
+    }
+}
