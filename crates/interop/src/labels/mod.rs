@@ -7,7 +7,6 @@
 mod conditions;
 mod document;
 mod label;
-mod prose;
 mod stated;
 mod written;
 
@@ -16,7 +15,6 @@ use cresset_protocol::object::marking::Marking;
 pub(crate) use conditions::condition_tags;
 pub use document::read_labels;
 pub(crate) use label::{Label, is_invisible, look_alike, without_case_and_spaces};
-pub(crate) use prose::{labels_in, tlp_label};
 pub(crate) use stated::{Reading, Stated, is_restriction, printable};
 pub use written::{Part, Written};
 pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};
