@@ -12,6 +12,7 @@ use crate::format::Warning;
 use crate::iep;
 use crate::json::Value;
 use crate::labels::{Label, Reading, Stated, printable};
+use crate::signs::{self, Signs};
 
 const IEP_2_EXTENSION: &str = "extension-definition--762e2e97-ee51-43e5-a9ea-165fbb862c4a";
 const PAP_EXTENSION: &str = "extension-definition--f8d78575-edfd-406e-8e84-6162a8450f5b";
@@ -92,6 +93,8 @@ fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated
     let named = Label::of_text(&name);
     if matches!(named, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
         reading.label(named, &name);
+    } else if definition.get("definition").is_some() && asks(signs::in_text(&name)) {
+        reading.label(Label::Held(HeldReason::UnknownLabel), &name);
     }
     match definition.get(OPENCTI_LABEL).map(Value::text) {
         Some(Some(label)) => reading.text(&label),
@@ -125,10 +128,35 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Re
         ("tlp", Some(colour)) => reading.label(Label::of_colour(without_scheme(&colour, "tlp:")), &colour),
         ("pap", Some(colour)) => read_pap(&colour, reading),
         ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
-        ("statement", Some(text)) => reading.text(&text),
+        ("statement", Some(text)) => read_statement(&text, reading),
         _ => return false,
     }
     true
+}
+
+/// A label, or terms of use whose signs of restriction count.
+fn read_statement(text: &str, reading: &mut Reading<'_>) {
+    /// A label has fewer words, however it is mistyped.
+    const SENTENCE_WORDS_MIN: usize = 4;
+    let (signs, is_sentence) = (signs::in_text(text), text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some());
+    let is_prose = match Label::of_tag(text) {
+        Label::Other => !text.starts_with("cresset:"),
+        Label::Held(_) => is_sentence && signs.tlp.is_some(),
+        _ => false,
+    };
+    if !is_prose {
+        return reading.text(text);
+    }
+    let mut terms = Stated { floor: signs.suspected.filter(|_| !asks(signs)), ..Stated::default() };
+    terms.add_term(text);
+    reading.add(&terms);
+    let held = asks(signs).then_some(Label::Held(HeldReason::UnknownLabel));
+    signs.restrictions().into_iter().chain(held).for_each(|label| reading.label(label, text));
+}
+
+/// Whether an unclear sign may keep its objects from the community. A definition does not know their labels.
+fn asks(signs: Signs) -> bool {
+    signs.holds(Some(Tlp::Green))
 }
 
 /// Says whether it was understood.

@@ -1,15 +1,17 @@
 //! Invalid objects beside valid ones. They move from the document into its header, where they are not published and still restrict others.
 
-use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 
 use super::document::{Document, Header, token};
 use super::lattice::restriction;
-use super::stored::Outside;
+use super::stored::{Outside, OutsideObject};
 use super::survey::{Facts, Survey};
 use super::validate::{text, validate};
+use super::values::properties;
 use crate::format::Warning;
 use crate::json::{self, Kind, Value};
 use crate::labels::printable;
+use crate::signs::{self, Signs};
 
 /// The member of the header that lists them, each as its `cause` and the `object`.
 pub(super) const MEMBER: &str = "skipped";
@@ -89,15 +91,25 @@ fn first_restricting(header: &Header, valid: &str) -> Option<Option<usize>> {
     header.write(&mut native, valid);
     let value = json::parse_large(&native).ok()?;
     let document = Document::of(&value).ok()?;
-    let survey = Survey::of(&document, &Outside::of_header(&document), &[]).ok()?;
+    let outside = Outside::of_header(&document);
+    let survey = Survey::of(&document, &outside, &[]).ok()?;
     let content = survey.own().iter().filter(|facts| !facts.is_definition());
     let widest = content.map(|facts| restriction(&facts.marking)).min()?;
-    let could_restrict = |facts: &Facts<'_>| {
+    let could_restrict = |(facts, object): (&Facts<'_>, &OutsideObject<'_>)| {
+        let signs = signs_in("", &object.value);
         facts.type_name() == "marking-definition"
             || facts.marking.identifier_role > Some(IdentifierRole::Unknown)
             || facts.parts.values().chain([&facts.marking]).any(|marking| restriction(marking) > widest)
+            || signs.tlp.max(signs.suspected) > widest.max(Some(Tlp::Green))
     };
-    Some(survey.outside().iter().position(could_restrict))
+    Some(survey.outside().iter().zip(&outside.objects).position(could_restrict))
+}
+
+/// The signs in all texts of a value. The pass that reads them in published objects does not see a skipped one.
+fn signs_in(key: &str, value: &Value<'_>) -> Signs {
+    let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
+    let members = value.members().map(|member| signs_in(key, &member));
+    properties(Some(value)).map(|(key, value)| signs_in(key, value)).chain(members).fold(own, Signs::and)
 }
 
 /// The invalid objects in the header of a document.

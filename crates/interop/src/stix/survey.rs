@@ -23,7 +23,8 @@ use super::versions::Versions;
 use super::well_known::{colour_of, is_well_known};
 use crate::format::{ParseError, Warning};
 use crate::json::Value;
-use crate::labels::{Label, Stated, printable, without_case_and_spaces};
+use crate::labels::{Stated, printable, without_case_and_spaces};
+use crate::signs;
 
 /// Warnings of one document: every object can raise the same.
 const WARNINGS_MAX: usize = 20;
@@ -437,9 +438,11 @@ pub(super) fn stated_role(object: &Value<'_>) -> Option<IdentifierRole> {
     labels.iter().filter_map(|label| IdentifierRole::of_tag(&without_case_and_spaces(label))).max()
 }
 
-/// The strictest TLP that the title or the text of an object names.
+/// The strictest TLP that the title or the text of an object clearly states. The publisher's label must not be written beside it; all
+/// other signs are read after parsing.
 fn colour_in_texts(object: &Value<'_>) -> Option<Tlp> {
     let is_definition = text(object, "type").is_some_and(|name| name.ends_with("-definition"));
     let keys = ["name", "description", "abstract", "content"].into_iter().filter(|_| !is_definition);
-    keys.filter_map(|key| Label::colour_in_bytes(text(object, key)?.as_bytes())).max()
+    let has_tlp = |text: &Cow<'_, str>| text.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"tlp"));
+    keys.filter_map(|key| signs::in_text(&text(object, key).filter(has_tlp)?).tlp).max()
 }

@@ -108,6 +108,18 @@ fn definitions_of_every_kind_are_read() {
     check(statement("Copyright 2026, Example"), stated(Handling { licences, ..Handling::unlabelled() }));
 }
 
+#[test]
+fn signs_in_a_statement_count_and_a_disclaimer_is_terms_of_use() {
+    let read = |text: &str| under(json!({ "definition_type": "statement", "definition": { "statement": text } })).0;
+    for asks in ["Internal use only", "Copyright Example. Do not share.", "Nicht weitergeben"] {
+        assert!(read(asks).held.is_some(), "{asks}");
+    }
+    assert_eq!(read("Copyright Example. This document is TLP:RED.").tlp, Tlp::Red);
+    for terms in ["This document is marked TLP:CLEAR. Disclosure is not limited.", "do not notify affected parties"] {
+        assert_eq!(read(terms), stated(Handling { licences: [terms.to_owned()].into(), ..Handling::unlabelled() }));
+    }
+}
+
 /// OpenCTI's connectors write a statement without meaning, and the label beside it.
 #[test]
 fn labels_of_opencti_are_read() {

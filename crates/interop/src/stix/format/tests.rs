@@ -275,7 +275,9 @@ fn an_invalid_object_is_skipped_and_named_unless_it_could_restrict_others() {
     definition["definition_type"] = "tlp".into();
     let mut without_id = broken(RED);
     without_id["id"] = "report-2".into();
-    for restricting in [broken(RED), broken(AMBER), without_id, definition] {
+    let mut signed = broken(GREEN);
+    signed["description"] = "This document is TLP:RED.".into();
+    for restricting in [signed, broken(RED), broken(AMBER), without_id, definition] {
         let error = normalised(file(restricting).as_bytes()).unwrap_err().to_string();
         assert!(error.ends_with("could restrict other objects (line 2, column 1)"), "{error}");
     }
@@ -307,7 +309,7 @@ fn targets_are_victims_and_a_reviewer_says_whose_a_mailbox_is() {
 
 #[test]
 fn a_label_goes_to_the_objects_that_have_none_and_are_not_said_to_be_stricter() {
-    let named = object("tool", 5, None, json!({ "name": "a", "description": "This is TLP:AMBER." }));
+    let named = object("tool", 5, None, json!({ "name": "a", "description": "[TLP:AMBER] Loader" }));
     let document = bundle(&[tool(1, None), tool(2, RED), tool(3, None), report(4, AMBER, &[id("tool", 3)]), named]);
     let native = normalised(document.to_string().as_bytes()).unwrap().document;
     assert_eq!(StixFormat.summarise(&native).unwrap()[0].label, StatedLabel::Absent);
