@@ -12,7 +12,7 @@ fuzz_target!(|data: &[u8]| {
     assert!(whole.label <= whole.tlp);
     assert_eq!(signs::by_line(&text).into_values().fold(Signs::default(), Signs::and), whole);
     let (name, value) = text.split_once('=').unwrap_or((&text, ""));
-    let _ = (signs::in_cell(&text), signs::in_field(name, value), signs::in_bytes(data));
+    let _ = (signs::in_cell(&text), signs::in_field(name, value));
 
     // The pass loses no field and widens no marking.
     let formats = Formats::default();

@@ -114,6 +114,28 @@ pub fn read(file: &[u8]) -> Extracted {
     sink.found
 }
 
+/// Reads the attachments of one object, which together decompress to no more than one file may, plus a multiple of their size.
+#[derive(Default)]
+pub(crate) struct Attachments {
+    /// Decompressed bytes beyond that multiple.
+    overdrawn: usize,
+}
+
+impl Attachments {
+    /// More than ordinary documents are compressed by.
+    const RATIO: usize = 50;
+
+    /// The text of one more file; `None` if it is cut short only because of the files before it.
+    pub(crate) fn text(&mut self, file: &[u8]) -> Option<String> {
+        self.overdrawn = self.overdrawn.saturating_sub(file.len().saturating_mul(Self::RATIO));
+        let allowed = INFLATED_BYTES_MAX - self.overdrawn;
+        let mut sink = Sink { inflated_left: allowed, ..Sink::new() };
+        read_into(&mut sink, file);
+        self.overdrawn += allowed - sink.inflated_left;
+        (sink.inflated_left > 0 || allowed == INFLATED_BYTES_MAX).then(|| sink.found.text())
+    }
+}
+
 /// All of an `.xlsx` or `.ods` file that is not a cell: headers, footers, comments, text boxes and properties. It decompresses
 /// each part within the limits, so a library that opens the file afterwards meets no decompression bomb.
 ///

@@ -99,46 +99,6 @@ impl<'t> Label<'t> {
         labels
     }
 
-    /// The strictest colour that follows the word TLP in bytes of any encoding that extends ASCII, or of UTF-16.
-    pub(crate) fn colour_in_bytes(bytes: &[u8]) -> Option<Tlp> {
-        const BEFORE: usize = 2;
-        const AFTER: usize = 80;
-        let is_start = |at: &usize| {
-            let rest = bytes.get(*at..).unwrap_or_default();
-            [&b"tlp"[..], b"t\0l\0p"]
-                .iter()
-                .any(|word| rest.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word)))
-        };
-        let colour = |at: usize| {
-            let around = bytes.iter().skip(at.saturating_sub(BEFORE)).take(AFTER).filter(|byte| **byte != 0);
-            Self::colour_in_prose(
-                &around.map(|byte| if byte.is_ascii() { char::from(*byte) } else { ' ' }).collect::<String>(),
-            )
-        };
-        let letters = bytes.iter().enumerate().filter(|(_, byte)| byte.eq_ignore_ascii_case(&b't'));
-        letters.map(|(at, _)| at).filter(is_start).filter_map(colour).max()
-    }
-
-    /// The strictest colour that follows the word TLP in running text. "OTLP exporter of Red Hat" names none.
-    pub(crate) fn colour_in_prose(text: &str) -> Option<Tlp> {
-        const FILLERS: [&str; 8] = ["2", "0", "v2", "is", "level", "label", "marking", "classification"];
-        let words = text.split(|c: char| !c.is_alphanumeric() && (c.is_whitespace() || !is_invisible(c)));
-        let mut words = words.filter(|word| !word.is_empty()).map(skeleton).peekable();
-        let (mut strictest, mut follows_tlp, mut previous) = (None, false, String::new());
-        while let Some(word) = words.next() {
-            let colour = match word.strip_prefix("tlp").or_else(|| follows_tlp.then_some(word.as_str())) {
-                Some("amber") if words.peek().is_some_and(|next| next == "strict") => Some(Tlp::AmberStrict),
-                colour => colour.and_then(tlp),
-            };
-            strictest = strictest.max(colour);
-            follows_tlp =
-                matches!((previous.as_str(), word.as_str()), (_, "tlp" | "tlpv2" | "tlp2") | ("light", "protocol"))
-                    || follows_tlp && FILLERS.contains(&word.as_str());
-            previous = word;
-        }
-        strictest
-    }
-
     fn of_odd_name(name: &str) -> Self {
         let skeleton = skeleton(name);
         if claims(&skeleton, "tlp") || names_a_colour_at_once(name) {
@@ -298,18 +258,6 @@ mod tests {
         check("TIP: contact your vendor", Label::Other);
         check("For members only (TLP: AMBER)", Label::Held(HeldReason::UnknownLabel));
         check("Copyright 2026, Example. See https://www.first.org/tlp/ for terms.", Label::Other);
-    }
-
-    #[test]
-    fn a_colour_in_prose_follows_the_word_tlp() {
-        let check = |text, expected| assert_eq!(Label::colour_in_prose(text), expected, "{text:?}");
-        for red in ["[TLP:RED] x", "tlp red", "TLPRED", "TLP 2.0: R\u{415}\u{200b}D", "Traffic Light Protocol: red"] {
-            check(red, Some(Tlp::Red));
-        }
-        check("TLP:GREEN, but this is TLP:AMBER+STRICT", Some(Tlp::AmberStrict));
-        for none in ["OTLP reduces load on Red Hat", "tlp 1.6 for Red Hat", "https://www.first.org/tlp/"] {
-            check(none, None);
-        }
     }
 
     #[test]

@@ -9,9 +9,10 @@ use data_encoding::BASE64_MIME;
 
 use super::Signs;
 use super::names::{FieldKind, field_kind, of_flag, of_value};
-use super::text::{in_bytes, in_text, is_only_signs};
+use super::text::{in_text, is_only_signs};
 use super::vocabulary::{Cue, is};
 use super::words::fold;
+use crate::extract::Attachments;
 use crate::fields;
 use crate::format::Format;
 use crate::json::is_derived;
@@ -53,11 +54,12 @@ pub(super) struct Reader<'f> {
     format: &'f dyn Format,
     schema: &'f dyn Schema,
     keys: HashMap<String, Key>,
+    attachments: Attachments,
 }
 
 impl<'f> Reader<'f> {
     pub(super) fn new(format: &'f dyn Format) -> Self {
-        Self { format, schema: format.schema(), keys: HashMap::new() }
+        Self { format, schema: format.schema(), keys: HashMap::new(), attachments: Attachments::default() }
     }
 
     /// The findings in a unit, and the positions of its fields whose keys name a victim.
@@ -145,11 +147,11 @@ impl<'f> Reader<'f> {
     }
 
     /// The signs in what a field holds, beyond those that the marking of its unit has already.
-    fn of_content(&self, unit: &Unit, roles: FieldRoles, value: &str, mut signs: Signs) -> Signs {
+    fn of_content(&mut self, unit: &Unit, roles: FieldRoles, value: &str, mut signs: Signs) -> Signs {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
         {
-            signs = in_bytes(&file);
+            signs = self.attachments.text(&file).map_or(Signs::suspecting(Tlp::Red), |text| in_text(&text));
         }
         // Attackers, too, call their files and mails confidential.
         let is_file = || self.schema.value_type(unit).is_some_and(|it| it.kind == ValueKind::FileName);

@@ -218,14 +218,6 @@ fn a_colour_alone_restricts_a_cell() {
     );
 }
 
-#[test]
-fn text_is_found_between_binary_data() {
-    let wide: Vec<u8> = "a TLP:RED".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for bytes in [&b"\x00\xff\x01abc\x00TLP:RED\x00\x9f"[..], &wide, b"TLP:R\xd6D"] {
-        assert_eq!(in_bytes(bytes).tlp, Some(Tlp::Red), "{bytes:?}");
-    }
-}
-
 proptest! {
     #[test]
     fn any_text_is_read_and_lines_agree_with_the_whole(
@@ -233,6 +225,6 @@ proptest! {
     ) {
         let text = parts.concat();
         prop_assert_eq!(by_line(&text).into_values().fold(Signs::default(), Signs::and), in_text(&text));
-        let _ = (in_cell(&text), in_field(&text, &text), in_bytes(text.as_bytes()));
+        let _ = (in_cell(&text), in_field(&text, &text));
     }
 }

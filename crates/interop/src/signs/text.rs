@@ -1,4 +1,4 @@
-//! One scan through a text, a cell, a field or raw bytes.
+//! One scan through a text, a cell or a field.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -68,30 +68,6 @@ pub(crate) fn is_only_signs(text: &str) -> bool {
         };
     }
     at > 0
-}
-
-/// The signs in the text between the binary parts of a file, in UTF-8, Latin-1 or UTF-16.
-pub fn in_bytes(bytes: &[u8]) -> Signs {
-    const RUN_BYTES_MIN: usize = "TLP".len() + 1;
-    let is_zero = |at: Option<usize>| at.and_then(|at| bytes.get(at)) == Some(&0);
-    let is_padding = |at: usize| is_zero(Some(at)) && (is_zero(at.checked_sub(2)) || is_zero(Some(at + 2)));
-    let narrow: Vec<u8> = (0..).zip(bytes).filter(|(at, _)| !is_padding(*at)).map(|(_, byte)| *byte).collect();
-    let (mut text, mut run) = (String::new(), 0);
-    for chunk in narrow.utf8_chunks() {
-        let latin = chunk.invalid().iter().map(|byte| (char::from(*byte), false));
-        for (c, is_valid) in chunk.valid().chars().map(|c| (c, true)).chain(latin) {
-            let is_accented = || c.is_alphabetic() && text.ends_with(|last: char| last.is_ascii_alphabetic());
-            if is_valid && (!c.is_control() || c.is_ascii_whitespace()) || !is_valid && is_accented() {
-                text.push(c);
-            } else if text.len() - run < RUN_BYTES_MIN {
-                text.truncate(run);
-            } else {
-                text.push('\n');
-                run = text.len();
-            }
-        }
-    }
-    in_text(&text)
 }
 
 /// Signs that belong to a legend, if the text turns out to define enough colours.
