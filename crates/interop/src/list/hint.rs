@@ -79,7 +79,7 @@ const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist 
 const DECEPTIVE: &str = "not no non fake impersonating impersonates mimics mimicking masquerading masquerades posing \
                          disguised spoofing spoofed nicht";
 /// Terms of several words, which [`words`] joins.
-const COMPOUNDS: [&str; 19] = [
+const COMPOUNDS: [&str; 20] = [
     "sha 1",
     "sha 224",
     "sha 256",
