@@ -167,7 +167,7 @@ mod tests {
     fn copy(from: &Path, to: &Path) {
         drop(std::fs::remove_dir_all(to));
         std::fs::create_dir(to).unwrap();
-        for file in cresset_test_support::files_under(from) {
+        for file in std::fs::read_dir(from).unwrap().map(|entry| entry.unwrap().path()) {
             std::fs::copy(&file, to.join(file.file_name().unwrap())).unwrap();
         }
     }
