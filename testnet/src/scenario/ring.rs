@@ -229,7 +229,7 @@ fn picture(network: &Network<'_>, servers: &Servers) -> Result<Picture> {
     let is_routine = |call: &str| [UNCHANGED, "/events/filterEventIdsForPush 200"].contains(&call);
     let calls = servers.all.iter().map(|misp| {
         let calls = misp.calls().into_iter();
-        calls.filter(|((caller, call), _)| !is_poll(call) && !(*caller == "neighbour" && is_routine(call))).collect()
+        calls.filter(|((caller, call), _)| !(is_poll(call) || *caller == "neighbour" && is_routine(call))).collect()
     });
     let published =
         |hub: Hub<'_>| Ok(hub.leaves(&hub.site.country)?.iter().filter(|leaf| leaf.kind == "PUBLISH").count());
