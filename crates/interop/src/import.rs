@@ -3,7 +3,7 @@
 use crate::extract;
 use crate::files::{FileKind, intended_kind};
 use crate::format::Format;
-use crate::intake::{IntakeError, decode};
+use crate::intake::{IntakeError, Sample, decode};
 use crate::list::{self, ColumnChoice, Layout, List};
 use crate::misp::{self, MispFormat};
 use crate::registry::Formats;
@@ -114,6 +114,7 @@ impl Formats {
             None => {
                 refuse_known_binaries(&file)?;
                 let text = decode(file, bytes_max)?;
+                self.refuse_prefixed_json(&text)?;
                 // A vendor's README can quote rules beside its indicators.
                 match self.recognise(&text).filter(|_| !is_markdown(&text)) {
                     // It is wrapped already.
@@ -156,6 +157,22 @@ impl Formats {
         let cause =
             format!("unknown format `{}`: expected one of {}", name.escape_debug(), self.import_names().join(", "));
         IntakeError::new(cause, "leave out `--format`, and the file is recognised by its content")
+    }
+
+    /// A JSON document behind a comment or in a code fence. Read as a list, it would lose its markings.
+    fn refuse_prefixed_json(&self, text: &[u8]) -> Result<(), IntakeError> {
+        const LINES_MAX: usize = 10;
+        let lines = text.split_inclusive(|byte| *byte == b'\n').take(LINES_MAX);
+        let before = lines.take_while(|line| !matches!(line.trim_ascii_start().first(), Some(b'{' | b'[')));
+        let (prefix, rest) = text.split_at(before.map(<[u8]>::len).sum());
+        let is_prefixed = !prefix.trim_ascii().is_empty() && Sample::of(rest).object().is_some();
+        match is_prefixed.then(|| self.recognise(rest)).flatten() {
+            Some(format) => {
+                let cause = format!("other text stands before a JSON document of the format `{}`", format.name());
+                Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
+            }
+            None => Ok(()),
+        }
     }
 
     /// JSON or XML that no format recognises. MISP's intake names the fault, unless it is valid JSON of a foreign shape.

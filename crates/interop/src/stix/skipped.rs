@@ -1,12 +1,15 @@
 //! Invalid objects beside valid ones. They move from the document into its header, where they are not published and still restrict others.
 
-use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use std::collections::BTreeMap;
 
-use super::document::{Document, Header, token};
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use jiff::Timestamp;
+
+use super::document::{Document, Edited, Header, token};
 use super::lattice::restriction;
 use super::stored::{Outside, OutsideObject};
 use super::survey::{Facts, Survey};
-use super::validate::{text, validate};
+use super::validate::{Invalid, TIMES, text, time, validate};
 use super::values::properties;
 use crate::format::Warning;
 use crate::json::{self, Kind, Value};
@@ -44,16 +47,22 @@ impl<'f> Lines<'f> {
 /// The offset of an object that refuses its file, and why.
 type Refusal = (usize, String);
 
-/// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid.
+/// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
+/// how its times are written is repaired.
 pub(super) fn set_aside(
     document: &Document<'_, '_>,
     header: &mut Header,
     lines: &mut Lines<'_>,
 ) -> Result<Option<String>, Refusal> {
-    let (mut faults, mut positions, mut entries) = (Vec::<Refusal>::new(), Vec::new(), Vec::new());
+    let (mut faults, mut edits, mut entries) = (Vec::<Refusal>::new(), BTreeMap::new(), Vec::new());
     let mut has_content = false;
     for (at, object) in document.objects().enumerate() {
-        let Err(invalid) = validate(&object) else {
+        let checked = validate(&object).or_else(|invalid| {
+            let repaired = with_utc_times(&object).ok_or(invalid)?;
+            edits.insert(at, repaired);
+            Ok::<_, Invalid>(())
+        });
+        let Err(invalid) = checked else {
             has_content |= text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
             continue;
         };
@@ -68,13 +77,16 @@ pub(super) fn set_aside(
         }
         entries.push(format!(r#"{{"cause":{},"object":{}}}"#, token(&format!("{cause} (line {line})")), object.raw));
         faults.push((offset, cause));
-        positions.push(at);
+        edits.insert(at, String::new());
     }
-    let Some(first) = faults.first().cloned() else { return Ok(None) };
+    if edits.is_empty() {
+        return Ok(None);
+    }
+    let valid = document.rewritten(|at, _| edits.remove(&at), None);
+    let Some(first) = faults.first().cloned() else { return Ok(Some(valid)) };
     if !has_content {
         return Err(first);
     }
-    let valid = document.rewritten(|at, _| positions.binary_search(&at).is_ok().then(String::new), None);
     header.other = vec![(MEMBER.to_owned(), format!("[{}]", entries.join(",")))];
     match first_restricting(header, &valid).ok_or(first)?.and_then(|at| faults.into_iter().nth(at)) {
         Some((offset, cause)) => {
@@ -82,6 +94,19 @@ pub(super) fn set_aside(
         }
         None => Ok(Some(valid)),
     }
+}
+
+/// An object with its times in STIX's form, if that makes it valid. Scripts write `+00:00` or a space, which is unambiguous.
+fn with_utc_times(object: &Value<'_>) -> Option<String> {
+    let mut edited = Edited::of(object);
+    for key in TIMES.into_iter().chain(["created", "modified"]).filter(|key| time(object, key).is_none()) {
+        if let Some(instant) = text(object, key).and_then(|text| text.parse::<Timestamp>().ok()) {
+            let digits = if instant.subsec_nanosecond() % 1_000_000 == 0 { 3 } else { 9 };
+            edited.set(key, format!("\"{instant:.digits$}\""));
+        }
+    }
+    Some(edited.finish())
+        .filter(|text| json::parse_large(text.as_bytes()).is_ok_and(|object| validate(&object).is_ok()))
 }
 
 /// The first invalid object that is a marking definition, a victim, or stricter than some valid object. The detectors would not find

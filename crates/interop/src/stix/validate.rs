@@ -75,6 +75,9 @@ const ALTERNATIVES: [(&str, &[&str]); 7] = [
 /// What STIX 2.1 requires and 2.0 does not have.
 const SINCE_2_1: [(&str, &str); 2] = [("indicator", "pattern_type"), ("malware", "is_family")];
 
+/// The times of domain objects that are checked beside `created` and `modified`.
+pub(super) const TIMES: [&str; 5] = ["valid_from", "valid_until", "published", "first_observed", "last_observed"];
+
 /// Why something is not a STIX object.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -164,7 +167,7 @@ pub fn validate(object: &Value<'_>) -> Result<(), Invalid> {
 
 fn check_times(object: &Value<'_>) -> Result<(), Invalid> {
     let checked = |key| object.get(key).map(|_| time(object, key).ok_or(Invalid::Timestamp(key))).transpose();
-    for key in ["valid_from", "valid_until", "published", "first_observed", "last_observed"] {
+    for key in TIMES {
         // Custom types may use these names for something else.
         if text(object, "type").is_some_and(|type_name| look_up(&DOMAIN_TYPES, &type_name).is_some()) {
             checked(key)?;

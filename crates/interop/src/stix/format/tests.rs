@@ -284,6 +284,28 @@ fn an_invalid_object_is_skipped_and_named_unless_it_could_restrict_others() {
 }
 
 #[test]
+fn times_with_an_offset_are_written_in_utc() {
+    for written in ["2026-11-20T09:00:00+00:00", "2026-11-20T14:30:00.000+0530", "2026-11-20 09:00:00Z"] {
+        let mut sent = tool(1, GREEN);
+        (sent["created"], sent["modified"]) = (written.into(), written.into());
+        let object = parsed(&sent);
+        assert_eq!((rebuilt(&up_to(&object, Tlp::Green)), object.version.0), (tool(1, GREEN), 1_795_165_200_000));
+    }
+}
+
+#[test]
+fn a_bundle_behind_a_comment_or_in_a_code_fence_is_not_read_as_a_list() {
+    for file in [format!("// exported\n{SAMPLE}"), format!("```json\n{SAMPLE}```\n")] {
+        let formats = crate::Formats::default();
+        let error = formats.import(file.into_bytes(), crate::About::default(), usize::MAX).map(drop).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "other text stands before a JSON document of the format `stix` (line 2, column 1)"
+        );
+    }
+}
+
+#[test]
 fn targets_are_victims_and_a_reviewer_says_whose_a_mailbox_is() {
     let identity = |number, class| object("identity", number, GREEN, json!({ "name": "n", "identity_class": class }));
     let document = bundle(&[
