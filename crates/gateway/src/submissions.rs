@@ -9,7 +9,7 @@ use cresset_hub::access::{AccountId, Follower, Removal};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
 use cresset_hub::startup::Services;
 use cresset_hub::subject::{GatewayData, Item, Needle, Visit, rest_of};
 use cresset_protocol::codec;
@@ -218,9 +218,13 @@ impl SubmissionQueue {
             let hint = format!("`cresset contribution refuse {}`", number.0);
             return Err(ServiceError::usage("somebody else publishes this object already").hint(hint));
         }
+        let is_stix = self.publisher.stores_unreleased(&submission.media_type);
         let query = PublishQuery { media_type: Some(submission.media_type), ..query };
         let answer = self.publisher.publish(operator, document, query).await?;
-        if answer.hold.is_none() && answer.objects.iter().all(|object| object.release.is_none()) {
+        // STIX is stored even if no other hub gets it. It goes on waiting, so that it can be given a label or recipients.
+        let is_unreleased =
+            |object: &PublishedObject| object.release.is_none() || (is_stix && object.not_released.is_some());
+        if answer.hold.is_none() && answer.objects.iter().all(is_unreleased) {
             return Ok((answer, None));
         }
         self.record_owner(&submission.object, &submission.organisation)?;

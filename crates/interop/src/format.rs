@@ -299,6 +299,9 @@ pub enum Warning {
         /// Its id, control characters escaped.
         id: String,
     },
+    /// Objects outside the document restrict it. They are not named, because the publisher may not see them.
+    #[error("some of it is restricted by STIX objects that this hub has stored")]
+    RestrictedByStored,
     /// A granular marking of something that is not there.
     #[error("a granular marking of {place} points at nothing (`{selector}`): it counts for the whole object")]
     SelectorWithoutTarget {

@@ -44,7 +44,7 @@ pub(crate) fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Ou
 }
 
 fn text(source: &SourceStatus) -> String {
-    let PollState { url, added_after, polled, error, added, known, rejected, rejections } = &source.state;
+    let PollState { url, added_after, polled, error, added, known, rejected, rejections, .. } = &source.state;
     let every = if source.every_s == 0 { "by command".to_owned() } else { format!("every {}", span(source.every_s)) };
     let mut rows = vec![
         ("polled", format!("{}, {every}", polled.map_or_else(|| "never".to_owned(), time))),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
@@ -105,7 +106,7 @@ impl Reader<'_> {
         let mut advance = move || -> Result<Option<(String, Listed)>, StoreError> {
             loop {
                 for change in rows.by_ref().filter(|change| self.covers(&change.record)) {
-                    if let Some(VisibleChange::Stored(listed)) = self.visible_change(&change)? {
+                    if let Some(VisibleChange::Stored(listed)) = self.visible_addition(&change)? {
                         return Ok(Some((catalog.encode_cursor(change.cursor)?, listed)));
                     }
                 }
@@ -187,6 +188,20 @@ impl Reader<'_> {
             after = page.next;
         }
         Ok(None)
+    }
+
+    /// A version that only drops values stands in the place of the one that added its content, and is not reported again.
+    fn visible_addition(&self, change: &Change) -> Result<Option<VisibleChange>, StoreError> {
+        let (catalog, object) = (&self.access.catalog, change.record.object);
+        if change.kind == ChangeKind::Stored
+            && change.record.format == STIX_MEDIA_TYPE
+            && let Some(record) = catalog.current(&object.uuid)?.live()
+            && let Some(added) = Some(catalog.added_with(&record)?).filter(|added| *added < record.object.version)
+        {
+            let current = (object.version == added).then(|| Change { record, ..change.clone() });
+            return current.map_or(Ok(None), |change| self.visible_change(&change));
+        }
+        self.visible_change(change)
     }
 
     fn visible_change(&self, change: &Change) -> Result<Option<VisibleChange>, StoreError> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::{Prefetch, StoreError};
 
 use super::handle::ObjectHandle;
@@ -99,6 +99,11 @@ impl Access {
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
         let embargo_ends = embargoes.filter(|end| *end > now).min();
         Ok(Some(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends }))
+    }
+
+    /// The version with which everything in this one was first stored: [`Catalog::added_with`](crate::catalog::Catalog::added_with).
+    pub fn added_with(&self, handle: &ObjectHandle) -> Result<ObjectVersion, StoreError> {
+        handle.record.as_deref().map_or(Ok(handle.object.version), |record| self.catalog.added_with(record))
     }
 
     /// For each term, the objects of which some version may have it; `None` if there are too many to hold in memory.

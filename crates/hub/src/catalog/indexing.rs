@@ -49,7 +49,7 @@ impl Catalog {
         Ok(NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() })
     }
 
-    fn entry(
+    pub(super) fn entry(
         &self,
         record: &ObjectRecord,
         units: &Units,
@@ -60,7 +60,8 @@ impl Catalog {
             Some(summary) => (summary.to_bytes(verified), summary.title),
             None => (Vec::new(), title(schema, units)),
         };
-        let entry = CatalogEntry::new(bytes, last_modified(schema, record.object.version, units));
+        let mut entry = CatalogEntry::new(bytes, last_modified(schema, record.object.version, units));
+        self.add_links(record, units, &mut entry)?;
         let mut terms = Collector::new(self.hasher()?, schema, record, entry);
         units.iter().for_each(|unit| terms.add(&unit));
         Ok((title, terms.finish()))

@@ -2,8 +2,10 @@
 //!
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
+mod additions;
 mod follower;
 mod indexing;
+mod links;
 pub mod ownership;
 pub mod stored_view;
 mod summary;
@@ -46,6 +48,8 @@ pub struct Catalog {
     pub(crate) proven: Proven,
     changed: watch::Sender<()>,
     is_indexing: AtomicBool,
+    linked_since: links::LinkedSince,
+    additions: additions::Additions,
     objects_opened: AtomicU64,
     summaries_read: AtomicU64,
 }
@@ -75,6 +79,8 @@ impl Catalog {
             proven: Proven::default(),
             changed,
             is_indexing: AtomicBool::new(!is_indexed),
+            linked_since: links::LinkedSince::default(),
+            additions: additions::Additions::default(),
             objects_opened: AtomicU64::new(0),
             summaries_read: AtomicU64::new(0),
         }

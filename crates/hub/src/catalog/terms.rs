@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::fields::texts;
 use cresset_interop::observable::{IndexKey, Sought, mentioned_in, of_unit_in, readings, values_in};
+use cresset_interop::stix::graph::Link;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
@@ -21,6 +22,7 @@ const ELEMENT: u8 = 34;
 const TLP: u8 = 35;
 const ORIGIN: u8 = 36;
 const FORMAT: u8 = 37;
+const LINK: u8 = 38;
 
 /// Something that an object has. Letter case never matters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +67,16 @@ impl Hasher<'_> {
 
     pub(super) fn format(self, media_type: &str) -> Hashed {
         self.name(FORMAT, media_type)
+    }
+
+    pub(super) fn link(self, Link { id, relation }: Link) -> Hashed {
+        let both = [id.0.as_slice(), [relation.number()].as_slice()].concat();
+        self.0.nested(LINK, &[(id.0.as_slice(), 5), (both.as_slice(), 2)])
+    }
+
+    /// Matches every link to an id.
+    pub(super) fn any_link(self, id: &ObjectUuid) -> Hashed {
+        self.0.nested(LINK, &[(id.0.as_slice(), 5)])
     }
 
     fn distinct(self, mut keys: Vec<IndexKey>) -> Vec<Hashed> {

@@ -7,7 +7,7 @@ use cresset_policy::Overrides;
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{Changed, PlanFile, PlannedObject};
 
-use super::{Planned, PublishError, Publisher, plan};
+use super::{Planned, PublishError, Publisher, plan, related};
 use crate::order::PublishOrder;
 
 /// A plan with its publisher and approvers.
@@ -49,6 +49,25 @@ pub fn plan_again(
     native: &[u8],
     approved: &ApprovedPlan,
 ) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
+    replan(service, native, approved, false)
+}
+
+/// The same at the end of a hold window. A STIX document that nobody had to approve follows the objects that were stored meanwhile.
+pub(super) fn plan_held(
+    service: &Publisher,
+    native: &[u8],
+    approved: &ApprovedPlan,
+) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
+    let is_related = related::applies_to(service.format(approved.file.media_type.as_deref()));
+    replan(service, native, approved, is_related && approved.approvers.is_empty())
+}
+
+fn replan(
+    service: &Publisher,
+    native: &[u8],
+    approved: &ApprovedPlan,
+    markings_may_change: bool,
+) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
     let mut order = file
         .objects
@@ -63,7 +82,9 @@ pub fn plan_again(
         return Err(Changed::Document.into());
     }
     for (then, now) in file.objects.iter().zip(&mut plans) {
-        then.compare(&now.plan, &now.parsed.object.native_digest)?;
+        if !(markings_may_change && now.roster == file.roster && now.plan.audit.bundles == then.table.bundles) {
+            then.compare(&now.plan, &now.parsed.object.native_digest)?;
+        }
         let is_approved = !approvers.is_empty();
         if now.roster != file.roster && (is_approved || now.plan.audit.needs_second_person()) {
             return Err(Changed::Roster.into());

@@ -20,7 +20,8 @@ use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use tokio::sync::Notify;
 
-use super::{ApprovedPlan, Outcome, PublishError, Publisher, execute, plan_again};
+use super::again::plan_held;
+use super::{ApprovedPlan, Outcome, PublishError, Publisher, execute};
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::review;
@@ -260,7 +261,7 @@ fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Resul
     };
     let (file, native) = unpack(&packed).ok_or_else(|| Fault::ForGood("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
-    let (mut plans, order) = plan_again(service, native, &approved).map_err(fault)?;
+    let (mut plans, order) = plan_held(service, native, &approved).map_err(fault)?;
     super::returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
     // Only now: a cancelled publish must neither open nor close a review case.
     let settled = review::note(&service.review, native, &super::decided(service, &plans), &order, held.publisher)

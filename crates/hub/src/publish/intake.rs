@@ -13,7 +13,7 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
-use super::{PublishError, Publisher};
+use super::{PublishError, Publisher, related};
 use crate::catalog::ownership::own_versions;
 use crate::order::{Amended, Amendments};
 
@@ -52,7 +52,10 @@ pub fn take_in(
     user: Option<u32>,
 ) -> Result<(Vec<u8>, Amendments), PublishError> {
     let secret = secret(service)?;
-    let normalised = normalise_with(service, format, bytes, &secret)?;
+    let mut normalised = normalise_with(service, format, bytes, &secret)?;
+    if related::applies_to(format) {
+        normalised.document = related::separate_reused_ids(service, normalised.document, &secret)?;
+    }
     if options == Options::default() && !normalised.lacks_timestamp {
         return Ok((normalised.document, Amendments::new()));
     }

@@ -12,8 +12,10 @@ pub mod history;
 pub mod hold;
 pub mod intake;
 mod make;
+mod marks;
 mod minted;
 mod obstacle;
+pub(crate) mod related;
 pub mod report;
 pub mod request;
 pub(crate) mod requeue;
@@ -30,7 +32,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_interop::{Format, ParseError, Parsed, Warning};
-use cresset_policy::detectors::{Detectors, Repeat};
+use cresset_policy::detectors::Detectors;
 use cresset_policy::plan::Origin;
 use cresset_policy::{Engine, Lane, Overrides, Recipient, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectVersion, RosterDigest};
@@ -58,6 +60,7 @@ pub use again::{ApprovedPlan, plan_again};
 pub use error::PublishError;
 pub use gateways::KnownVersion;
 pub use obstacle::Obstacle;
+pub use related::MarkingAnswers;
 pub use rounds::execute;
 pub(crate) use rounds::{check_quality, check_second_person};
 pub(crate) use supersede::preview;
@@ -93,6 +96,8 @@ pub struct Publisher {
     pub(crate) retention_classes: BTreeMap<String, Period>,
     /// Objects that are being published right now.
     pub(crate) under_way: UnderWay,
+    /// Opened STIX documents, and which ones have passed their markings on.
+    pub(crate) related: related::Related,
 }
 
 impl Publisher {
@@ -112,6 +117,7 @@ impl Publisher {
             membership: log.membership.clone(),
             holds: Holds::default(),
             under_way: UnderWay::default(),
+            related: related::Related::default(),
             retention_classes: BTreeMap::new(),
             log,
             policy,
@@ -220,17 +226,13 @@ fn read(
     format: &(dyn Format + Sync),
     native: &[u8],
 ) -> Result<Vec<Parsed>, PublishError> {
+    if related::applies_to(format) {
+        return related::read(service, engine, native, &[]);
+    }
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    let schema = format.schema();
     let marked = parallel::PUBLISH.map(Remembered::beside(&service.store, objects)?, |(mut parsed, answers)| {
-        engine.label(&mut parsed.object);
-        answers.apply_signs(format, &mut parsed).map_err(PublishError::Parse)?;
-        let repeats = service.detectors.examine_in(schema, &mut parsed.object)?;
-        answers.apply_roles(format, &mut parsed.object);
-        parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
-            Warning::Repeats { unit, type_name, source_unit: source, restriction }
-        }));
-        parsed.warnings.extend((repeats.further > 0).then_some(Warning::MoreRepeats(repeats.further)));
+        marks::apply_labels(engine, format, &answers, &mut parsed)?;
+        marks::apply_detectors(service, format, &answers, &mut parsed)?;
         Ok(parsed)
     });
     let restrict = |parsed: Result<Parsed, PublishError>| {
@@ -295,6 +297,8 @@ fn plan_document(
         let events = plans.iter_mut().zip(format.summarise(native)?);
         for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
             planned.obstacle = Some(obstacle::of(planned, &event, order));
+            // It may restrict other documents, or be released by them.
+            planned.keep_at_home = related::applies_to(format);
         }
     }
     Ok(plans)

@@ -166,7 +166,7 @@ fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, Se
 }
 
 /// The current version with its released markings, and an order to everybody whom any of its releases named.
-fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishOrder), ServiceError> {
+pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishOrder), ServiceError> {
     if service.catalog.current(uuid)?.live().is_none() {
         return Err(ServiceError::usage("it is withdrawn"));
     }

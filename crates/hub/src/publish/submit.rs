@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_interop::Format;
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{DiskTrouble, StoreError};
 use data_encoding::BASE64;
 
-use super::{Publisher, destroy_by, returning};
+use super::{Publisher, destroy_by, related, returning};
 use crate::error::ServiceError;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
@@ -48,6 +49,15 @@ pub struct Request {
     pub hold_s: Option<u64>,
     /// Store what no other hub may get, instead of only saying why.
     pub keep_at_home: bool,
+}
+
+impl Request {
+    fn format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
+        service.format(match &self.terms {
+            Terms::Order(order) => order.media_type.as_deref(),
+            Terms::Plan(approved) => approved.file.media_type.as_deref(),
+        })
+    }
 }
 
 impl Publisher {
@@ -163,7 +173,16 @@ impl Publisher {
     /// Publishes a document now, or puts it on hold.
     pub async fn release(self: &Arc<Self>, request: Request) -> Result<PublishAnswer, ServiceError> {
         let service = self.clone();
-        blocking(move || release(&service, &request)).await
+        blocking(move || {
+            if !related::applies_to(request.format(&service)) {
+                return release(&service, &request);
+            }
+            let before = service.catalog.head()?;
+            let mut answer = release(&service, &request)?;
+            related::after_release(&service, before, &mut answer);
+            Ok(answer)
+        })
+        .await
     }
 
     /// Resolves the hubs and groups that a request names.
@@ -263,6 +282,9 @@ pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishA
     service.first_contact.check(service.log.now())?;
     service.log.leaving.check()?;
     service.disk_takes_writes()?;
+    if related::applies_to(request.format(service)) {
+        related::note_self_marked(&service.store, &request.native)?;
+    }
     carry_out(service, request, Draft::of(service, request)?)
 }
 
@@ -329,7 +351,7 @@ fn at_once(
         let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
         for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
             let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
-            planned.keep_at_home = request.keep_at_home || on_hold.range(earlier).next().is_some();
+            planned.keep_at_home |= request.keep_at_home || on_hold.range(earlier).next().is_some();
             publish::embargo::keep(service, planned);
         }
     }

@@ -23,8 +23,8 @@ use crate::log::LocalLog;
 use crate::review::not_taken::NotTaken;
 
 pub use answer::{Answer, AnswerError, Answered, answer, open_signs};
-pub(crate) use own::open_number;
 pub use own::{Decided, NoteError, OwnCase, note, settle};
+pub(crate) use own::{is_settled, open_number};
 pub use remembered::Remembered;
 pub use report::{HeldByRule, HeldSource, by_source};
 

@@ -95,7 +95,8 @@ pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) ->
     queue.store.set_cursor(&settled_key(uuid), &version.0.to_be_bytes())
 }
 
-fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+/// Whether a reviewer has closed the case of this version or a later one.
+pub(crate) fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
     Ok(mark(queue, &settled_key(uuid))?.is_some_and(|upto| version.0 <= upto))
 }
 

@@ -195,10 +195,15 @@ impl Drafts for NoDrafts {
 
 /// Hands a hub the grants and views of another one's log, as replication does. Gives what became of those with an object.
 pub fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
+    replicate_since(from, to, 0)
+}
+
+/// The same for the leaves from an index on.
+pub fn replicate_since(from: &Services, to: &Services, first: u64) -> Vec<Disposition> {
     let (log, store) = (from.log.id, &from.log.store);
     to.log.store.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
     let mut dispositions = Vec::new();
-    for (index, entry) in (0..).map(LeafIndex).zip(store.entries(&log, 0..u64::MAX).unwrap()) {
+    for (index, entry) in (first..).map(LeafIndex).zip(store.entries(&log, first..u64::MAX).unwrap()) {
         let (Some(wire), LeafKind::Publish | LeafKind::KeyGrant) = (entry.header, entry.leaf.kind) else { continue };
         let leaf = entry.leaf;
         let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();

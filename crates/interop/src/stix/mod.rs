@@ -8,6 +8,7 @@ mod definition;
 mod document;
 mod event;
 mod format;
+pub mod graph;
 mod inheritance;
 mod intake;
 mod lattice;

@@ -167,6 +167,24 @@ impl Store {
         Ok(found)
     }
 
+    /// As [`Store::candidates`] for single terms, but `None` for each that more than `limit` objects have. It reads no more than that.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn few_candidates(&self, terms: &[Term], limit: usize) -> Result<Vec<Option<Vec<ObjectUuid>>>> {
+        let mut postings = Postings::new(self);
+        let wildcards = postings.read(Term::WILDCARDS, &FIRST_UUID, limit + 1)?;
+        let mut wanted: Vec<(Term, usize)> = terms.iter().copied().zip(0..).collect();
+        wanted.sort_unstable();
+        let mut found = Vec::with_capacity(terms.len());
+        for (term, number) in wanted {
+            let uuids = [postings.read(term, &FIRST_UUID, limit + 1)?, wildcards.clone()].concat();
+            found.push((number, (uuids.len() <= limit).then_some(uuids)));
+        }
+        found.sort_unstable_by_key(|(number, _)| *number);
+        Ok(found.into_iter().map(|(_, uuids)| uuids).collect())
+    }
+
     /// Up to `limit` objects that have an unindexed version, from a uuid on.
     ///
     /// # Errors

@@ -33,6 +33,8 @@ const REJECTIONS_MAX: usize = 20;
 /// Objects and bytes of a batch, unless one page has more.
 const BATCH_OBJECTS_MAX: usize = 10_000;
 const BATCH_BYTES_MAX: usize = 16 << 20;
+/// How long polls fail before the pages that did arrive are published without the rest.
+const INCOMPLETE_WAIT_S: u64 = 3_600;
 
 /// Pages that become one document, so that a report on one restricts its contents on another.
 #[derive(Default)]
@@ -75,6 +77,9 @@ pub struct PollState {
     pub polled: Option<u64>,
     /// Why it ended early.
     pub error: Option<String>,
+    /// Since when every poll has ended early, in POSIX seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_since: Option<u64>,
     /// Objects that were published, or wait for review or for the end of a hold window.
     pub added: usize,
     /// Objects that this hub had already.
@@ -156,6 +161,12 @@ impl Poller {
     async fn take_pages(&self, state: &mut PollState) -> Result<(), String> {
         let mut batch = Batch::default();
         let fetched = self.fetch_pages(state, &mut batch).await;
+        let now = self.hub.now().0;
+        state.failing_since = fetched.is_err().then(|| state.failing_since.unwrap_or(now));
+        // The missing pages may restrict these. A server that never gets to its end must not stop everything, though.
+        if state.failing_since.is_some_and(|since| now < since.saturating_add(INCOMPLETE_WAIT_S)) {
+            return fetched;
+        }
         self.store(state, batch).await.and(fetched)
     }
 

@@ -160,6 +160,17 @@ impl Timeline {
         if !is_released && placed == live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index)) {
             return Ok(());
         }
+        // A revocation takes the values out of an earlier document. Its objects are the same, and keep their dates.
+        if let Some((slot, live)) = before.zip(live.as_ref()).filter(|_| !is_released)
+            && slot.version < live.handle.object.version
+            && self.access.added_with(&live.handle)? <= slot.version
+        {
+            let row =
+                codec::encode(&Slot { version: live.handle.object.version, leaf: live.handle.object.index, ..slot });
+            let names = [format!("{BY_DATE}{}", slot.last.key()), by_document(document)];
+            changes.extend(names.map(|name| (name, Some(row.clone()))));
+            return Ok(());
+        }
         changes.extend(before.map(|slot| (format!("{BY_DATE}{}", slot.last.key()), None)));
         let row = live.as_ref().map(|live| {
             let slot = self.slot_after(*end, live);

@@ -4,6 +4,7 @@ mod hidden;
 mod polling;
 mod protocol;
 mod reading;
+mod related;
 mod returning;
 mod writing;
 

@@ -86,6 +86,7 @@ async fn an_interrupted_poll_misses_nothing_even_if_objects_share_a_time() {
     objects.iter_mut().for_each(|object| drop(object.as_object_mut().unwrap().remove("object_marking_refs")));
     objects[4]["created"] = "yesterday".into();
     let (server, asked) = scripted(vec![
+        StatusCode::SERVICE_UNAVAILABLE.into_response(),
         page(&objects[..2], [1, 2], true, Some("same")),
         page(&objects[2..3], [2, 2], true, Some("same")),
         (StatusCode::SERVICE_UNAVAILABLE, r#"{"title": "Maintenance"}"#).into_response(),
@@ -93,13 +94,15 @@ async fn an_interrupted_poll_misses_nothing_even_if_objects_share_a_time() {
         page(&objects[4..], [3, 4], false, None),
     ]);
     let source = SourceConfig { label: Some(Tlp::Green), ..source(&server, "/feed") };
+    poll(&bench, &source, false).await;
+    bench.hub.hub.pass(3_600);
     let state = poll(&bench, &source, false).await;
     assert!(state.error.as_ref().unwrap().contains("Maintenance"), "{state:?}");
     let state = poll(&bench, &source, false).await;
     assert_eq!((state.error, state.added_after), (None, Some(time(4))));
     assert_eq!((state.added, state.known, state.rejected), (5, 2, 1));
     assert!(state.rejections[0].starts_with(&id(4)), "{:?}", state.rejections);
-    assert_eq!(*asked.lock(), ["- -", "- same", "- same", &format!("{} -", time(1)), &format!("{} -", time(2))]);
+    assert_eq!(*asked.lock(), ["- -", "- -", "- same", "- same", &format!("{} -", time(1)), &format!("{} -", time(2))]);
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([0, 1, 2, 3, 5]));
 }
 
@@ -127,4 +130,38 @@ async fn a_report_restricts_its_contents_on_an_earlier_page() {
     let source = SourceConfig { label: Some(Tlp::Green), ..source(&server, "/feed") };
     assert_eq!(poll(&bench, &source, false).await.added, 3);
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([2]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_poll_that_fails_on_a_later_page_publishes_nothing_that_this_may_restrict() {
+    let bench = Bench::start().await;
+    let first = || page(&[1, 2].map(unmarked), [1, 1], true, Some("2"));
+    let failure = StatusCode::SERVICE_UNAVAILABLE.into_response();
+    let (server, _) = scripted(vec![first(), failure, first(), page(&[red_report(1)], [2, 2], false, None)]);
+    let source = SourceConfig { label: Some(Tlp::Green), ..source(&server, "/feed") };
+    let state = poll(&bench, &source, false).await;
+    assert!(state.added == 0 && state.added_after.is_none() && state.failing_since.is_some(), "{state:?}");
+    let state = poll(&bench, &source, false).await;
+    assert_eq!((state.added, state.failing_since), (3, None));
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([2]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_poll_restricts_an_earlier_one_and_uses_its_definitions() {
+    let bench = Bench::start().await;
+    let terms = "marking-definition--8e2e2d2b-17d4-4cbf-938f-000000000007";
+    let definition = json!({
+        "type": "marking-definition", "spec_version": "2.1", "id": terms, "created": day(1),
+        "definition_type": "statement", "definition": { "statement": "Copyright Ferry Labs" },
+    });
+    let first = page(&[definition, unmarked(1), unmarked(2)], [1, 1], false, None);
+    let (server, _) = scripted(vec![first, page(&[red_report(1), indicator(3, terms)], [2, 2], false, None)]);
+    let source = SourceConfig { label: Some(Tlp::Green), ..source(&server, "/feed") };
+    poll(&bench, &source, false).await;
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([1, 2]));
+    let bench = bench.restart().await;
+    poll(&bench, &source, false).await;
+    let mut served = bench.indicators(&bench.reader, "").await;
+    served.sort();
+    assert_eq!(served, ids([2, 3]));
 }

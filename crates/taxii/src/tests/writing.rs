@@ -13,7 +13,7 @@ impl Bench {
     }
 
     /// Publishes everything that waits for an operator.
-    async fn approve(&self) {
+    pub(super) async fn approve(&self) {
         let submissions = &self.hub.context.submissions;
         for (number, _) in submissions.waiting().unwrap() {
             submissions.publish(Some(1_001), number, PublishQuery::default()).await.unwrap();
@@ -145,7 +145,8 @@ async fn a_stricter_version_withdraws_the_wider_one() {
     bench.add(&green(1..3)).await;
     bench.add(&[version(1, 2, AMBER)]).await;
     assert_eq!(bench.indicators(&bench.reader, "match[version]=all").await, ids([2]));
-    assert_eq!(bench.get(&bench.writer, &format!("objects/{}/versions/", id(1))).await["versions"], json!([day(2)]));
+    let versions = bench.get(&bench.writer, &format!("objects/{}/?match[version]=all", id(1))).await;
+    assert!(versions["objects"].as_array().unwrap().len() == 2 && !versions.to_string().contains(GREEN), "{versions}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,17 +173,6 @@ async fn a_known_report_restricts_a_new_object_in_it() {
     let document = ObjectUuid::parse_hyphenated(status["x_cresset_object"].as_str().unwrap()).unwrap();
     let view = bench.hub.context.publisher.local_version(&document).unwrap().unwrap().1.unwrap();
     assert!(view.units().iter().all(|unit| !unit.marking.tlp_is_default));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_indicator_takes_its_earlier_version_with_it() {
-    let bench = Bench::start().await;
-    bench.add(&green(1..3)).await;
-    let mut revoked = version(1, 2, GREEN);
-    revoked["revoked"] = true.into();
-    bench.add(&[revoked]).await;
-    assert_eq!(bench.get(&bench.reader, &format!("objects/{}/versions/", id(1))).await["versions"], json!([day(2)]));
-    assert_eq!(bench.indicators(&bench.reader, "").await, ids([1, 2]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,7 +44,7 @@ impl Writer {
     }
 
     /// Withdraws the organisation's earlier versions of objects to which a new document gives a stricter TLP, and of indicators that
-    /// it revokes or corrects: block lists and other formats know no versions.
+    /// it revokes or corrects. The hub does that among published documents, so this is needed only while one of the two waits.
     pub(super) fn restrict(
         &self,
         by: &Account,
@@ -53,11 +53,13 @@ impl Writer {
         changed: &BTreeSet<&str>,
         added: &BTreeSet<&str>,
     ) -> Result<(), ServiceError> {
+        let none = BTreeSet::new();
+        let changed = if self.publisher.known_versions(&new.uuid)?.is_empty() { changed } else { &none };
         // Most additions change nothing, and need not wait for each other.
         if changed.is_empty() && self.pending(by, added)?.iter().all(|(_, draft)| draft.uuid == new.uuid) {
             return Ok(());
         }
-        let marked = self.preview(new)?;
+        let marked = self.preview(new, &[])?;
         let _deleting = self.deleting.lock();
         let mut own = self.own_documents(by, reader, changed, added)?;
         own.retain(|own| own.uuid != new.uuid);
@@ -82,7 +84,8 @@ impl Writer {
     ) -> Result<Vec<Own>, ServiceError> {
         let mut own = Vec::new();
         for (queue, draft) in self.pending(by, pending)? {
-            let (owner, shown) = (Owner { organisation: by.organisation.uuid, account: by.id }, self.preview(&draft)?);
+            let (owner, shown) =
+                (Owner { organisation: by.organisation.uuid, account: by.id }, self.preview(&draft, &[])?);
             own.push(Own { uuid: draft.uuid, owner, shown: Arc::new(shown), pending: Some((queue, draft)) });
         }
         if published.is_empty() {
@@ -110,12 +113,14 @@ impl Writer {
         class: Class,
         reason: &str,
     ) -> Result<bool, ServiceError> {
-        let mut planned = Vec::new();
+        let is_removed = |object: &Object| !object.is_derived && is_removed(object);
+        let affected = documents.iter().filter(|own| own.shown.objects.iter().any(is_removed));
+        let (mut planned, withdrawn) = (Vec::new(), Vec::from_iter(affected.map(|own| own.uuid)));
         for own in documents {
-            let removed = own.shown.objects.iter().filter(|object| !object.is_derived && is_removed(object));
+            let removed = own.shown.objects.iter().filter(|object| is_removed(object));
             let removed: BTreeSet<_> = removed.map(|object| (&*object.id, object.version.as_deref())).collect();
             if !removed.is_empty() {
-                planned.push((own, self.remainder(own, &removed)?));
+                planned.push((own, self.remainder(own, &removed, &withdrawn)?));
             }
         }
         for (own, remainder) in &planned {
@@ -138,8 +143,13 @@ impl Writer {
         Ok(!planned.is_empty())
     }
 
-    /// A document without some ids and versions; `None` if nothing is left.
-    fn remainder(&self, own: &Own, removed: &BTreeSet<(&str, Option<&str>)>) -> Result<Option<Draft>, ServiceError> {
+    /// A document without some ids and versions; `None` if nothing is left. `withdrawn` are all documents that lose something.
+    fn remainder(
+        &self,
+        own: &Own,
+        removed: &BTreeSet<(&str, Option<&str>)>,
+        withdrawn: &[ObjectUuid],
+    ) -> Result<Option<Draft>, ServiceError> {
         #[derive(serde::Deserialize)]
         struct Name {
             id: String,
@@ -148,7 +158,7 @@ impl Writer {
         }
         let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", own.uuid.hyphenated()));
         let view = match &own.pending {
-            Some((_, draft)) => self.view(draft)?,
+            Some((_, draft)) => self.view(draft, &[])?,
             None => self.publisher.served_view(&own.uuid)?.ok_or_else(unreadable)?,
         };
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
@@ -164,7 +174,8 @@ impl Writer {
         let draft = self.draft_of(&own.owner.organisation, &kept, None)?;
         // A relationship is as strict as its ends, and a marking needs its definition.
         let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
-        for object in self.preview(&draft)?.objects.iter().filter(|object| !object.is_derived) {
+        self.submissions.record_owner(&draft.uuid, &own.owner.organisation)?;
+        for object in self.preview(&draft, withdrawn)?.objects.iter().filter(|object| !object.is_derived) {
             let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
             if earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking) {
                 let name = if own.shown.with_id(&object.id).next().is_some() { &*object.id } else { "another object" };

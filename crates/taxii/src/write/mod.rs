@@ -18,10 +18,12 @@ use cresset_gateway::submissions::{NewSubmission, SubmissionQueue};
 use cresset_hub::access::AccountId;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::Publisher;
 use cresset_hub::publish::intake::{Options, take_in};
+use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::submit::{Request, Terms};
-use cresset_hub::publish::{Publisher, read_one};
 use cresset_hub::withdrawal::Withdrawals;
+use cresset_interop::Warning;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
@@ -132,19 +134,23 @@ impl Writer {
     }
 
     fn parse(&self, draft: &Draft) -> Result<CtiObject, ServiceError> {
-        Ok(read_one(&self.publisher, self.publisher.format(Some(STIX_MEDIA_TYPE)), &draft.native)?)
+        Ok(self.publisher.parse_stix(&draft.native, &[])?)
     }
 
-    /// A draft as it would be published; never to be served.
-    fn view(&self, draft: &Draft) -> Result<VerifiedView, ServiceError> {
+    /// A draft as it would be published after the documents in `without` are withdrawn; never to be served.
+    fn view(&self, draft: &Draft, without: &[ObjectUuid]) -> Result<VerifiedView, ServiceError> {
         // The tree is not stored, so its seed need not be secret.
-        let view = VerifiedView::of_own(self.parse(draft)?, Suite::Hybrid2026, AttributeSeed::new([0; 32]));
+        let view = VerifiedView::of_own(
+            self.publisher.parse_stix(&draft.native, without)?,
+            Suite::Hybrid2026,
+            AttributeSeed::new([0; 32]),
+        );
         view.map_err(|_| ServiceError::internal("a STIX bundle cannot be read"))
     }
 
     /// The objects of a draft with the markings that they would be published under; never to be served.
-    fn preview(&self, draft: &Draft) -> Result<Document, ServiceError> {
-        let document = Document::of(&self.library.formats, &self.view(draft)?);
+    fn preview(&self, draft: &Draft, without: &[ObjectUuid]) -> Result<Document, ServiceError> {
+        let document = Document::of(&self.library.formats, &self.view(draft, without)?);
         document.ok_or_else(|| ServiceError::internal("a STIX bundle cannot be rebuilt"))
     }
 
@@ -168,7 +174,7 @@ impl Writer {
                 keep_at_home: true,
             };
             match Handle::current().block_on(self.publisher.release(request)) {
-                Ok(answer) => return Ok(answer.objects.into_iter().find_map(|one| Some(one.not_released?.reason))),
+                Ok(answer) => return Ok(answer.objects.into_iter().find_map(reason_for_author)),
                 Err(error) if error.kind == ErrorKind::Invalid => tracing::info!(%error, "a STIX bundle needs review"),
                 Err(error) => return Err(error),
             }
@@ -178,4 +184,10 @@ impl Writer {
         self.submissions.submit(by, submission, draft.native.to_vec())?;
         Ok(None)
     }
+}
+
+/// Why no other hub gets a document, unless that would tell of a stored object that its author may not see.
+fn reason_for_author(published: PublishedObject) -> Option<String> {
+    let is_own_fault = !published.warnings.contains(&Warning::RestrictedByStored.to_string());
+    published.not_released.filter(|_| is_own_fault).map(|why| why.reason)
 }

@@ -4,7 +4,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::intake::Options;
 use cresset_hub::publish::submit::{Request, Terms, options};
-use cresset_hub::publish::{self, PublishError};
+use cresset_hub::publish::{self, MarkingAnswers, PublishError};
 use cresset_hub::review::{self, Answer, Answered, Case, OwnCase};
 use cresset_interop::{Corrected, Format};
 use cresset_policy::Overrides;
@@ -39,10 +39,13 @@ impl Reviews {
         }
         let native = self.document(number)?;
         let format = self.publisher.format(own.order.media_type.as_deref());
+        let mut markings = MarkingAnswers::default();
         let Answered { corrected: Corrected { native, at_the_source }, version, remembered } = match &answer {
             Some(answer) => {
                 let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
-                review::answer(&self.review, format, own, (&native, &parsed), answer)?
+                let answered = review::answer(&self.review, format, own, (&native, &parsed), answer)?;
+                markings = MarkingAnswers::of(&answered.corrected.native, &parsed.warnings);
+                answered
             }
             None => {
                 let corrected = Corrected { native, at_the_source: String::new() };
@@ -65,11 +68,15 @@ impl Reviews {
         let terms = Terms::Order(with_overrides(format, order, own, (&native, version), options, &request, uid)?);
         let publish =
             Request { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
+        markings.save(&self.publisher)?;
         let published = self.publisher.release(publish).await;
         // An answer that was refused must not take effect with the next publish.
         before.iter().filter(|_| published.is_err()).try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
-        let published = published?;
+        let published = published.or_else(|error| markings.discard(&self.publisher).and(Err(error)))?;
         self.record_case(uid, reason, &said(&request), &case);
+        let (publisher, answered) = (self.publisher.clone(), own.uuid);
+        let released = tokio::task::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
+        released.map_err(|_| ServiceError::internal("publishing stopped"))??;
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
     }
 }

@@ -1,0 +1,60 @@
+//! Recognises versions that add nothing, so that streams do not send a whole batch again when one indicator of it is revoked.
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::units::Units;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+
+use super::Catalog;
+
+/// Comparisons that are cached.
+const CACHED_MAX: u64 = 100_000;
+
+/// Whether the second version only drops values of the first.
+pub(super) struct Additions(moka::sync::Cache<(ObjectRef, ObjectRef), bool>);
+
+impl Default for Additions {
+    fn default() -> Self {
+        Self(moka::sync::Cache::new(CACHED_MAX))
+    }
+}
+
+impl Catalog {
+    /// The version with which everything in this one was first stored. It is an earlier one if a STIX document has only lost values
+    /// since, with its objects and markings unchanged.
+    pub fn added_with(&self, record: &ObjectRecord) -> Result<ObjectVersion, StoreError> {
+        let mut later = record.object;
+        if record.format != STIX_MEDIA_TYPE {
+            return Ok(later.version);
+        }
+        for earlier in
+            self.versions(&later.uuid)?.iter().rev().skip_while(|it| it.object.version >= record.object.version)
+        {
+            if earlier.standing == ObjectStanding::Withdrawn || !self.only_drops_values(earlier.object, later)? {
+                break;
+            }
+            later = earlier.object;
+        }
+        Ok(later.version)
+    }
+
+    fn only_drops_values(&self, earlier: ObjectRef, later: ObjectRef) -> Result<bool, StoreError> {
+        if let Some(known) = self.additions.0.get(&(earlier, later)) {
+            return Ok(known);
+        }
+        let Some((old, new)) = self.open_if_readable(&earlier)?.zip(self.open_if_readable(&later)?) else {
+            return Ok(false);
+        };
+        let result = lacks_only_values(old.units(), new.units());
+        self.additions.0.insert((earlier, later), result);
+        Ok(result)
+    }
+}
+
+fn lacks_only_values(old: &Units, new: &Units) -> bool {
+    let mut kept = new.iter().peekable();
+    old.iter().all(|unit| kept.next_if(|next| **next == *unit).is_some() || unit.kind == UnitKind::Attribute)
+        && kept.next().is_none()
+}

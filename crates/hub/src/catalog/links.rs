@@ -1,0 +1,75 @@
+//! The index of STIX ids: which documents have an object, and which name it. Its terms are keyed hashes that go when a version is
+//! erased, like all others.
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::stix::graph::{Graph, Link};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::units::Units;
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::CatalogEntry;
+use cresset_provenance::objects::ObjectRecord;
+use parking_lot::Mutex;
+
+use super::{Catalog, Query, Scan, stored_view};
+
+/// The time from which documents were stored with their links. The row is written once the earlier ones have theirs.
+const LINKED_SINCE: &str = "catalog/linked-since";
+/// Documents that one lookup reads from the index. Further ones are read on demand.
+const FEW: usize = 16;
+
+/// Caches that time.
+pub(super) type LinkedSince = Mutex<Option<UnixSeconds>>;
+
+impl Catalog {
+    pub(super) fn add_links(
+        &self,
+        record: &ObjectRecord,
+        units: &Units,
+        entry: &mut CatalogEntry,
+    ) -> Result<(), StoreError> {
+        if record.format == STIX_MEDIA_TYPE {
+            let (graph, hasher) = (Graph::of(units), self.hasher()?);
+            let links = if record.origin == self.me { graph.links() } else { graph.received_links() };
+            links.into_iter().for_each(|link| entry.add(hasher.link(link)));
+        }
+        Ok(())
+    }
+
+    /// For each id, the documents that may have any link to it; `None` if there are more than a few.
+    pub(crate) fn linked_to_each(&self, ids: &[ObjectUuid]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
+        let hasher = self.hasher()?;
+        self.store.few_candidates(&Vec::from_iter(ids.iter().map(|id| hasher.any_link(id))), FEW)
+    }
+
+    /// The same for single links.
+    pub(crate) fn linked_by_each(&self, links: &[Link]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
+        let hasher = self.hasher()?;
+        self.store.few_candidates(&Vec::from_iter(links.iter().map(|link| hasher.link(*link))), FEW)
+    }
+
+    /// All live documents that may have a link.
+    pub(crate) fn linked_by(&self, link: Link) -> Result<Scan<'_>, StoreError> {
+        let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() };
+        self.store.scan(query.with_terms(vec![vec![self.hasher()?.link(link)]]))
+    }
+
+    /// Indexes the documents that an earlier release has stored, unless that is done. Returns the time at which it was.
+    pub(crate) fn link_earlier_documents(&self, now: UnixSeconds) -> Result<UnixSeconds, StoreError> {
+        let mut cached = self.linked_since.lock();
+        if let Some(since) = *cached {
+            return Ok(since);
+        }
+        if let Some(bytes) = self.store.cursor(LINKED_SINCE)?.and_then(|row| row.try_into().ok()) {
+            return Ok(*cached.insert(UnixSeconds(u64::from_be_bytes(bytes))));
+        }
+        for record in self.scan(&Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() }) {
+            let record = record?;
+            let Some(view) = self.open_if_readable(&record.object)? else { continue };
+            let verified = stored_view::recorded_digest(self, &record.object);
+            let (title, entry) = self.entry(&record, view.units(), verified.as_ref())?;
+            self.store.set_catalog_entry(&record.object, title, entry)?;
+        }
+        self.store.change_cursors([(LINKED_SINCE.to_owned(), Some(now.0.to_be_bytes().to_vec()))])?;
+        Ok(*cached.insert(now))
+    }
+}

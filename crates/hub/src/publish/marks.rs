@@ -1,0 +1,35 @@
+//! The two steps that mark a parsed object of any format.
+
+use cresset_interop::{Format, Parsed, Warning};
+use cresset_policy::Engine;
+use cresset_policy::detectors::Repeat;
+
+use super::{PublishError, Publisher};
+use crate::review::Remembered;
+
+/// Applies the default of its source, and its signs of restriction.
+pub(super) fn apply_labels(
+    engine: &Engine,
+    format: &dyn Format,
+    answers: &Remembered,
+    parsed: &mut Parsed,
+) -> Result<(), PublishError> {
+    engine.label(&mut parsed.object);
+    answers.apply_signs(format, parsed).map_err(PublishError::Parse)
+}
+
+/// Runs the detectors, which split units.
+pub(super) fn apply_detectors(
+    service: &Publisher,
+    format: &dyn Format,
+    answers: &Remembered,
+    parsed: &mut Parsed,
+) -> Result<(), PublishError> {
+    let repeats = service.detectors.examine_in(format.schema(), &mut parsed.object)?;
+    answers.apply_roles(format, &mut parsed.object);
+    parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
+        Warning::Repeats { unit, type_name, source_unit: source, restriction }
+    }));
+    parsed.warnings.extend((repeats.further > 0).then_some(Warning::MoreRepeats(repeats.further)));
+    Ok(())
+}

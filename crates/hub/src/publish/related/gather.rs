@@ -1,0 +1,148 @@
+//! Collects the stored objects that a document depends on, as far as their owners have a say in it.
+//!
+//! Documents of the same owner and of the operators count in full. Anybody else's can only restrict, and only with an id that they had
+//! first, or with what they said about an object before its owner published it. So nobody can recall what another has published by
+//! repeating its id.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
+
+use cresset_interop::stix::graph::{Context, Graph, Link, Relation, Standing};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::lookup::{Age, Holder, Lookup, Visit, open};
+use super::owner::Owner;
+use super::rows;
+
+/// Documents that are opened for one id in one class. Their copies have passed their markings on to each other.
+const COPIES_MAX: usize = 4;
+/// Documents, and objects in each, that are read for naming one id in one class.
+const NAMERS_MAX: usize = 16;
+
+/// Documents with the links that they were found by.
+type Found = BTreeMap<ObjectUuid, (Rc<Holder>, BTreeSet<Link>)>;
+
+struct Gathering<'a, 's, 'g> {
+    lookup: &'a mut Lookup<'s>,
+    uuid: ObjectUuid,
+    owner: Owner,
+    since: Age,
+    /// The document because of which this one is marked again. It counts however many others there are.
+    cause: Option<Rc<Holder>>,
+    context: Context<'g>,
+    /// The marking definitions that the document and its context refer to.
+    definitions: BTreeSet<ObjectUuid>,
+}
+
+/// The context of a document. `cause` is set if a stored one is marked again.
+pub(super) fn context<'g>(
+    lookup: &mut Lookup<'_>,
+    uuid: ObjectUuid,
+    graph: &'g Graph,
+    cause: Option<ObjectUuid>,
+) -> Result<Context<'g>, StoreError> {
+    let (service, mut context) = (lookup.service, Context::new(graph));
+    if cause.is_some()
+        && let Some(record) = service.catalog.current(&uuid)?.live()
+        && let Some(previous) = open(service, &record)?
+    {
+        previous.graph.nodes().for_each(|node| context.add(node, &previous.units, Standing::Previous));
+    }
+    let (owner, since) = lookup.standing(&uuid)?;
+    let cause = cause.filter(|cause| *cause != uuid).map_or(Ok(None), |cause| lookup.holder(&cause))?;
+    let definitions = graph.nodes().flat_map(|node| &node.definitions).copied().collect();
+    let mut gathering = Gathering { lookup, uuid, owner, since, cause, context, definitions };
+
+    let (links, mut found) = (graph.dependencies(), Found::new());
+    gathering.find(&links, &mut found)?;
+    // A restricted version may not be the newest one.
+    let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_to_version(link));
+    let others: BTreeSet<Link> =
+        versions.flat_map(|link| Link::to_versions(link.id)).filter(|link| !links.contains(link)).collect();
+    gathering.find(&others, &mut found)?;
+    gathering.add(found)?;
+
+    let mut found = Found::new();
+    let links = BTreeSet::from_iter(gathering.definitions.iter().copied().flat_map(Link::to_versions));
+    gathering.find(&links, &mut found)?;
+    gathering.add(found)?;
+    for definition in &gathering.definitions {
+        if let Some(tlp) = rows::answer(&service.store, definition)? {
+            gathering.context.add_answer(definition, tlp);
+        }
+    }
+    Ok(gathering.context)
+}
+
+impl Gathering<'_, '_, '_> {
+    fn find(&mut self, links: &BTreeSet<Link>, found: &mut Found) -> Result<(), StoreError> {
+        let mut note = |link: Link, holder: &Rc<Holder>| {
+            found.entry(holder.uuid).or_insert_with(|| (holder.clone(), BTreeSet::new())).1.insert(link);
+        };
+        let (owner, mut counts) = (self.owner, HashMap::<(Link, bool), usize>::new());
+        self.lookup.each_holder(links, &self.uuid, |link, holder| {
+            let (is_trusted, most) =
+                (holder.owner.may_change(owner), if is_to_version(&link) { COPIES_MAX } else { NAMERS_MAX });
+            // Counted apart, so that nobody can hide the owner's documents behind copies of their own.
+            let count = counts.entry((link, is_trusted)).or_default();
+            *count += 1;
+            if *count <= most {
+                note(link, holder);
+            }
+            if *count >= most && (is_trusted || link.relation == Relation::Received) {
+                Visit::Stop
+            } else {
+                Visit::Next
+            }
+        })?;
+        if let Some(cause) = &self.cause
+            && let Some(content) = self.lookup.open(cause)?
+        {
+            links
+                .iter()
+                .filter(|link| content.graph.linked(**link).next().is_some())
+                .for_each(|link| note(*link, cause));
+        }
+        Ok(())
+    }
+
+    /// Opens each document once.
+    fn add(&mut self, found: Found) -> Result<(), StoreError> {
+        let mut firsts = HashMap::<ObjectUuid, (Age, Owner)>::new();
+        for (holder, links) in found.values() {
+            for link in links.iter().filter(|link| is_to_version(link)) {
+                let first = firsts.entry(link.id).or_insert((self.since, self.owner));
+                *first = (holder.since, holder.owner).min(*first);
+            }
+        }
+        for (holder, mut links) in found.into_values() {
+            let is_trusted = holder.owner.may_change(self.owner);
+            links.retain(|link| {
+                let (since, owner) = firsts.get(&link.id).copied().unwrap_or((self.since, self.owner));
+                is_trusted || if is_to_version(link) { holder.owner == owner } else { holder.since <= since }
+            });
+            let Some(content) = (if links.is_empty() { None } else { self.lookup.open(&holder)? }) else { continue };
+            let mut seen = BTreeSet::new();
+            for link in links.into_iter().filter(|link| !is_to_version(link) || seen.insert(link.id)) {
+                let most = if is_to_version(&link) { usize::MAX } else { NAMERS_MAX };
+                for node in content.graph.linked(link).take(most) {
+                    match is_trusted {
+                        true => self.context.add(node, &content.units, Standing::Trusted),
+                        false if !is_to_version(&link) || node.is_definition() => {
+                            self.context.add(node, &content.units, Standing::Foreign);
+                        }
+                        false if node.is_shared() => {}
+                        false => self.context.add_outline(node),
+                    }
+                    self.definitions.extend(&node.definitions);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_to_version(link: &Link) -> bool {
+    matches!(link.relation, Relation::Has(_) | Relation::Received)
+}

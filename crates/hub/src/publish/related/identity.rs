@@ -1,0 +1,44 @@
+//! Some producers give every bundle the same id. Such a bundle must not replace the unrelated one before it.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::stix::graph::{self, Identity};
+use cresset_protocol::domain;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::lookup::open;
+use crate::publish::{PublishError, Publisher};
+
+/// Gives each normalised document that is not a version of the one with its UUID another UUID, which follows from its objects' ids.
+pub(in crate::publish) fn separate_reused_ids(
+    service: &Publisher,
+    native: Vec<u8>,
+    secret: &[u8; 32],
+) -> Result<Vec<u8>, PublishError> {
+    let (mut contents, mut uuids, mut has_changed) = (HashMap::new(), Vec::new(), false);
+    for Identity { uuid, content } in graph::identities(&native).map_err(PublishError::Parse)? {
+        if !contents.contains_key(&uuid)
+            && let Some(record) = service.catalog.current(&uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE)
+            && let Some(stored) = open(service, &record)?
+        {
+            contents.insert(uuid, stored.graph.content_ids());
+        }
+        if is_version_of(&content, contents.entry(uuid).or_insert_with(|| content.clone())) {
+            uuids.push(uuid);
+            continue;
+        }
+        let ids: Vec<u8> = content.iter().flat_map(|id| id.0).collect();
+        let digest = domain::NATIVE.digest(&[b"reused bundle id", secret, &uuid.0, &ids]);
+        let bytes = digest.first_chunk().copied().unwrap_or_default();
+        uuids.push(ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes()));
+        has_changed = true;
+    }
+    if has_changed { graph::renamed(&native, &uuids).map_err(PublishError::Parse) } else { Ok(native) }
+}
+
+/// A version may grow or shrink, and unrelated bundles may share a malware or a technique: half of the smaller one must be in both.
+fn is_version_of(new: &BTreeSet<ObjectUuid>, old: &BTreeSet<ObjectUuid>) -> bool {
+    let common = new.intersection(old).count();
+    new == old || (common > 0 && 2 * common >= new.len().min(old.len()))
+}

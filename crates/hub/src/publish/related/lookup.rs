@@ -1,0 +1,183 @@
+//! Finds and opens the STIX documents that have some links.
+
+use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::stix::graph::{Graph, Link};
+use cresset_policy::Overrides;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::units::Units;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+
+use super::owner::Owner;
+use super::rows;
+use crate::publish::Publisher;
+
+/// Memory of the opened documents that are kept between requests.
+const CACHE_BYTES_MAX: u64 = 64 << 20;
+
+/// An opened document.
+pub(super) struct Content {
+    pub(super) graph: Graph,
+    pub(super) units: Units,
+}
+
+/// Opened documents. They are reached through live records only, and dropped when anything is withdrawn or erased.
+pub(super) struct Cache(moka::sync::Cache<ObjectRef, Arc<Content>>);
+
+impl Default for Cache {
+    fn default() -> Self {
+        let bytes = |_: &ObjectRef, content: &Arc<Content>| (2 * content.units.octets()).try_into().unwrap_or(u32::MAX);
+        Self(moka::sync::Cache::builder().max_capacity(CACHE_BYTES_MAX).weigher(bytes).build())
+    }
+}
+
+impl Cache {
+    pub(super) fn clear(&self) {
+        self.0.invalidate_all();
+        self.0.run_pending_tasks();
+    }
+}
+
+/// When the first version of a document was stored.
+pub(super) type Age = (UnixSeconds, LeafIndex);
+
+/// A live document, or one of the current request.
+pub(super) struct Holder {
+    pub(super) uuid: ObjectUuid,
+    pub(super) owner: Owner,
+    pub(super) since: Age,
+    source: Source,
+}
+
+enum Source {
+    Stored(Box<ObjectRecord>),
+    Request(Arc<Content>),
+}
+
+/// The lookups of one request.
+pub(super) struct Lookup<'s> {
+    pub(super) service: &'s Publisher,
+    holders: HashMap<ObjectUuid, Option<Rc<Holder>>>,
+    /// The links of the request's own documents.
+    unstored: HashMap<Link, BTreeSet<ObjectUuid>>,
+}
+
+/// What to do with a document that has a link.
+pub(super) enum Visit {
+    Next,
+    /// Enough were found for this link.
+    Stop,
+}
+
+impl<'s> Lookup<'s> {
+    pub(super) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
+        service.catalog.link_earlier_documents(service.log.now())?;
+        Ok(Self { service, holders: HashMap::new(), unstored: HashMap::new() })
+    }
+
+    /// Treats a stored document as absent.
+    pub(super) fn ignore(&mut self, uuid: ObjectUuid) {
+        self.holders.insert(uuid, None);
+    }
+
+    /// Adds a document of the request, in place of any stored version.
+    pub(super) fn add_unstored(&mut self, uuid: ObjectUuid, content: Arc<Content>) -> Result<(), StoreError> {
+        for link in content.graph.links() {
+            self.unstored.entry(link).or_default().insert(uuid);
+        }
+        let (owner, since) = self.standing(&uuid)?;
+        self.holders.insert(uuid, Some(Rc::new(Holder { uuid, owner, since, source: Source::Request(content) })));
+        Ok(())
+    }
+
+    /// The owner and age of a document. One that is not stored yet is the youngest.
+    pub(super) fn standing(&self, uuid: &ObjectUuid) -> Result<(Owner, Age), StoreError> {
+        let catalog = &self.service.catalog;
+        let since = catalog.versions(uuid)?.first().map(|first| (first.stored, first.object.index));
+        Ok((Owner::of(catalog, uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
+    }
+
+    /// `None` unless it is a live STIX document.
+    pub(super) fn holder(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<Holder>>, StoreError> {
+        if let Some(known) = self.holders.get(uuid) {
+            return Ok(known.clone());
+        }
+        let mut holder = None;
+        if let Some(record) = self.service.catalog.current(uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE) {
+            let (owner, since) = self.standing(uuid)?;
+            holder = Some(Rc::new(Holder { uuid: *uuid, owner, since, source: Source::Stored(Box::new(record)) }));
+        }
+        self.holders.insert(*uuid, holder.clone());
+        Ok(holder)
+    }
+
+    /// Visits the documents, other than `except`, that may have each link. An id that none has costs one seek in the index.
+    pub(super) fn each_holder(
+        &mut self,
+        links: &BTreeSet<Link>,
+        except: &ObjectUuid,
+        mut visit: impl FnMut(Link, &Rc<Holder>) -> Visit,
+    ) -> Result<(), StoreError> {
+        let catalog = &self.service.catalog;
+        let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
+        ids.dedup();
+        let mut indexed = BTreeSet::new();
+        for (id, documents) in ids.iter().zip(catalog.linked_to_each(&ids)?) {
+            let mut is_indexed = documents.is_none();
+            for document in documents.iter().flatten().filter(|document| *document != except) {
+                is_indexed |= self.holder(document)?.is_some();
+            }
+            indexed.extend(is_indexed.then_some(*id));
+        }
+        let wanted = Vec::from_iter(links.iter().copied().filter(|link| indexed.contains(&link.id)));
+        let mut stored: HashMap<_, _> = wanted.iter().copied().zip(catalog.linked_by_each(&wanted)?).collect();
+        for link in links {
+            let (few, many) = match stored.remove(link) {
+                Some(None) => (None, Some(catalog.linked_by(*link)?)),
+                few => (few.flatten(), None),
+            };
+            let unstored = Vec::from_iter(self.unstored.get(link).into_iter().flatten().copied().take(UNSTORED_MAX));
+            let many = many.into_iter().flatten().map(|record| record.map(|record| record.object.uuid));
+            for document in unstored.into_iter().chain(few.into_iter().flatten()).map(Ok).chain(many) {
+                let Some(holder) = self.holder(&document?)?.filter(|holder| holder.uuid != *except) else { continue };
+                if let Visit::Stop = visit(*link, &holder) {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if it cannot be read.
+    pub(super) fn open(&self, holder: &Holder) -> Result<Option<Arc<Content>>, StoreError> {
+        match &holder.source {
+            Source::Stored(record) => open(self.service, record),
+            Source::Request(content) => Ok(Some(content.clone())),
+        }
+    }
+}
+
+/// Documents of one request that are visited for one link.
+const UNSTORED_MAX: usize = 32;
+
+/// A stored version; `None` if it cannot be read.
+pub(super) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<Content>>, StoreError> {
+    let (object, cache) = (record.object, &service.related.opened.0);
+    if let Some(content) = cache.get(&object) {
+        return Ok(Some(content));
+    }
+    let Some(view) = service.catalog.open_if_readable(&object)? else { return Ok(None) };
+    let mut graph = Graph::of(view.units());
+    if record.origin == service.me {
+        let audit = service.store.audit_part(&object.log, object.index)?;
+        let label = audit.and_then(|audit| Overrides::of_record(&audit.audit)?.label);
+        graph = graph.with_label(label, &rows::self_marked(&service.store, &object.uuid, object.version)?);
+    }
+    let content = Arc::new(Content { graph, units: view.units().clone() });
+    cache.insert(object, content.clone());
+    Ok(Some(content))
+}

@@ -1,0 +1,101 @@
+//! STIX objects restrict each other across documents (`protocol-spec/04-object.md`, 4.11).
+//!
+//! A new document is marked among the stored objects that it depends on ([`gather`]). Once it is stored, the documents that depend on
+//! it are marked again, and each that changes is published as its next version ([`follow`]). From there on it is a stricter version
+//! like any other: holders are told, and copies that are too wide are withdrawn.
+//!
+//! Both steps find their documents in the catalog's index, and nothing else is kept of them.
+
+mod answers;
+mod follow;
+mod gather;
+mod identity;
+mod lookup;
+mod owner;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use cresset_interop::stix::graph::{self, Graph};
+use cresset_interop::stix::{STIX_MEDIA_TYPE, StixFormat};
+use cresset_interop::{Format, ParseError, Parsed};
+use cresset_policy::Engine;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::CtiObject;
+use parking_lot::Mutex;
+
+pub use answers::MarkingAnswers;
+pub(super) use follow::after_release;
+pub(crate) use follow::run;
+pub(super) use identity::separate_reused_ids;
+pub(super) use rows::note_self_marked;
+
+use super::{PublishError, Publisher, marks};
+use crate::review::Remembered;
+use lookup::{Content, Lookup};
+
+/// What the publisher keeps in memory for this.
+#[derive(Default)]
+pub(crate) struct Related {
+    opened: lookup::Cache,
+    /// Held while stored documents are marked again.
+    progress: Mutex<follow::Progress>,
+}
+
+/// Whether the documents of a format depend on each other.
+pub(super) fn applies_to(format: &dyn Format) -> bool {
+    format.media_type() == STIX_MEDIA_TYPE
+}
+
+impl Publisher {
+    /// Whether documents of a format are stored even if no other hub gets them.
+    pub fn stores_unreleased(&self, media_type: &str) -> bool {
+        applies_to(self.format(Some(media_type)))
+    }
+
+    /// A normalised STIX document, marked as it would be for a release after the stored documents in `without` are withdrawn.
+    pub fn parse_stix(&self, document: &[u8], without: &[ObjectUuid]) -> Result<CtiObject, PublishError> {
+        let parsed = read(self, &self.policy.current(), document, without)?.pop();
+        Ok(parsed.ok_or(PublishError::Parse(ParseError::Several(0)))?.object)
+    }
+}
+
+/// Parses and marks each document of a request, among the stored ones and the others of the request. The stored documents in `without`
+/// do not count.
+pub(super) fn read(
+    service: &Publisher,
+    engine: &Engine,
+    native: &[u8],
+    without: &[ObjectUuid],
+) -> Result<Vec<Parsed>, PublishError> {
+    let documents = graph::documents(native).map_err(PublishError::Parse)?;
+    let alone = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
+    let mut lookup = Lookup::new(service)?;
+    without.iter().for_each(|uuid| lookup.ignore(*uuid));
+    let has_several = documents.len() > 1;
+    let add = |lookup: &mut Lookup<'_>, document: &[u8], Parsed { object, .. }: &Parsed| {
+        let graph = Graph::of(&object.units).with_label_of(document);
+        lookup.add_unstored(object.uuid, Arc::new(Content { graph, units: object.units.clone() }))
+    };
+    for (document, parsed) in documents.iter().zip(&alone).filter(|_| has_several) {
+        add(&mut lookup, document, parsed)?;
+    }
+    let mut marked = Vec::with_capacity(alone.len());
+    for (document, parsed) in documents.into_iter().zip(alone) {
+        let graph = Graph::of(&parsed.object.units).with_label_of(document);
+        let context = gather::context(&mut lookup, parsed.object.uuid, &graph, graph::restated_for(document))?;
+        let parsed = context.parse(document, parsed).map_err(PublishError::Parse)?;
+        for (mut parsed, answers) in Remembered::beside(&service.store, vec![parsed])? {
+            marks::apply_labels(engine, &StixFormat, &answers, &mut parsed)?;
+            context.examine(&mut parsed, |parsed| marks::apply_detectors(service, &StixFormat, &answers, parsed))?;
+            context.restrict_dependents(document, &mut parsed).map_err(PublishError::Parse)?;
+            if has_several {
+                add(&mut lookup, document, &parsed)?;
+            }
+            marked.push(parsed);
+        }
+    }
+    Ok(marked)
+}

@@ -1,0 +1,46 @@
+//! The two facts that stored documents do not show. Neither holds content.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::stix::graph;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::{Store, StoreError};
+
+/// A reviewer's answer about a marking definition, by its UUID.
+fn answer_row(definition: &ObjectUuid) -> String {
+    format!("stix/marking/{}", definition.hyphenated())
+}
+
+/// The positions of objects whose own marking is spelled like the publisher's label on others.
+fn self_marked_row(uuid: &ObjectUuid, version: ObjectVersion) -> String {
+    format!("stix/self-marked/{}/{}", uuid.hyphenated(), version.0)
+}
+
+pub(super) fn answer(store: &Store, definition: &ObjectUuid) -> Result<Option<Tlp>, StoreError> {
+    let row = store.cursor(&answer_row(definition))?;
+    Ok(row.and_then(|row| Tlp::ALL.into_iter().find(|tlp| tlp.label().as_bytes() == row)))
+}
+
+pub(super) fn set_answer(store: &Store, definition: &ObjectUuid, tlp: Option<Tlp>) -> Result<(), StoreError> {
+    store.change_cursors([(answer_row(definition), tlp.map(|tlp| tlp.label().as_bytes().to_vec()))])
+}
+
+pub(super) fn self_marked(
+    store: &Store,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<BTreeSet<u32>, StoreError> {
+    let row = store.cursor(&self_marked_row(uuid, version))?.unwrap_or_default();
+    Ok(row.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect())
+}
+
+/// Writes that row for the documents of a request that need it.
+pub(in crate::publish) fn note_self_marked(store: &Store, native: &[u8]) -> Result<(), StoreError> {
+    // A document that does not parse is refused when it is planned.
+    for (uuid, version, positions) in graph::documents(native).into_iter().flatten().filter_map(graph::self_marked) {
+        let row: Vec<u8> = positions.into_iter().flat_map(u32::to_be_bytes).collect();
+        store.set_cursor(&self_marked_row(&uuid, version), &row)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,238 @@
+//! Single cases: recalls, definitions, owners, erasure, older stores and cost.
+
+use std::time::Duration;
+
+use cresset_interop::{Correction, Format, stix::StixFormat};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::catalog::CatalogEntry;
+
+use super::*;
+use crate::publish::{MarkingAnswers, hold};
+use crate::review;
+use crate::startup::fixture::settled_counters;
+use crate::withdrawal::{Class, Order};
+
+const SET: Set = Set(1);
+
+fn uuid_of(answer: &PublishAnswer) -> ObjectUuid {
+    ObjectUuid::parse_hyphenated(&answer.objects[0].uuid).unwrap()
+}
+
+impl Hubs {
+    async fn restart(self) -> Self {
+        Self { origin: self.origin.restart().await, ..self }
+    }
+
+    /// Publishes a bundle for an organisation.
+    async fn publish_for(&mut self, organisation: u8, objects: &[Value]) {
+        let bundle = self.bundle(objects);
+        let object = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
+        let row = format!("submission-owner/{}", object.hyphenated());
+        self.origin.services.log.store.set_cursor(&row, &[organisation; 16]).unwrap();
+        self.send(bundle.to_string(), PublishQuery::default()).await;
+    }
+
+    fn open_cases(&self) -> usize {
+        review::cases(&self.origin.services.review).unwrap().len()
+    }
+
+    /// Waits for a background task.
+    async fn until(&mut self, is_done: impl Fn(&Self) -> bool) {
+        for _ in 0..600 {
+            self.replicate();
+            if is_done(self) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        panic!("it did not happen");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_red_version_recalls_the_green_one_and_its_notes_and_keeps_the_rest() {
+    let mut hubs = Hubs::start().await;
+    let (open, closed) = (SET.indicator(1, GREEN, "open.example.org"), SET.indicator(2, GREEN, "zq1.example.org"));
+    let first = uuid_of(&hubs.publish(&[open.clone(), closed.clone()], None).await);
+    hubs.publish(&[SET.note(3, GREEN, &closed, "Still active")], None).await;
+    assert_eq!(hubs.served(SET).len(), 3);
+
+    let answer = hubs.publish(&[later(&closed, RED)], None).await;
+    assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains(&first.hyphenated())), "{answer:?}");
+    hubs.assert_serves(SET, &[&open]);
+    hubs.until(|hubs| hubs.origin.services.withdrawals.recall(&first).unwrap().is_some()).await;
+    assert!(hubs.origin.services.catalog.current(&first).unwrap().live().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_version_with_a_wider_marking_is_released() {
+    let mut hubs = Hubs::start().await;
+    let amber = SET.indicator(1, AMBER, "open.example.org");
+    hubs.publish(std::slice::from_ref(&amber), None).await;
+    hubs.publish(&[later(&amber, GREEN)], None).await;
+    assert_eq!(Vec::from_iter(hubs.served(SET).into_values()), [later(&amber, GREEN)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_of_one_request_restrict_each_other() {
+    let mut hubs = Hubs::start().await;
+    let (indicator, victim) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
+    let first = hubs.bundle(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)]);
+    let second = hubs.bundle(&[victim]);
+    hubs.send(format!("{first}\n{second}"), PublishQuery::default()).await;
+    hubs.assert_serves(SET, &[&indicator]);
+    assert!(!hubs.has_text("Zq1", true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
+    let mut hubs = Hubs::start().await;
+    let (indicator, victim) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
+    let bundle = hubs.bundle(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)]);
+    hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
+    hubs.publish(&[victim], None).await;
+    hubs.origin.pass(60);
+    block_in_place(|| hold::pass(&hubs.origin.services.publisher)).unwrap();
+    hubs.replicate();
+    hubs.assert_serves(SET, &[&indicator]);
+    assert!(!hubs.has_text("Zq1", true));
+
+    // A stricter version that leaves a hold window has no request to wait for it.
+    let bundle = hubs.bundle(&[later(&indicator, RED), SET.indicator(4, GREEN, "other.example.org")]);
+    hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
+    hubs.origin.pass(60);
+    block_in_place(|| hold::pass(&hubs.origin.services.publisher)).unwrap();
+    hubs.until(|hubs| !hubs.has_text("open.example.org", false)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_definition_is_remembered_across_a_restart_and_takes_a_label() {
+    let mut hubs = Hubs::start().await;
+    let terms = SET.definition(1, "statement", "Copyright Ferry Labs");
+    hubs.publish(std::slice::from_ref(&terms), None).await;
+    let mut hubs = hubs.restart().await;
+    let indicator = SET.indicator(2, id_of(&terms), "open.example.org");
+    hubs.publish(std::slice::from_ref(&indicator), Some("green")).await;
+    hubs.assert_serves(SET, &[&indicator]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_answer_settles_a_marking_for_what_waits_and_what_comes_later() {
+    let mut hubs = Hubs::start().await;
+    let marked = |number| SET.indicator(number, &SET.id("marking-definition", 9), &format!("host{number}.example.org"));
+    for number in [1, 2] {
+        hubs.publish(&[marked(number)], None).await;
+    }
+    assert_eq!((hubs.served(SET).len(), hubs.open_cases()), (0, 2));
+
+    let publisher = hubs.origin.services.publisher.clone();
+    let document = json!({ "x_cresset": { "version": 1 }, "stix": hubs.bundle(&[marked(1)]) }).to_string();
+    let corrected = StixFormat.correct(document.as_bytes(), &Correction::Label(Tlp::Green)).unwrap();
+    let answers = MarkingAnswers::of(&corrected.native, &StixFormat.parse_one(document.as_bytes()).unwrap().warnings);
+    answers.save(&publisher).unwrap();
+    block_in_place(|| answers.release_waiting(&publisher, &ObjectUuid([0; 16]))).unwrap();
+    drop(publisher);
+    assert_eq!(hubs.open_cases(), 0);
+
+    let mut hubs = hubs.restart().await;
+    hubs.publish(&[marked(3)], None).await;
+    hubs.assert_serves(SET, &[&marked(1), &marked(2), &marked(3)]);
+
+    // The producer's own word counts before the reviewer's guess.
+    hubs.publish(&[SET.definition(9, "tlp", "red")], None).await;
+    hubs.assert_serves(SET, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reused_bundle_id_replaces_only_a_version_of_the_same_bundle() {
+    let mut hubs = Hubs::start().await;
+    let [one, two, three, four] =
+        [1, 2, 3, 4].map(|number| SET.indicator(number, GREEN, &format!("host{number}.example.org")));
+    let mut uuids = Vec::new();
+    for objects in [vec![&one, &two], vec![&three], vec![&three], vec![&one, &four]] {
+        let bundle = json!({ "type": "bundle", "id": SET.id("bundle", 1), "objects": objects });
+        uuids.push(uuid_of(&hubs.send(bundle.to_string(), PublishQuery::default()).await));
+    }
+    assert!(uuids[0] == uuids[3] && uuids[1] == uuids[2] && uuids[0] != uuids[1], "{uuids:?}");
+    hubs.assert_serves(SET, &[&one, &three, &four]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_owner_of_an_object_and_the_operator_can_recall_it() {
+    let mut hubs = Hubs::start().await;
+    let (indicator, seer) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, GREEN, "Ferry CERT"));
+    let absent = SET.organisation(3, RED, "Hospital Zq1");
+    let sighting = SET.sighting(4, GREEN, &indicator, &absent);
+    hubs.publish_for(1, &[indicator.clone(), seer.clone(), sighting.clone()]).await;
+    let note = SET.note(5, GREEN, &seer, "A good source");
+    hubs.publish_for(2, std::slice::from_ref(&note)).await;
+
+    let attack = SET.relationship(6, RED, &indicator, "targets", &seer);
+    hubs.publish_for(2, &[later(&indicator, RED), absent, attack]).await;
+    hubs.assert_serves(SET, &[&indicator, &seer, &sighting, &note]);
+
+    // The owner's stricter version also reaches what others have said about the object.
+    hubs.publish_for(1, &[later(&seer, RED)]).await;
+    hubs.assert_serves(SET, &[&indicator, &sighting]);
+    hubs.publish(&[later(&indicator, RED)], None).await;
+    hubs.assert_serves(SET, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawing_a_restricted_object_releases_nothing_that_it_restricted() {
+    let mut hubs = Hubs::start().await;
+    let (one, other) = (SET.indicator(1, GREEN, "open.example.org"), SET.indicator(2, GREEN, "other.example.org"));
+    let victim = SET.organisation(3, RED, "Hospital Zq1");
+    let uuid = uuid_of(&hubs.publish(std::slice::from_ref(&victim), None).await);
+    hubs.publish(&[one.clone(), other.clone(), SET.sighting(4, GREEN, &one, &victim)], None).await;
+    let order = Order { uuid, class: Class::PersonalData, reason: "a name".to_owned(), by: "a test".to_owned() };
+    block_in_place(|| hubs.origin.services.withdrawals.withdraw(&order)).unwrap();
+
+    hubs.publish(&[later(&other, RED)], None).await;
+    hubs.assert_serves(SET, &[&one]);
+    assert!(!hubs.has_text("Zq1", true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn documents_that_were_stored_without_links_are_found() {
+    let mut hubs = Hubs::start().await;
+    let (indicator, victim) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
+    let uuid = uuid_of(&hubs.publish(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)], None).await);
+    let catalog = &hubs.origin.services.catalog;
+    settled_counters(catalog).await;
+    // As release 0.2.0 left it: found by its format, without links, and without the row that says that all have them.
+    let record = catalog.current(&uuid).unwrap().live().unwrap();
+    let summary = catalog.store.details(&record).unwrap().unwrap().summary().unwrap().to_vec();
+    let mut entry = CatalogEntry::new(summary, 0);
+    entry.add(catalog.store.term_hasher().unwrap().term(37, STIX_MEDIA_TYPE.as_bytes()));
+    catalog.store.set_catalog_entry(&record.object, String::new(), entry).unwrap();
+    catalog.store.remove_cursor("catalog/linked-since").unwrap();
+
+    let mut hubs = hubs.restart().await;
+    hubs.publish(&[victim], None).await;
+    hubs.assert_serves(SET, &[&indicator]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_reads_no_more_in_a_larger_store() {
+    let mut hubs = Hubs::start().await;
+    let producer = SET.organisation(1, GREEN, "Ferry CERT");
+    let request = |number: u32| {
+        let mut indicator = SET.indicator(number, GREEN, &format!("host{number}.example.org"));
+        indicator["created_by_ref"] = producer["id"].clone();
+        [producer.clone(), indicator]
+    };
+    let mut costs = Vec::new();
+    for numbers in [10..50, 100..260] {
+        let last = numbers.end;
+        let file: Vec<String> = numbers.map(|number| hubs.bundle(&request(number)).to_string()).collect();
+        hubs.send(file.join("\n"), PublishQuery::default()).await;
+        let catalog = hubs.origin.services.catalog.clone();
+        let before = settled_counters(&catalog).await;
+        hubs.publish(&request(last), None).await;
+        let after = settled_counters(&catalog).await;
+        costs.push((after.rows_read - before.rows_read, after.objects_opened - before.objects_opened));
+    }
+    assert!(costs[1].0 <= costs[0].0 + 10 && costs[1].1 <= costs[0].1, "{costs:?}");
+}

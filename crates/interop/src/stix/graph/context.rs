@@ -1,0 +1,216 @@
+//! The stored objects around a document, and what they do to its markings.
+
+use std::collections::{HashMap, HashSet};
+use std::mem::take;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::units::{UnitRef, Units};
+
+use super::node::{digest_of, is_value, stated};
+use super::{Class, Graph, Node};
+use crate::format::{ParseError, Parsed, Warning};
+use crate::json;
+use crate::stix::definition::id_of_colour;
+use crate::stix::document::OBJECTS;
+use crate::stix::lattice::strictest;
+use crate::stix::units::REFERENCE;
+use crate::stix::{StixFormat, Stored, StoredObject};
+
+/// How far a stored object counts for a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Its owner may change the document. It counts like one of the document's objects.
+    Trusted,
+    /// It belongs to somebody else. It can only restrict, and its values are not compared with the document's.
+    Foreign,
+    /// It is in the stored version of the document, which is being marked again. What was restricted stays so: the object that
+    /// caused it may have been erased since.
+    Previous,
+}
+
+/// The stored objects that a document depends on.
+pub struct Context<'g> {
+    own: &'g Graph,
+    stored: Stored,
+    /// The digests and markings of what is in `stored`.
+    seen: HashSet<(u64, Option<Marking>)>,
+    /// The units of restricted objects, whose values the document must not repeat.
+    restricted: Vec<Unit>,
+    /// The markings of properties that are stricter than their object in another version, by id and digest of the field.
+    parts: HashMap<(ObjectUuid, u64), Marking>,
+    /// The digests of own indicators that a later version has revoked or corrected.
+    corrected: HashSet<u64>,
+}
+
+impl<'g> Context<'g> {
+    /// An empty context for a document that was parsed by itself.
+    pub fn new(own: &'g Graph) -> Self {
+        let (seen, parts, corrected) = Default::default();
+        Self { own, stored: Stored::default(), seen, restricted: Vec::new(), parts, corrected }
+    }
+
+    /// Adds a reviewer's answer about a marking definition.
+    pub fn add_answer(&mut self, definition: &ObjectUuid, tlp: Tlp) {
+        self.stored.answers.insert(format!("marking-definition--{}", definition.hyphenated()), tlp);
+    }
+
+    /// Adds an object of a stored document, with the units of that document.
+    pub fn add(&mut self, node: &Node, units: &Units, standing: Standing) {
+        let (own, class) = (self.own, Class::of(&node.marking));
+        let earlier = || own.versions(&node.uuid).filter(|version| version.modified <= node.modified);
+        let is_version = own.versions(&node.uuid).next().is_some();
+        let is_superseded = is_version && earlier().next().is_none();
+        let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
+        if is_version && !is_superseded && !node.is_definition() && standing != Standing::Foreign {
+            self.add_parts(node, units_of_node(), standing);
+        }
+        let counts = match standing {
+            Standing::Trusted => {
+                self.corrected.extend(earlier().filter(|version| node.corrects(version)).map(|version| version.digest));
+                true
+            }
+            Standing::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
+            Standing::Previous => {
+                // Of equal copies in one document, the last has the values.
+                self.corrected.remove(&node.digest);
+                self.corrected.extend((node.is_indicator() && !node.has_values).then_some(node.digest));
+                node.restricts_others() && class != Class::Open
+            }
+        };
+        // An open question passes to what depends on the object, and never back: two objects would keep each other waiting.
+        let is_upstream = match is_version {
+            true => earlier().any(|version| version.modified < node.modified),
+            false => own.namers.contains_key(&node.uuid),
+        };
+        let floor =
+            Some(node.marking.clone()).filter(|_| !node.is_definition() && (class != Class::Open || is_upstream));
+        if !counts || !self.seen.insert((node.digest, floor.clone())) {
+            return;
+        }
+        if standing == Standing::Trusted && floor.is_some() && !is_superseded && node.class().is_restricted() {
+            let has_values = |unit: &Unit| unit.kind != UnitKind::Tag && unit.type_name != REFERENCE;
+            self.restricted.extend(units_of_node().filter(has_values));
+        }
+        let mut json = None;
+        let rebuilt = json::each_member(&Units::from_iter(units_of_node()), &[OBJECTS], |member| {
+            json = Some(member.json);
+            Ok(())
+        });
+        match json.filter(|_| rebuilt.is_ok()) {
+            Some(json) => {
+                self.stored.objects.push(StoredObject { json, floor, has_publisher_label: node.has_publisher_label })
+            }
+            None => self.add_outline(node),
+        }
+    }
+
+    /// Adds the id, version and marking of an object, without anything that it says about others.
+    pub fn add_outline(&mut self, node: &Node) {
+        if node.marking.tlp_is_default {
+            return;
+        }
+        let (floor, colour) = (Some(node.marking.clone()), id_of_colour(node.marking.tlp, true));
+        let mut outline =
+            serde_json::json!({ "type": node.type_name(), "id": node.id, "object_marking_refs": [colour] });
+        if let (Some(members), Some(modified)) = (outline.as_object_mut(), node.modified) {
+            members.insert("modified".to_owned(), modified.to_string().into());
+        }
+        self.stored.objects.push(StoredObject { json: outline.to_string(), floor, has_publisher_label: false });
+    }
+
+    fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, standing: Standing) {
+        let counts = |unit: &Unit| standing == Standing::Previous || unit.type_name != REFERENCE;
+        for unit in
+            units.filter(|unit| unit.marking != node.marking && Class::of(&unit.marking) != Class::Open).filter(counts)
+        {
+            for field in stated(&unit) {
+                let known = self.parts.entry((node.uuid, digest_of(field))).or_insert_with(|| unit.marking.clone());
+                *known = strictest(known, &unit.marking);
+            }
+        }
+    }
+
+    /// Parses the document. `alone` is the result without a context.
+    ///
+    /// # Errors
+    /// As [`Format::parse_all`](crate::Format::parse_all).
+    pub fn parse(&self, document: &[u8], alone: Parsed) -> Result<Parsed, ParseError> {
+        if self.stored == Stored::default() && self.corrected.is_empty() {
+            return Ok(alone);
+        }
+        drop(alone);
+        let mut parsed = StixFormat.parse_with(document, &self.stored)?.pop().ok_or(ParseError::Several(0))?;
+        if !self.corrected.is_empty() {
+            let graph = Graph::of(&parsed.object.units);
+            let is_corrected =
+                |unit: &Unit| graph.node_of(unit).is_some_and(|node| self.corrected.contains(&node.digest));
+            let kept =
+                take(&mut parsed.object.units).into_iter().filter(|unit| !(is_value(unit) && is_corrected(unit)));
+            kept.for_each(|unit| parsed.object.units.push(unit));
+        }
+        if !self.stored.objects.is_empty() {
+            let graph = Graph::of(&parsed.object.units);
+            let is_tighter = |(now, alone): (&Node, &Node)| {
+                !alone.marking.at_least_as_strict_as(&now.marking) && now.restricts_others()
+            };
+            let is_restricted = graph.nodes.iter().zip(&self.own.nodes).any(is_tighter);
+            parsed.warnings.extend(is_restricted.then_some(Warning::RestrictedByStored));
+        }
+        Ok(parsed)
+    }
+
+    /// Runs `examine` on the parsed document together with the restricted objects around it, so that it finds their values in it.
+    ///
+    /// # Errors
+    /// Those of `examine`.
+    pub fn examine<E>(&self, parsed: &mut Parsed, examine: impl FnOnce(&mut Parsed) -> Result<(), E>) -> Result<(), E> {
+        if self.restricted.is_empty() {
+            return examine(parsed);
+        }
+        // Detectors split units, so only a marker shows where the document ends. No document has a second container.
+        let marker = Unit {
+            kind: UnitKind::Container,
+            type_name: "context".to_owned(),
+            uuid: None,
+            marking: parsed.object.marking.clone(),
+            attributes: vec![Attribute { path: vec![PathStep::Key("type".into())], value: "null".to_owned() }],
+        };
+        [marker].into_iter().chain(self.restricted.iter().cloned()).for_each(|unit| parsed.object.units.push(unit));
+        examine(parsed)?;
+        let units = take(&mut parsed.object.units).into_iter().enumerate();
+        let own = units.take_while(|(number, unit)| *number == 0 || unit.kind != UnitKind::Container);
+        own.for_each(|(_, unit)| parsed.object.units.push(unit));
+        let count = parsed.object.units.len();
+        let is_own = |number: &u32| (*number as usize) < count;
+        let mut repeats_stored = false;
+        parsed.warnings.retain(|warning| match warning {
+            Warning::Repeats { unit, source_unit, .. } => {
+                repeats_stored |= is_own(unit) && !is_own(source_unit);
+                is_own(unit) && is_own(source_unit)
+            }
+            _ => true,
+        });
+        let is_told = parsed.warnings.contains(&Warning::RestrictedByStored);
+        parsed.warnings.extend((repeats_stored && !is_told).then_some(Warning::RestrictedByStored));
+        Ok(())
+    }
+
+    /// Passes on what the detectors and other versions have restricted, as
+    /// [`Format::restrict_dependents`](crate::Format::restrict_dependents) does within one document.
+    ///
+    /// # Errors
+    /// Markings that grow beyond their limits.
+    pub fn restrict_dependents(&self, document: &[u8], parsed: &mut Parsed) -> Result<(), ParseError> {
+        if !self.parts.is_empty() {
+            let graph = Graph::of(&parsed.object.units);
+            parsed.object.units.change(|unit| {
+                let Some(id) = graph.node_of(unit).map(|node| node.uuid) else { return };
+                let floors = stated(unit).filter_map(|field| self.parts.get(&(id, digest_of(field))));
+                unit.marking = floors.fold(unit.marking.clone(), |all, floor| strictest(&all, floor));
+            });
+        }
+        StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
+    }
+}

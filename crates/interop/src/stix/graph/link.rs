@@ -1,0 +1,197 @@
+//! The keys of the index of STIX ids, and the ones to look up for a document.
+//!
+//! A key holds a coarse class of the marking. Most neighbours are marked alike and cannot change each other, so they are never opened.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+
+use super::{Graph, Node};
+
+/// What the index knows of a marking. Ordered so that a mix of markings has the greatest of their classes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Class {
+    /// A stated TLP and nothing else.
+    Plain(Tlp),
+    /// A stated TLP with further limits, such as a sharing group, terms of use or a victim.
+    Limited,
+    /// Unlabelled, held, or with an unknown identifier: another object or an answer may release it.
+    Open,
+}
+
+impl Class {
+    /// The class of a marking.
+    pub fn of(marking: &Marking) -> Self {
+        let role = marking.identifier_role;
+        if marking.tlp_is_default || marking.held.is_some() || role == Some(IdentifierRole::Unknown) {
+            return Self::Open;
+        }
+        let (pap, identifier_role) = (marking.pap.min(Pap::Amber), role.min(Some(IdentifierRole::Attacker)));
+        let is_plain = **marking == Handling { pap, identifier_role, ..Handling::new(marking.tlp) };
+        if is_plain { Self::Plain(marking.tlp) } else { Self::Limited }
+    }
+
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        Tlp::ALL.into_iter().map(Self::Plain).chain([Self::Limited, Self::Open])
+    }
+
+    /// Whether it may keep something from a hub.
+    pub(super) fn is_restricted(self) -> bool {
+        self > Self::Plain(Tlp::Green)
+    }
+
+    /// Whether a marking of this class may be stricter in some respect than one of the other.
+    fn may_tighten(self, other: Self) -> bool {
+        self > other || (other >= Self::Limited && self > Self::Plain(Tlp::Clear))
+    }
+
+    fn number(self) -> u8 {
+        match self {
+            Self::Plain(Tlp::Clear) => 0,
+            Self::Plain(Tlp::Green) => 1,
+            Self::Plain(Tlp::Amber) => 2,
+            Self::Plain(Tlp::AmberStrict) => 3,
+            Self::Plain(Tlp::Red) => 4,
+            Self::Limited => 5,
+            Self::Open => 6,
+        }
+    }
+}
+
+/// What a document has to do with an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Relation {
+    /// It has a version of the object, in this class.
+    Has(Class),
+    /// It names the object in a unit of this class.
+    Names(Class),
+    /// It contains the object, or calls it a victim.
+    Governs,
+    /// It is another hub's document, and has a restricted version of the object.
+    Received,
+}
+
+impl Relation {
+    /// Its number in the index. These are stored.
+    pub fn number(self) -> u8 {
+        match self {
+            Self::Governs => 0,
+            Self::Received => 1,
+            Self::Has(class) => 16 + class.number(),
+            Self::Names(class) => 32 + class.number(),
+        }
+    }
+}
+
+/// A key of the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Link {
+    /// The UUID in a STIX id.
+    pub id: ObjectUuid,
+    /// What a document has to do with it.
+    pub relation: Relation,
+}
+
+impl Link {
+    /// Any version of an object.
+    pub fn to_versions(id: ObjectUuid) -> impl Iterator<Item = Self> {
+        Class::all().map(move |class| Self { id, relation: Relation::Has(class) })
+    }
+
+    /// Anything that names an object.
+    pub fn to_namers(id: ObjectUuid) -> impl Iterator<Item = Self> {
+        Class::all().map(move |class| Self { id, relation: Relation::Names(class) })
+    }
+}
+
+impl Graph {
+    /// The links under which an own document is indexed.
+    pub fn links(&self) -> BTreeSet<Link> {
+        let mut links = BTreeSet::new();
+        for node in self.nodes() {
+            let mut add = |id: &ObjectUuid, relation| links.insert(Link { id: *id, relation });
+            add(&node.uuid, Relation::Has(node.class()));
+            for (id, marking) in &node.names {
+                add(id, Relation::Names(Class::of(marking)));
+            }
+            for id in &node.definitions {
+                add(id, Relation::Names(node.class()));
+            }
+            for id in &node.governs {
+                add(id, Relation::Governs);
+            }
+        }
+        links
+    }
+
+    /// The same for another hub's document. Its objects can only restrict own ones that name them.
+    pub fn received_links(&self) -> BTreeSet<Link> {
+        let restricted = self.nodes().filter(|node| node.restricts_others() && !node.is_shared());
+        restricted.map(|node| Link { id: node.uuid, relation: Relation::Received }).collect()
+    }
+
+    /// The links to stored objects on which the markings of this document may depend, but for marking definitions.
+    pub fn dependencies(&self) -> BTreeSet<Link> {
+        let mut links = BTreeSet::new();
+        for node in self.nodes() {
+            links.extend(Link::to_versions(node.uuid));
+            if node.is_definition() {
+                continue;
+            }
+            links.insert(Link { id: node.uuid, relation: Relation::Governs });
+            links.extend(Link::to_namers(node.uuid).filter(|_| node.follows_others()));
+            for (id, marking) in node.names.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
+                let stricter = Class::all().filter(|class| class.may_tighten(Class::of(marking))).map(Relation::Has);
+                links.extend(stricter.chain([Relation::Received]).map(|relation| Link { id: *id, relation }));
+            }
+        }
+        links
+    }
+}
+
+impl Node {
+    /// The links to stored objects whose markings may depend on this one. Its namers are left out if they know its marking already.
+    pub fn dependents(&self, is_marking_known: bool) -> Vec<Link> {
+        if self.is_definition() {
+            return Link::to_namers(self.uuid).collect();
+        }
+        let (class, mut links) = (Class::of(&self.marking), Vec::from_iter(Link::to_versions(self.uuid)));
+        if !self.is_indicator() && self.strictest == self.marking && class < Class::Limited {
+            links.retain(|link| link.relation != Relation::Has(class));
+        }
+        let weaker = || Class::all().filter(|other| *other == Class::Open || class.may_tighten(*other));
+        if !is_marking_known {
+            links.extend(weaker().map(|other| Link { id: self.uuid, relation: Relation::Names(other) }));
+        }
+        for id in self.names.keys() {
+            if self.victim == Some(*id) {
+                links.extend(Link::to_versions(*id));
+            } else if self.governs.contains(id) || (self.restricts_others() && self.creator != Some(*id)) {
+                links.extend(weaker().map(|other| Link { id: *id, relation: Relation::Has(other) }));
+            }
+        }
+        links
+    }
+
+    /// Whether this object may change the marking or the values of one that [`Node::dependents`] found.
+    pub fn may_change(&self, other: &Self) -> bool {
+        let is_open = |marking: &Marking| Class::of(marking) == Class::Open;
+        let differs =
+            |own: &Marking, theirs: &Marking| !theirs.at_least_as_strict_as(own) || (is_open(theirs) && !is_open(own));
+        if self.is_definition() {
+            return other.definitions.contains(&self.uuid);
+        }
+        if self.uuid == other.uuid {
+            let has_stricter_part = self.strictest != self.marking && self.digest != other.digest;
+            return differs(&self.marking, &other.marking)
+                || has_stricter_part
+                || self.corrects(other) && other.has_values;
+        }
+        let is_named = other.names.get(&self.uuid).is_some_and(|theirs| differs(&self.marking, theirs));
+        let is_new_victim =
+            self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
+        let follows = self.names.contains_key(&other.uuid) && other.follows_others();
+        is_named || is_new_victim || (follows && (differs(&self.marking, &other.marking) || is_open(&other.marking)))
+    }
+}

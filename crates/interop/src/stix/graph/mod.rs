@@ -1,0 +1,158 @@
+//! The objects of a document as nodes of a graph that spans documents (`protocol-spec/04-object.md`, 4.11).
+//!
+//! A [`Graph`] is read from units, so a stored document and a new one look alike. It gives the [`Link`]s under which the document is
+//! indexed, and those under which its neighbours are found. The neighbours form a [`Context`], in which the document is parsed.
+
+mod context;
+mod link;
+mod node;
+mod restate;
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{PathStep, Unit};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::units::Units;
+
+pub use context::{Context, Standing};
+pub use link::{Class, Link, Relation};
+pub use node::Node;
+pub use restate::{Identity, documents, identities, renamed, restated, restated_for, self_marked};
+
+use super::document::OBJECTS;
+
+/// The STIX objects of one document.
+#[derive(Default)]
+pub struct Graph {
+    nodes: Vec<Node>,
+    /// The position in `nodes` of each member of `objects`.
+    members: HashMap<PathStep, usize>,
+    /// The nodes that have an id, and those that name it.
+    versions: HashMap<ObjectUuid, Vec<usize>>,
+    namers: HashMap<ObjectUuid, Vec<usize>>,
+}
+
+/// How a document has changed that was marked again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Change {
+    /// Not at all.
+    None,
+    /// Something may go further, and nothing less far.
+    Wider,
+    /// Something is restricted, or an indicator has lost its values.
+    Stricter,
+}
+
+impl Graph {
+    /// Reads the objects of a whole or redacted document.
+    pub fn of(units: &Units) -> Self {
+        let mut graph = Self::default();
+        for (number, unit) in units.iter().enumerate() {
+            let Some(step) = member_of(&unit) else { continue };
+            let position = *graph.members.entry(step.clone()).or_insert(graph.nodes.len());
+            if position == graph.nodes.len() {
+                graph.nodes.push(Node::new(unit.marking.clone()));
+            }
+            if let Some(node) = graph.nodes.get_mut(position) {
+                node.add(number, &unit);
+            }
+        }
+        for (position, node) in graph.nodes.iter().enumerate().filter(|(_, node)| node.is_linked()) {
+            graph.versions.entry(node.uuid).or_default().push(position);
+            for named in node.names.keys().chain(&node.definitions) {
+                graph.namers.entry(*named).or_default().push(position);
+            }
+        }
+        graph
+    }
+
+    /// Notes which objects got their TLP from the publisher: those whose last marking is this label, but for some positions.
+    #[must_use]
+    pub fn with_label(mut self, label: Option<Tlp>, self_marked: &BTreeSet<u32>) -> Self {
+        for (position, node) in (0..).zip(&mut self.nodes) {
+            node.has_publisher_label = label.is_some() && node.last_colour == label && !self_marked.contains(&position);
+        }
+        self
+    }
+
+    /// The same for a document that is not stored yet, whose header says so.
+    #[must_use]
+    pub fn with_label_of(mut self, document: &[u8]) -> Self {
+        let labelled = super::publisher_labelled(document);
+        self.nodes.iter_mut().for_each(|node| node.has_publisher_label = labelled.contains(&node.id));
+        self
+    }
+
+    /// The objects that other documents can depend on, in document order.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_linked())
+    }
+
+    /// The versions of an object.
+    pub fn versions(&self, id: &ObjectUuid) -> impl Iterator<Item = &Node> + use<'_> {
+        self.at(self.versions.get(id))
+    }
+
+    /// The objects that a link stands for. For [`Relation::Has`] these are all versions, since the newest one decides.
+    pub fn linked(&self, link: Link) -> impl Iterator<Item = &Node> {
+        let by_id =
+            if matches!(link.relation, Relation::Has(_) | Relation::Received) { &self.versions } else { &self.namers };
+        self.at(by_id.get(&link.id)).filter(move |node| match link.relation {
+            Relation::Governs => node.governs.contains(&link.id),
+            _ => true,
+        })
+    }
+
+    /// The ids that make up its content: not definitions and identities, which unrelated documents share.
+    pub fn content_ids(&self) -> BTreeSet<ObjectUuid> {
+        self.nodes().filter(|node| restate::is_content(&node.id)).map(|node| node.uuid).collect()
+    }
+
+    fn at<'g>(&'g self, positions: Option<&'g Vec<usize>>) -> impl Iterator<Item = &'g Node> + use<'g> {
+        positions.into_iter().flatten().filter_map(|position| self.nodes.get(*position))
+    }
+
+    fn node_of(&self, unit: &Unit) -> Option<&Node> {
+        self.nodes.get(*self.members.get(member_of(unit)?)?)
+    }
+}
+
+/// Compares two markings of the same content, however they are cut into units.
+pub fn compare(before: &Units, after: &Units) -> Change {
+    let (before, after) = (markings_by_field(before), markings_by_field(after));
+    let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
+        Some(new) if new == old => Change::None,
+        // A stated label replaces a default or an open question, whatever its colour.
+        Some(new) if old.at_least_as_strict_as(new) || Class::of(old) == Class::Open && new.tlp <= old.tlp => {
+            Change::Wider
+        }
+        _ => Change::Stricter,
+    };
+    before.iter().map(of_field).max().unwrap_or(Change::None)
+}
+
+/// By the digests of object and field. The title and the container's creator follow from these, and are left out.
+fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
+    let (graph, mut markings) = (Graph::of(units), HashMap::<_, Marking>::new());
+    for unit in units.iter() {
+        let Some(node) = graph.node_of(&unit) else { continue };
+        let fields: Vec<u64> = match node::is_value(&unit) {
+            true => unit.attributes.iter().take(1).map(node::digest_of).collect(),
+            false => node::stated(&unit).map(node::digest_of).collect(),
+        };
+        for field in fields {
+            let known = markings.entry((node.digest, field)).or_insert_with(|| unit.marking.clone());
+            *known = known.merge(&unit.marking);
+        }
+    }
+    markings
+}
+
+/// The member of `objects` that a unit belongs to.
+fn member_of(unit: &Unit) -> Option<&PathStep> {
+    match unit.attributes.first()?.path.as_slice() {
+        [PathStep::Key(list), member, _, ..] if list == OBJECTS => Some(member),
+        _ => None,
+    }
+}

@@ -1,0 +1,224 @@
+//! One version of a STIX object, as its units show it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use jiff::Timestamp;
+
+use super::Class;
+use crate::fields::text;
+use crate::json::{is_derived, keys};
+use crate::stix::definition::id_of_colour;
+use crate::stix::references::each_id;
+use crate::stix::units::REFERENCE;
+use crate::stix::validate::{is_observable, split_id};
+use crate::stix::{colour_of, is_well_known};
+
+const DEFINITION: &str = "marking-definition--";
+const EXTENSION: &str = "extension-definition--";
+
+/// One version of a STIX object.
+pub struct Node {
+    /// The UUID in its id.
+    pub uuid: ObjectUuid,
+    /// The marking definitions that it refers to, but for well-known ones.
+    pub definitions: BTreeSet<ObjectUuid>,
+    /// Empty if a redacted copy lacks it.
+    pub(super) id: String,
+    /// Of the object as a whole.
+    pub(super) marking: Marking,
+    /// The same with its properties, but without optional references.
+    pub(super) strictest: Marking,
+    pub(super) modified: Option<Timestamp>,
+    /// Of its content, within this process.
+    pub(super) digest: u64,
+    /// The ids in it, each with the marking under which it stands there.
+    pub(super) names: BTreeMap<ObjectUuid, Marking>,
+    /// Those of them that it contains or calls a victim, and the author of a report.
+    pub(super) governs: BTreeSet<ObjectUuid>,
+    pub(super) victim: Option<ObjectUuid>,
+    pub(super) creator: Option<ObjectUuid>,
+    /// The numbers of its units, ascending.
+    pub(super) units: Vec<usize>,
+    pub(super) has_values: bool,
+    /// The colour of its last marking, if that is spelled like a publisher's label.
+    pub(super) last_colour: Option<Tlp>,
+    pub(super) has_publisher_label: bool,
+    has_colour: bool,
+    detection: Option<Detection>,
+}
+
+/// What an indicator says to block.
+#[derive(Clone, Copy)]
+struct Detection {
+    pattern: u64,
+    is_revoked: bool,
+    valid_until: Timestamp,
+}
+
+impl Node {
+    pub(super) fn new(marking: Marking) -> Self {
+        Self {
+            uuid: ObjectUuid([0; 16]),
+            definitions: BTreeSet::new(),
+            id: String::new(),
+            strictest: marking.clone(),
+            marking,
+            modified: None,
+            digest: 0,
+            names: BTreeMap::new(),
+            governs: BTreeSet::new(),
+            victim: None,
+            creator: None,
+            units: Vec::new(),
+            has_values: false,
+            last_colour: None,
+            has_publisher_label: false,
+            has_colour: false,
+            detection: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, number: usize, unit: &Unit) {
+        self.units.push(number);
+        self.has_values |= is_value(unit);
+        if let Some((id, uuid)) = property(unit, "id").and_then(|id| Some((id.clone(), split_id(&id)?.1))) {
+            (self.id, self.uuid, self.marking) = (id, uuid, unit.marking.clone());
+            self.read_properties(unit);
+        }
+        if unit.type_name != REFERENCE && stated(unit).next().is_some() {
+            self.strictest = self.strictest.merge(&unit.marking);
+        }
+        for field in stated(unit) {
+            // A sum, because the order of fields depends on how the object is cut.
+            self.digest = self.digest.wrapping_add(digest_of(field));
+            self.add_ids(field, unit);
+        }
+    }
+
+    fn read_properties(&mut self, unit: &Unit) {
+        let time = |key| property(unit, key)?.parse::<Timestamp>().ok();
+        self.modified = time("modified");
+        if matches!(property(unit, "relationship_type").as_deref(), Some("targets" | "compromises")) {
+            self.victim = property(unit, "target_ref").and_then(|id| Some(split_id(&id)?.1));
+            self.governs.extend(self.victim);
+        }
+        self.detection = property(unit, "pattern").map(|pattern| Detection {
+            pattern: HASHER.hash_one(pattern),
+            is_revoked: field(unit, "revoked").is_some_and(|field| field.value == "true"),
+            valid_until: time("valid_until").unwrap_or(Timestamp::MAX),
+        });
+    }
+
+    fn add_ids(&mut self, field: &Attribute, unit: &Unit) {
+        let key = keys(field).nth(1).unwrap_or_default();
+        if let Some(id) = text(field).filter(|text| text.starts_with(DEFINITION) && key != "id") {
+            if key == "object_marking_refs" {
+                // A label is in TLP 1 only in STIX 2.0.
+                let is_2_1 = self.is_shared() || self::field(unit, "spec_version").is_some();
+                let is_label = |tlp: &Tlp| [true, is_2_1].iter().any(|is_2_1| id_of_colour(*tlp, *is_2_1) == id);
+                self.has_colour |= colour_of(&id).is_some();
+                self.last_colour = colour_of(&id).filter(is_label);
+            }
+            return self.definitions.extend(split_id(&id).filter(|_| !is_well_known(&id)).map(|(_, uuid)| uuid));
+        }
+        let governs = match self.type_name() {
+            "note" | "opinion" => false,
+            "report" | "grouping" if key == "created_by_ref" => true,
+            type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
+        };
+        each_id(field, &mut |(_, id)| {
+            if id != self.uuid {
+                self.names.entry(id).or_insert_with(|| unit.marking.clone());
+                self.governs.extend(governs.then_some(id));
+                self.creator = self.creator.or((key == "created_by_ref").then_some(id));
+            }
+        });
+    }
+
+    /// Whether other documents can depend on it. Well-known definitions and unmarked extensions are in most of them, and say nothing.
+    pub(super) fn is_linked(&self) -> bool {
+        let is_plain_extension = self.id.starts_with(EXTENSION) && !self.has_colour;
+        !self.id.is_empty() && !is_plain_extension && !(self.is_definition() && is_well_known(&self.id))
+    }
+
+    /// Whether it is a marking definition.
+    pub fn is_definition(&self) -> bool {
+        self.id.starts_with(DEFINITION)
+    }
+
+    /// Whether it is an observable. Its id follows from its value, so it belongs to nobody.
+    pub fn is_shared(&self) -> bool {
+        is_observable(self.type_name())
+    }
+
+    /// Whether another version has the same marking.
+    pub fn has_marking_of(&self, other: &Self) -> bool {
+        self.marking == other.marking
+    }
+
+    /// Whether another copy says the same under the same marking. That of a definition follows its users, and does not count.
+    pub fn is_copy_of(&self, other: &Self) -> bool {
+        let is_marked_alike = self.has_marking_of(other) && self.strictest == other.strictest;
+        self.digest == other.digest && (self.is_definition() || is_marked_alike)
+    }
+
+    pub(super) fn class(&self) -> Class {
+        Class::of(&self.strictest)
+    }
+
+    /// Whether its marking depends on the objects that name it.
+    pub(super) fn follows_others(&self) -> bool {
+        !self.has_colour || self.has_publisher_label || Class::of(&self.marking) == Class::Open
+    }
+
+    /// Whether somebody has restricted it, as opposed to leaving it unlabelled.
+    pub(super) fn restricts_others(&self) -> bool {
+        !self.is_definition() && !self.marking.tlp_is_default && Class::of(&self.marking).is_restricted()
+    }
+
+    /// Whether it is a later version of an indicator, and no longer says to block all that the earlier one did.
+    pub(super) fn corrects(&self, earlier: &Self) -> bool {
+        let differs = |(new, old): (Detection, Detection)| {
+            !old.is_revoked && (new.is_revoked || new.pattern != old.pattern || new.valid_until < old.valid_until)
+        };
+        self.modified > earlier.modified && self.detection.zip(earlier.detection).is_some_and(differs)
+    }
+
+    pub(super) fn is_indicator(&self) -> bool {
+        self.detection.is_some()
+    }
+
+    pub(super) fn type_name(&self) -> &str {
+        self.id.rsplit_once("--").map_or("", |(type_name, _)| type_name)
+    }
+}
+
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+
+/// Of the keys and the value of a field. Ordinals are left out, because they change with markings.
+pub(super) fn digest_of(field: &Attribute) -> u64 {
+    HASHER.hash_one((Vec::from_iter(keys(field)), &field.value))
+}
+
+/// The fields of a unit that are in the text of its object.
+pub(super) fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
+    unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !is_derived(field))
+}
+
+/// Whether a unit is a value that was taken from a pattern or an observable.
+pub(super) fn is_value(unit: &Unit) -> bool {
+    unit.kind == UnitKind::Attribute
+}
+
+fn field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
+    stated(unit).find(|field| field.path.len() == 3 && keys(field).nth(1) == Some(key))
+}
+
+fn property(unit: &Unit, key: &str) -> Option<String> {
+    text(field(unit, key)?).map(Into::into)
+}

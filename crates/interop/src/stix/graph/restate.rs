@@ -1,0 +1,116 @@
+//! Changes to the header of a document that depend on what the hub has stored.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::view::VerifiedView;
+
+use super::Graph;
+use crate::format::{Format, ParseError, RebuildError};
+use crate::json;
+use crate::stix::document::{Document, Header, strings, token};
+use crate::stix::intake::NO_SECRET;
+use crate::stix::validate::{split_id, text};
+use crate::stix::{StixFormat, colour_of};
+
+/// The member of the header that names the document for whose sake a stored one is marked again.
+const RESTATED: &str = "restated";
+
+/// What tells a new version of a bundle from another bundle with the same id.
+pub struct Identity {
+    /// Of the document.
+    pub uuid: ObjectUuid,
+    /// As [`Graph::content_ids`].
+    pub content: BTreeSet<ObjectUuid>,
+}
+
+/// The documents of a sequence, in order.
+///
+/// # Errors
+/// Invalid JSON.
+pub fn documents(native: &[u8]) -> Result<Vec<&[u8]>, ParseError> {
+    json::parse_sequence(native)?.map(|value| Ok(value?.raw.as_bytes())).collect()
+}
+
+/// The identity of each document of a normalised sequence.
+///
+/// # Errors
+/// Not STIX.
+pub fn identities(native: &[u8]) -> Result<Vec<Identity>, ParseError> {
+    let mut all = Vec::new();
+    for value in json::parse_sequence(native)? {
+        let value = value?;
+        let document = Document::of(&value)?;
+        let ids = document.objects().filter_map(|object| text(&object, "id")).filter(|id| is_content(id));
+        let content = ids.filter_map(|id| Some(split_id(&id)?.1)).collect();
+        all.push(Identity { uuid: document.header(NO_SECRET).uuid, content });
+    }
+    Ok(all)
+}
+
+/// A normalised sequence with these UUIDs.
+///
+/// # Errors
+/// Not STIX.
+pub fn renamed(native: &[u8], uuids: &[ObjectUuid]) -> Result<Vec<u8>, ParseError> {
+    let mut out = Vec::with_capacity(native.len());
+    for (value, uuid) in json::parse_sequence(native)?.zip(uuids) {
+        let value = value?;
+        let document = Document::of(&value)?;
+        Header { uuid: *uuid, ..document.header(NO_SECRET) }.write(&mut out, document.content.raw);
+    }
+    Ok(out)
+}
+
+/// A stored document as its next version, to be marked again because of the document or marking definition `cause`.
+///
+/// # Errors
+/// As [`Format::rebuild`].
+pub fn restated(
+    view: &VerifiedView,
+    graph: &Graph,
+    version: ObjectVersion,
+    cause: &ObjectUuid,
+) -> Result<Vec<u8>, RebuildError> {
+    let content = String::from_utf8(StixFormat.rebuild(view)?).map_err(|_| RebuildError::Conflict)?;
+    let header = Header {
+        labelled: graph.nodes.iter().filter(|node| node.has_publisher_label).map(|node| node.id.clone()).collect(),
+        other: vec![(RESTATED.to_owned(), token(&cause.hyphenated()))],
+        ..Header::new(view.share().uuid, Some(version.0))
+    };
+    let mut out = Vec::with_capacity(content.len() + 256);
+    header.write(&mut out, &content);
+    Ok(out)
+}
+
+/// The cause that [`restated`] wrote into a document.
+pub fn restated_for(document: &[u8]) -> Option<ObjectUuid> {
+    let value = json::parse_large(document).ok()?;
+    ObjectUuid::parse_hyphenated(&Document::of(&value).ok()?.header_member(RESTATED)?.text()?).ok()
+}
+
+/// For a document with a publisher's label: its UUID and version, and the positions of the objects whose own last marking is the same.
+/// A stored copy does not tell the two apart. `None` if there are none.
+pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeSet<u32>)> {
+    let value = json::parse_large(document).ok()?;
+    let document = Document::of(&value).ok()?;
+    let header = Some(document.header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
+    let (mut labels, mut others) = (BTreeSet::new(), Vec::new());
+    for (position, object) in (0..).zip(document.objects()) {
+        let Some(last) = strings(&object, "object_marking_refs").pop().filter(|id| colour_of(id).is_some()) else {
+            continue;
+        };
+        if text(&object, "id").is_some_and(|id| header.labelled.contains(&*id)) {
+            labels.insert(last);
+        } else {
+            others.push((position, last));
+        }
+    }
+    let positions: BTreeSet<u32> =
+        others.into_iter().filter(|(_, last)| labels.contains(last)).map(|(at, _)| at).collect();
+    (!positions.is_empty()).then_some((header.uuid, ObjectVersion(header.version?), positions))
+}
+
+pub(super) fn is_content(id: &str) -> bool {
+    !id.starts_with("identity--") && !id.contains("-definition--")
+}
