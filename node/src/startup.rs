@@ -47,7 +47,12 @@ impl Node {
     ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
         let services = Services::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
-        Ok(Self::around(services, &drafts))
+        let node = Self::around(services, &drafts);
+        // A hub must start on a full disk. Until this succeeds, changes to those events wait for an operator.
+        if let Err(error) = node.contributions.register_owners() {
+            tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
+        }
+        Ok(node)
     }
 
     /// The node of a gateway process; see [`Services::read_only`].

@@ -19,11 +19,7 @@ use crate::views::AlertEntry;
 impl Alerts {
     /// Acknowledges another hub's alert. Doing it again changes nothing.
     pub async fn acknowledge(self: &Arc<Self>, by: &Author, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
-        if !by.may_acknowledge() {
-            return Err(AlertError::Forbidden(
-                "only persons and publishing systems of the hub's own organisation acknowledge",
-            ));
-        }
+        by.check_role()?;
         let by = by.clone();
         Ok(self.blocking(move |alerts| alerts.acknowledge_once(&by, &id)).await?)
     }

@@ -59,6 +59,7 @@ impl Alerts {
         form: EarlyWarningForm,
     ) -> Result<Sent, AlertError> {
         by.check_sends()?;
+        by.check_role()?;
         let by = by.clone();
         self.blocking(move |alerts| {
             let _writing = alerts.writing.lock();
@@ -66,7 +67,7 @@ impl Alerts {
             if let Some(obstacle) = draft.obstacle {
                 return Err(ServiceError::usage(format!("nothing was sent: {obstacle}")).into());
             }
-            Ok(Sent { warnings: draft.withheld, ..alerts.release(&by, release)? })
+            Ok(Sent { warnings: draft.withheld, ..alerts.release_new(&by, release)? })
         })
         .await
     }

@@ -19,6 +19,7 @@ mod forms;
 mod index;
 mod journal;
 mod messages;
+mod owners;
 mod read;
 mod release;
 mod routes;

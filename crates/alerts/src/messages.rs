@@ -150,7 +150,7 @@ impl Alerts {
         if release.planned.plan.hubs.iter().any(|hub| hub.view.is_some() && !hub.held.is_empty()) {
             return Err(Invalid::of("text", self.withheld(&release).join("; ")).into());
         }
-        let mut sent = self.release(by, release)?;
+        let mut sent = self.release_new(by, release)?;
         if subject.is_some_and(|subject| label.is_none() && subject.tlp > subject.marking.tlp) {
             let tlp = message.tlp;
             sent.warnings.push(format!("it is marked {tlp} like a part of the object; naming a unit avoids that"));

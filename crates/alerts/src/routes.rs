@@ -8,6 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, Gateway, HttpError, read_as};
@@ -29,7 +30,7 @@ use utoipa_axum::routes;
 use crate::author::Author;
 use crate::error::{AlertError, no_alert};
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, form_from_json};
-use crate::service::Alerts;
+use crate::service::{Alerts, FORMATS};
 use crate::views::Filter;
 
 type Service = State<Arc<Alerts>>;
@@ -45,6 +46,11 @@ impl Alerts {
 impl Gateway for Alerts {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         router().with_state(self)
+    }
+
+    /// Withdrawing an alert does more than clearing it, so it is left to operators.
+    fn may_withdraw(&self, _: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
+        Ok(self.publisher.known_versions(object)?.iter().all(|known| !FORMATS.contains(&known.media_type())))
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
@@ -98,7 +104,7 @@ async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<Strin
     read(alerts, caller, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(no_alert)).await
 }
 
-/// Sends an update of an own alert.
+/// Sends an update of an own alert. One that another account has sent needs the alert role.
 #[utoipa::path(post, path = "/alerts/{id}/update", tag = "Alerts", request_body = UpdateForm,
     params(("id" = String, Path, description = "Its UUID.")),
     responses((status = 200, description = "What was sent.", body = Object))
@@ -109,7 +115,7 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
     write(body, |form: UpdateForm| alerts.update(&by, id, form)).await
 }
 
-/// Gives the all-clear for an own alert.
+/// Gives the all-clear for an own alert. It needs the alert role.
 #[utoipa::path(post, path = "/alerts/{id}/clear", tag = "Alerts", request_body = ClearForm,
     params(("id" = String, Path, description = "Its UUID.")),
     responses((status = 200, description = "What was sent.", body = Object))
@@ -120,7 +126,7 @@ async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<Stri
     write(body, |form: ClearForm| alerts.clear(&by, id, form.note)).await
 }
 
-/// Acknowledges another hub's alert.
+/// Acknowledges another hub's alert. It needs the alert role.
 #[utoipa::path(post, path = "/alerts/{id}/acknowledge", tag = "Alerts",
     params(("id" = String, Path, description = "Its UUID.")),
     responses((status = 200, description = "The alert as a list has it.", body = Object))

@@ -42,6 +42,7 @@ impl Alerts {
     /// Gives the all-clear for an own alert.
     pub async fn clear(self: &Arc<Self>, by: &Author, id: ObjectUuid, note: String) -> Result<Sent, AlertError> {
         by.check_sends()?;
+        by.check_role()?;
         let (by, form) = (by.clone(), UpdateForm { note, ..UpdateForm::default() });
         let next = move |composer: &mut Composer, before| Alert { cleared: true, ..composer.update(before, &form) };
         self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
@@ -64,7 +65,7 @@ impl Alerts {
         }
         let release = self.plan(&alert, None, urgent(ALERT_MEDIA_TYPE, addressing))?;
         self.check_reaches(&release)?;
-        Ok(self.release(by, release)?)
+        Ok(self.release_new(by, release)?)
     }
 
     fn sent_before(&self, by: &Author, id: &ObjectUuid) -> Result<Sent, AlertError> {
@@ -87,6 +88,7 @@ impl Alerts {
             let error = ServiceError::usage("only the hub that sent an alert updates or clears it");
             return Err(error.hint("`cresset alert ask` writes to that hub").into());
         }
+        self.check_changes(by, id)?;
         if entry.cleared {
             return Err(ServiceError::usage("this alert has its all-clear already").hint("send a new alert").into());
         }

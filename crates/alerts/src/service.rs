@@ -19,7 +19,7 @@ use crate::author::Author;
 use crate::index::{AlertRow, Index, MessageRow};
 use crate::views::{Channel, HubName};
 
-const FORMATS: [&str; 2] = [ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE];
+pub(crate) const FORMATS: [&str; 2] = [ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE];
 /// Rows of the change feed that are read at a time.
 const FEED_PAGE: usize = 1_024;
 
@@ -33,6 +33,8 @@ pub struct Alerts {
     pub(crate) withdrawals: Arc<Withdrawals>,
     /// The time of each delivery of an early warning, by `UUID/channel`.
     pub(crate) deliveries: KeyValues,
+    /// The account that has sent each own alert, by UUID.
+    pub(crate) senders: KeyValues,
     pub(crate) channels: Mutex<Vec<Channel>>,
     /// Held from looking at an alert to publishing what follows from that.
     pub(crate) writing: Mutex<()>,
@@ -53,6 +55,7 @@ impl Alerts {
             publisher: context.publisher.clone(),
             withdrawals: context.withdrawals.clone(),
             deliveries: context.storage.key_values("alerts/delivery/").encrypted(),
+            senders: context.storage.key_values("alerts/sender/"),
             channels: Mutex::default(),
             writing: Mutex::default(),
             logging: Mutex::default(),

@@ -7,6 +7,7 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_hub::access::AccountId;
+use cresset_hub::log::two_person::SignInMethod;
 use tower::ServiceExt;
 use url::form_urlencoded::Serializer;
 
@@ -35,7 +36,7 @@ impl Browser {
     /// Signed in with an account.
     pub(crate) fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
         let site = Site::new(context, None);
-        let session = site.sessions.issue(Purpose::Session, account).unwrap();
+        let session = site.sessions.issue(Purpose::Session, account, SignInMethod::Link).unwrap();
         let (_, cookie) = site.set_cookie("session", &session.reveal());
         Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive("form") }
     }

@@ -39,6 +39,8 @@ pub enum Right {
     Publishes,
     /// Submits for review.
     Contributes,
+    /// Has the alert role.
+    Alerts,
     /// Its key is read-only.
     ReadOnly,
 }
@@ -167,6 +169,7 @@ impl TestGateway {
             publishes: rights.contains(&Right::Publishes),
             contributes: rights.contains(&Right::Contributes),
             administers: false,
+            alerts: rights.contains(&Right::Alerts),
             subject: None,
             read_only: rights.contains(&Right::ReadOnly),
             days: 365,

@@ -36,9 +36,9 @@ pub trait Gateway: Send + Sync {
         None
     }
 
-    /// Whether an account may withdraw an object, because its organisation published that through this gateway. It blocks.
+    /// Whether this gateway lets an account withdraw an object that its organisation owns. It blocks.
     fn may_withdraw(&self, _account: &Account, _object: &ObjectUuid) -> Result<bool, ServiceError> {
-        Ok(false)
+        Ok(true)
     }
 
     /// The outside systems that it delivers to. It does not block.

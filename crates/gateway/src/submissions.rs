@@ -3,13 +3,14 @@
 //! MISP events, which their authors go on editing, have a queue of their own. The two share their numbers.
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, Follower, Removal};
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
+use cresset_hub::publish::{Claim, Publisher};
 use cresset_hub::startup::Services;
 use cresset_hub::subject::{GatewayData, Item, Needle, Visit, rest_of};
 use cresset_protocol::codec;
@@ -20,7 +21,7 @@ use minicbor::{Decode, Encode};
 
 use crate::accounts::Account;
 use crate::hub_info::HubInfo;
-use crate::storage::{DocumentQueue, KeyValues, Storage};
+use crate::storage::{DocumentQueue, Storage};
 
 /// Waiting documents of one organisation, and their bytes.
 const PER_ORGANISATION_MAX: usize = 1_000;
@@ -72,6 +73,16 @@ pub struct Submission {
     /// When it was submitted.
     #[n(7)]
     pub since: UnixSeconds,
+    /// Whether it would have replaced somebody else's STIX object then.
+    #[cbor(n(8), skip_if = "Not::not")]
+    is_contested: bool,
+}
+
+impl Submission {
+    fn claim(&self) -> Claim<'_> {
+        let Self { organisation, object, ref media_type, version, .. } = *self;
+        Claim { organisation, object, media_type, version: Some(version) }
+    }
 }
 
 type Index = BTreeMap<QueueNumber, Submission>;
@@ -81,8 +92,6 @@ pub struct SubmissionQueue {
     hub: HubInfo,
     publisher: Arc<Publisher>,
     stored: DocumentQueue,
-    /// The organisation behind each object that was published from here.
-    owners: KeyValues,
     /// Loaded on first use.
     index: parking_lot::Mutex<Option<Index>>,
     /// Operators decide one at a time, so that nothing is both refused and published.
@@ -97,7 +106,6 @@ impl SubmissionQueue {
             hub: HubInfo::new(&hub.log),
             publisher: hub.publisher.clone(),
             stored: storage.queue("submissions"),
-            owners: storage.key_values("submission-owner/"),
             index: parking_lot::Mutex::default(),
             deciding: tokio::sync::Mutex::default(),
         }
@@ -110,7 +118,7 @@ impl SubmissionQueue {
 
     /// Stores a document durably, in place of one that the organisation submitted for the same version.
     pub fn submit(&self, by: &Account, new: NewSubmission, document: Vec<u8>) -> Result<QueueNumber, ServiceError> {
-        let new = Submission {
+        let mut new = Submission {
             media_type: new.media_type.to_owned(),
             object: new.object,
             version: new.version,
@@ -119,7 +127,9 @@ impl SubmissionQueue {
             account: by.id,
             bytes: document.len() as u64,
             since: self.hub.now(),
+            is_contested: false,
         };
+        new.is_contested = self.is_contested(&new, &document);
         self.with_index(|index| {
             let key = |one: &Submission| (one.object, one.version, one.organisation);
             let (replaced, others): (Vec<_>, Vec<_>) = index.iter().partition(|(_, one)| key(one) == key(&new));
@@ -151,21 +161,19 @@ impl SubmissionQueue {
         self.stored.document(number)?.ok_or_else(|| ServiceError::not_found("its document"))
     }
 
-    /// Whether its UUID belongs to another hub, to the operator or to another organisation.
-    pub fn is_taken(&self, submission: &Submission) -> Result<bool, StoreError> {
-        let known = self.publisher.known_versions(&submission.object)?;
-        let is_own = self.owner(&submission.object)? == Some(submission.organisation);
-        Ok(known.iter().any(|version| !is_own || version.origin() != self.hub.id()))
+    /// Whether it would replace something of another hub, of the operator or of another organisation. This is quick, and may miss
+    /// STIX objects that were published after the submission; publishing looks again.
+    pub fn is_taken(&self, number: QueueNumber, submission: &Submission) -> Result<bool, ServiceError> {
+        if self.publisher.is_of_others(&submission.claim())? {
+            return Ok(true);
+        }
+        let document = if submission.is_contested { self.stored.document(number)? } else { None };
+        Ok(document.is_some_and(|document| self.is_contested(submission, &document)))
     }
 
-    /// The organisation for which an operator published an object from this queue.
-    pub fn owner(&self, object: &ObjectUuid) -> Result<Option<ObjectUuid>, StoreError> {
-        Ok(self.owners.get(&object.hyphenated())?.and_then(|bytes| bytes.try_into().ok()).map(ObjectUuid))
-    }
-
-    /// Records that an organisation has published an object, so that it may withdraw that.
-    pub fn record_owner(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
-        self.owners.set(&object.hyphenated(), &organisation.0)
+    /// A document that does not parse cannot be published either, and must not hide the list.
+    fn is_contested(&self, submission: &Submission, document: &[u8]) -> bool {
+        self.publisher.foreign_stix_id(&submission.claim(), document).is_ok_and(|id| id.is_some())
     }
 
     /// Destroys the submissions that are copies of an erased version. Runs until it is dropped.
@@ -213,23 +221,29 @@ impl SubmissionQueue {
     ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
         let _deciding = self.deciding.lock().await;
         let submission = self.require(number)?;
-        let document = [plan, tokio::task::block_in_place(|| self.document(number))?].concat();
-        if !query.dry_run && self.is_taken(&submission)? {
-            let hint = format!("`cresset contribution refuse {}`", number.0);
-            return Err(ServiceError::usage("somebody else publishes this object already").hint(hint));
+        let document = tokio::task::block_in_place(|| self.document(number))?;
+        if !query.dry_run {
+            tokio::task::block_in_place(|| self.claim(number, &submission, &document))?;
         }
         let is_stix = self.publisher.stores_unreleased(&submission.media_type);
-        let query = PublishQuery { media_type: Some(submission.media_type), ..query };
-        let answer = self.publisher.publish(operator, document, query).await?;
+        let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
+        let answer = self.publisher.publish(operator, [plan, document].concat(), query).await?;
         // STIX is stored even if no other hub gets it. It goes on waiting, so that it can be given a label or recipients.
         let is_unreleased =
             |object: &PublishedObject| object.release.is_none() || (is_stix && object.not_released.is_some());
         if answer.hold.is_none() && answer.objects.iter().all(is_unreleased) {
             return Ok((answer, None));
         }
-        self.record_owner(&submission.object, &submission.organisation)?;
         tokio::task::block_in_place(|| self.remove(number))?;
         Ok((answer, Some(submission.object)))
+    }
+
+    fn claim(&self, number: QueueNumber, submission: &Submission, document: &[u8]) -> Result<(), ServiceError> {
+        let hint = format!("`cresset contribution refuse {}`", number.0);
+        if let Some(id) = self.publisher.foreign_stix_id(&submission.claim(), document)? {
+            return Err(ServiceError::usage(format!("somebody else publishes {id} already")).hint(hint));
+        }
+        self.publisher.claim(&submission.claim()).map_err(|error| error.hint(hint))
     }
 
     /// Destroys one.
@@ -322,6 +336,7 @@ mod tests {
             account: AccountId::of_connector("a client"),
             bytes,
             since: UnixSeconds(1),
+            is_contested: false,
         }
     }
 

@@ -267,6 +267,19 @@ pub struct Policy {
     pub telemetry_sources: BTreeSet<String>,
     /// Sources of victims' notifications: likewise.
     pub notification_sources: BTreeSet<String>,
+    /// Who counts where a rule requires a second person.
+    pub second_person: SecondPerson,
+}
+
+/// `[policy] second_person`
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SecondPerson {
+    /// Unix users, and console accounts however they signed in.
+    #[default]
+    Any,
+    /// Only people who signed in to the console by OpenID Connect or with a client certificate.
+    OidcOrCertificate,
 }
 
 /// `[publish.quality]`

@@ -9,6 +9,7 @@ use cresset_gateway::submissions::NewSubmission;
 use cresset_hub::access::{AccountId, Action};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::Claim;
 use cresset_hub::publish::submit::{Request, Terms};
 use cresset_hub::subject::{Needle, Visit};
 use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
@@ -110,14 +111,14 @@ impl Releaser {
     }
 
     async fn publish(&self, account: &Account, batch: &Batch, native: Arc<Vec<u8>>) -> Result<(), ServiceError> {
-        let GatewayContext { publisher, access, submissions, .. } = &self.context;
+        let GatewayContext { publisher, access, .. } = &self.context;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
         let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
         let order =
             PublishOrder { addressing, media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
         let request = Request { native, terms: Terms::Order(order), publisher: None, hold_s: None, keep_at_home: true };
-        // First, so that its organisation can withdraw it even if the hub stops right after.
-        block_in_place(|| submissions.record_owner(&batch.uuid, &account.organisation.uuid))?;
+        let (organisation, media_type) = (account.organisation.uuid, INTELMQ_MEDIA_TYPE);
+        block_in_place(|| publisher.claim(&Claim { organisation, object: batch.uuid, media_type, version: None }))?;
         publisher.release(request).await?;
         let reader = access.reader(account.principal(), Surface::Intelmq, std::sync::Weak::new());
         Ok(block_in_place(|| reader.record(Action::Published, &batch.uuid))?)

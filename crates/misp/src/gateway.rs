@@ -132,13 +132,11 @@ impl Gateway for MispGateway {
     }
 
     fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
-        let (contributions, request) = (&self.api.contributions, Arc::new(()));
+        let request = Arc::new(());
         let reader = self.events().reader(account, Surface::Misp, Arc::downgrade(&request)).for_event(object);
-        let Some(entry) = reader.own_contribution(EventName::Uuid(*object))? else { return Ok(false) };
-        let own = &entry.contribution;
-        if own.published.is_none() || contributions.is_of_others(object, &own.organisation)? {
-            return Ok(false);
-        }
+        let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
+        // Otherwise it came through another gateway.
+        let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
         // A colleague's hidden event is like an absent one. Nobody sees a withdrawn one, whose class may have to be raised.
         Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
     }

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_gateway::accounts::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountSummary};
+use cresset_gateway::accounts::{
+    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
+};
 use cresset_hub::text::{clean, time};
 
 use super::client::{Client, Query};
@@ -23,6 +25,10 @@ pub(crate) enum AccountCommand {
     List,
     /// Create a new API key. Older keys stay valid for two weeks.
     Key(AccountKeyArguments),
+    /// Give an account a role.
+    Grant(AccountRoleArguments),
+    /// Take a role from an account.
+    Revoke(AccountRoleArguments),
     /// Disable an account.
     Disable(AccountArguments),
     /// Enable a disabled account.
@@ -68,6 +74,9 @@ pub(crate) struct AccountAddArguments {
     /// Let it manage its organisation's accounts over HTTPS. Only for constituents.
     #[arg(long)]
     pub(crate) administers: bool,
+    /// Give a system the alert role, which a person has anyway: acknowledge alerts, and with --publishes clear and relay them.
+    #[arg(long)]
+    pub(crate) alerts: bool,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
     pub(crate) subject: Option<String>,
@@ -103,6 +112,15 @@ pub(crate) struct AccountArguments {
     pub(crate) account: String,
 }
 
+#[derive(Clone, Debug, Args)]
+pub(crate) struct AccountRoleArguments {
+    /// Account id, from `cresset account list`.
+    pub(crate) account: String,
+    /// The role.
+    #[arg(value_enum)]
+    pub(crate) role: AccountRole,
+}
+
 pub(crate) fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
     let order = match command {
         AccountCommand::List => {
@@ -115,6 +133,8 @@ pub(crate) fn run(client: &Client, command: &AccountCommand, output: Output) -> 
             let AccountKeyArguments { account, days, at_once, read_only } = arguments.clone();
             AccountRequest::Key { account, days, at_once, read_only }
         }
+        AccountCommand::Grant(named) => AccountRequest::Grant { account: named.account.clone(), role: named.role },
+        AccountCommand::Revoke(named) => AccountRequest::Revoke { account: named.account.clone(), role: named.role },
         AccountCommand::Disable(named) => AccountRequest::Disable { account: named.account.clone() },
         AccountCommand::Enable(named) => AccountRequest::Enable { account: named.account.clone() },
         AccountCommand::Remove(named) => AccountRequest::Remove { account: named.account.clone() },
@@ -146,6 +166,7 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> 
         publishes: arguments.publishes,
         contributes: arguments.contributes,
         administers: arguments.administers,
+        alerts: arguments.alerts,
         subject: arguments.subject.clone(),
         read_only: arguments.read_only,
         days: arguments.days,
@@ -157,6 +178,8 @@ fn outcome(command: &AccountCommand, answer: &AccountList) -> String {
     let done = match command {
         AccountCommand::Add(_) => "is added",
         AccountCommand::Key(_) => "has a new key",
+        AccountCommand::Grant(_) => "has the alert role",
+        AccountCommand::Revoke(_) => "does not have the alert role any more",
         AccountCommand::Disable(_) => "is disabled: its calls are refused from now on",
         AccountCommand::Enable(_) => "is enabled",
         AccountCommand::Remove(_) => "is removed, its name and keys with it",
@@ -186,7 +209,7 @@ fn list(answer: &AccountList) -> String {
     table.render()
 }
 
-/// The strictest TLP that can be shown to it, its groups, and whether it publishes or contributes.
+/// The strictest TLP that can be shown to it, its groups, and its rights and roles.
 fn rights(account: &AccountSummary) -> String {
     let tlp = match (account.kind, account.cleared, account.need_to_know) {
         (AccountKind::Person, true, _) => "TLP:RED",
@@ -203,5 +226,6 @@ fn rights(account: &AccountSummary) -> String {
         (false, false) => "",
     };
     let administers = if account.administers { "; administers" } else { "" };
-    format!("{tlp}{groups}{writes}{administers}")
+    let alerts = if account.alerts { "; alerts" } else { "" };
+    format!("{tlp}{groups}{writes}{alerts}{administers}")
 }

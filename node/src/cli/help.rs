@@ -74,6 +74,8 @@ pub(super) const HELP: Help = Help {
         "cresset account add misp --kind organisation --organisation \"CERT Example\" --publishes",
         "cresset account list",
         "cresset account key ID --days 90",
+        "cresset account grant ID alerts",
+        "cresset account revoke ID alerts",
         "cresset account disable ID",
         "cresset account enable ID",
         "cresset account remove ID",

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use cresset_console::operations::{
     Approval, Draft, HubPlan, Plan, PlannedObject, Queue, Released, ReleasedObject, Releases, Source, Terms,
-    WaitingKind,
+    WaitingKind, user_number,
 };
 use cresset_hub::access::{Reader, Visibility};
+use cresset_hub::config::SecondPerson;
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::{Lane, PublishQuery};
 use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
 use cresset_hub::publish::submit::options;
@@ -87,19 +89,26 @@ impl Releases for Planner {
         }))
     }
 
-    fn approve(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<(), ServiceError> {
+    fn approve(&self, reader: &Reader<'_>, method: SignInMethod, id: u64, digest: &str) -> Result<(), ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
         if plan.maker == user(reader) || plan.input.origin == Origin::Upload(user(reader)) {
             return Err(ServiceError::usage("you cannot approve your own plan")
                 .hint("a second person signs in and approves it"));
         }
         let (query, body) = request(&plan);
-        self.approvals.approve_plan(caller(reader), query, &body).map(drop)
+        self.approvals.approve_as(user(reader), method, query, &body).map(drop)
     }
 
-    fn release(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<Released, ServiceError> {
+    fn release(
+        &self,
+        reader: &Reader<'_>,
+        method: SignInMethod,
+        id: u64,
+        digest: &str,
+    ) -> Result<Released, ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
+        self.check_two_people(method, &plan.plan)?;
         // Taken out first, so that a double click releases it once.
         if !self.plans.pending.remove(id) {
             return Err(absent());
@@ -232,6 +241,23 @@ impl Planner {
             }
         }
         Ok(())
+    }
+
+    /// Whoever releases a plan is one of its two people.
+    fn check_two_people(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
+        let (publisher, accounts) = (&self.documents.publisher, self.documents.accounts.snapshot());
+        let counted = publisher.policy.second_person;
+        if counted == SecondPerson::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
+            return Ok(());
+        }
+        counted.check(method)?;
+        // Otherwise one person could approve, remove the account, and add another with the same certificate or subject.
+        let is_current = |user| accounts.all().any(|account| account.is_enabled() && user_number(&account.id) == user);
+        if publisher.approvals(&plan.digest())?.iter().all(|approval| is_current(approval.by.user)) {
+            return Ok(());
+        }
+        Err(ServiceError::usage("the account that approved this plan was disabled or removed")
+            .hint("make another dry run, and have that approved"))
     }
 
     /// The plan that a person has read.

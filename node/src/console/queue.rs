@@ -69,13 +69,22 @@ impl Queue for Queues {
             Entry::Review(case) => (self.questions(id, case)?, self.terms(case)),
             _ => Default::default(),
         };
+        let (replaces, is_taken) = match &item.entry {
+            Entry::Contribution(_) => {
+                let replaces = self.submissions.replaced(&self.documents.accounts, id)?;
+                let is_taken = replaces.iter().any(|replaced| replaced.foreign);
+                (replaces.into_iter().map(|replaced| replaced.id).collect(), is_taken)
+            }
+            _ => Default::default(),
+        };
         let obstacle = match &item.entry {
             Entry::Received(case) => case.reason.remedy().map(str::to_owned),
-            Entry::Contribution(one) => one.taken.then(|| "somebody else publishes an object with its UUID".to_owned()),
+            Entry::Contribution(one) => (one.taken || is_taken)
+                .then(|| "somebody else publishes an object with its UUID, or with one of its STIX ids".to_owned()),
             Entry::Hold(held) => held.refused.clone(),
             Entry::Review(_) | Entry::Plan(_) => None,
         };
-        Ok(view.map(|view| Case { summary, view, questions, terms, obstacle }))
+        Ok(view.map(|view| Case { summary, view, questions, terms, obstacle, replaces }))
     }
 
     fn decide(

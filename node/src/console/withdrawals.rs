@@ -86,6 +86,7 @@ impl WithdrawalRegister {
             domain: hub.domain,
             is_recipient: hub.recipient,
             copy: copy(hub.copy),
+            undelivered: hub.undelivered,
             reported: hub.reported.map(UnixSeconds),
         };
         Ok(Some(OwnWithdrawal {

@@ -1,5 +1,6 @@
 //! What accounts have submitted for the operators to publish.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -8,6 +9,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
+use cresset_hub::catalog::ownership::{Owner, Replaced};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::request::PublishQuery;
@@ -35,6 +37,22 @@ pub(crate) struct ContributionAnswer {
     pub(crate) units: Vec<ContributedUnit>,
     /// The document.
     pub(crate) native: String,
+    /// The stored objects and STIX objects that it would replace.
+    #[serde(default)]
+    pub(crate) replaces: Vec<ReplacedObject>,
+}
+
+/// Something stored of which a contribution has a new version.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReplacedObject {
+    /// Its STIX id, or the UUID of a whole object.
+    pub(crate) id: String,
+    /// UUID of the stored object that has it.
+    pub(crate) object: String,
+    /// Its owner, in words.
+    pub(crate) owner: String,
+    /// Whether that is somebody other than the contributor, so that the contribution cannot be published.
+    pub(crate) foreign: bool,
 }
 
 /// A unit with what an analyst recognises it by.
@@ -109,17 +127,52 @@ impl Submissions {
 
     /// One of them with its document.
     pub(crate) fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
-        let (summary, native) = self.document(accounts, id)?;
+        let (mut summary, native) = self.document(accounts, id)?;
+        let replaces = self.replaced_by(accounts, &summary, &native)?;
+        summary.taken |= replaces.iter().any(|replaced| replaced.foreign);
         let format = self.publisher.format(summary.media_type.as_deref());
         let object = read_one(&self.publisher, format, &native)?;
         let units = object.units.iter().enumerate();
         let units =
             units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(format.schema(), &unit) });
         let native = String::from_utf8(native).map_err(|error| ServiceError::integrity(error.to_string()))?;
-        Ok(ContributionAnswer { summary, units: units.collect(), native })
+        Ok(ContributionAnswer { summary, units: units.collect(), native, replaces })
     }
 
-    /// The same, unparsed.
+    /// What one of them would replace now.
+    pub(crate) fn replaced(&self, accounts: &Accounts, id: u64) -> Result<Vec<ReplacedObject>, ServiceError> {
+        let (summary, native) = self.document(accounts, id)?;
+        self.replaced_by(accounts, &summary, &native)
+    }
+
+    fn replaced_by(
+        &self,
+        accounts: &Accounts,
+        summary: &ContributionSummary,
+        native: &[u8],
+    ) -> Result<Vec<ReplacedObject>, ServiceError> {
+        let contributor =
+            self.submissions.get(QueueNumber(summary.id))?.map(|one| Owner::Organisation(one.organisation));
+        let (accounts, snapshot) = (accounts.snapshot(), self.log.membership.snapshot());
+        let names: BTreeMap<_, _> = accounts.all().map(|it| (it.organisation.uuid, &it.organisation.name)).collect();
+        let name = |owner| match owner {
+            Owner::Operator => "this hub's operators".to_owned(),
+            Owner::Hub(hub) => snapshot.roster.hub(&hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone()),
+            Owner::Organisation(uuid) => {
+                names.get(&uuid).map_or("a polled source or former account", |name| name.as_str()).to_owned()
+            }
+        };
+        let describe = |one: Replaced| ReplacedObject {
+            object: one.object.hyphenated(),
+            owner: name(one.owner),
+            // A MISP event replaces only itself.
+            foreign: contributor.map_or(summary.taken, |contributor| !contributor.may_change(one.owner)),
+            id: one.id,
+        };
+        Ok(self.publisher.replaced_by(summary.media_type.as_deref(), native)?.into_iter().map(describe).collect())
+    }
+
+    /// One of them with its document, unparsed.
     pub(crate) fn document(
         &self,
         accounts: &Accounts,
@@ -201,7 +254,7 @@ impl Submissions {
             account: known.map_or_else(|| one.account.to_string(), |known| known.name.clone()),
             organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
             since: one.since.0,
-            taken: self.submissions.is_taken(&one)?,
+            taken: self.submissions.is_taken(number, &one)?,
             title: one.title,
             media_type: Some(one.media_type),
         })

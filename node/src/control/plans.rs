@@ -8,6 +8,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
+use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::membership::Membership;
 use cresset_hub::policy::Policy;
 use cresset_hub::publish::approvals::{PlanApproval, approvers, read_approval, until};
@@ -128,14 +129,25 @@ impl Plans {
         })
     }
 
-    /// One person's approval, of a plan together with its document: whoever has not seen the content approves nothing.
+    /// The approval of a Unix user.
     pub(crate) fn approve_plan(
         &self,
         caller: Caller,
         query: PlanQuery,
         body: &[u8],
     ) -> Result<PlanAnswer, ServiceError> {
-        let user = caller.person()?;
+        self.approve_as(caller.person()?, SignInMethod::UnixUser, query, body)
+    }
+
+    /// One person's approval, of a plan together with its document: whoever has not seen the content approves nothing.
+    pub(crate) fn approve_as(
+        &self,
+        user: u32,
+        method: SignInMethod,
+        query: PlanQuery,
+        body: &[u8],
+    ) -> Result<PlanAnswer, ServiceError> {
+        self.policy.second_person.check(method)?;
         let (file, native) = parts_of(&query, body)?;
         let native = native.ok_or_else(|| ServiceError::usage("a plan is approved together with its document"))?;
         let reason = if query.reason.trim().is_empty() { String::new() } else { reason_of(query.reason)? };

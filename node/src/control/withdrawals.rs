@@ -163,6 +163,7 @@ impl Recalls {
             class: class_name(self.withdrawals.class_of(&uuid)?.unwrap_or(class)).to_owned(),
             versions: done.versions,
             recipients: done.hubs.iter().map(|hub| self.name(hub).0).collect(),
+            undelivered: self.withdrawals.undelivered(&uuid)?,
             repeated: done.is_repeated,
             signed: done.is_signed,
             here: self.own_copy(&uuid)?,
@@ -250,6 +251,7 @@ impl Recalls {
             recipient: recall.was_given_to(&hub.id),
             connected: peers.iter().any(|peer| peer.hub == hub.id),
             copy: CopyStatus::of(recall.outcome(&hub.id, self.log.now())),
+            undelivered: recall.exclusion(&snapshot, hub),
             reported: recall.reports.get(&hub.id).map(|report| report.at.0),
         };
         let mut hubs: Vec<HubReceipt> = hubs.filter(|hub| !recall.views_for(&hub.id).is_empty()).map(receipt).collect();

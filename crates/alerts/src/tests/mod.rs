@@ -3,6 +3,7 @@
 mod https;
 mod life;
 mod messages;
+mod roles;
 mod warnings;
 
 use std::ops::Deref;

@@ -58,7 +58,7 @@ pub(super) async fn send(
         groups: fields.all("groups"),
         sensor: None,
     };
-    match alerts.send(&Author::of(&viewer.account), alert).await {
+    match alerts.send(&Author::in_console(&viewer.account), alert).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -91,7 +91,7 @@ pub(super) async fn update(
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()
     };
-    match alerts.update(&Author::of(&viewer.account), uuid(&id)?, update).await {
+    match alerts.update(&Author::in_console(&viewer.account), uuid(&id)?, update).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -107,7 +107,7 @@ pub(super) async fn clear(
     Form { fields, .. }: Form,
 ) -> PageResult {
     let entry = own_entry(&alerts, &viewer, &id).await?;
-    match alerts.clear(&Author::of(&viewer.account), uuid(&id)?, prose(&fields, "reason")).await {
+    match alerts.clear(&Author::in_console(&viewer.account), uuid(&id)?, prose(&fields, "reason")).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(mut error) => {
             if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {

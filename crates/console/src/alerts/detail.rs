@@ -56,7 +56,7 @@ pub(super) async fn acknowledge(
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let entry = alerts.acknowledge(&Author::of(&viewer.account), uuid(&id)?).await.map_err(page_error)?;
+    let entry = alerts.acknowledge(&Author::in_console(&viewer.account), uuid(&id)?).await.map_err(page_error)?;
     let next = if fields.has("from", "inbox") { "/inbox".to_owned() } else { entry.path() };
     Ok(Redirect::to(&next).into_response())
 }

@@ -34,7 +34,7 @@ pub(super) async fn send(
     viewer.require_operator()?;
     let (description, note) = (prose(&fields, "description"), prose(&fields, "note"));
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
-    match alerts.send_early_warning(&Author::of(&viewer.account), uuid(&id)?, warning).await {
+    match alerts.send_early_warning(&Author::in_console(&viewer.account), uuid(&id)?, warning).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -44,7 +44,7 @@ pub(super) async fn send(
 }
 
 async fn draft_page(alerts: &Arc<Alerts>, viewer: &Viewer, alert: String, typed: Option<Fields>) -> PageResult {
-    let author = Author::of(&viewer.account);
+    let author = Author::in_console(&viewer.account);
     let draft =
         alerts.prepare_early_warning(&author, uuid(&alert)?, EarlyWarningForm::default()).await.map_err(page_error)?;
     let prepared =

@@ -76,7 +76,7 @@ impl Watcher {
     }
 
     async fn count(&self) -> Result<Notice, PageError> {
-        let (author, since) = (Author::of(&self.viewer.account), self.since);
+        let (author, since) = (Author::in_console(&self.viewer.account), self.since);
         // Without a read permit: a warning must not queue behind exports.
         let counting = self.alerts.blocking(move |alerts| {
             let reader = &alerts.reader(&author);

@@ -60,7 +60,7 @@ pub(super) async fn send(
     viewer.require_operator()?;
     let [kind, about, unit, label] = ["kind", "about", "unit", "label"].map(|name| fields.text(name).to_owned());
     let message = MessageForm { kind, about, unit, label, text: prose(&fields, "text"), to: fields.all("to") };
-    match alerts.send_message(&Author::of(&viewer.account), message).await {
+    match alerts.send_message(&Author::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -83,7 +83,7 @@ pub(super) async fn answer(
     let (kind, about) = (MessageKind::Answer.to_string(), uuid(&id)?.hyphenated());
     let (text, label) = (prose(&fields, "text"), fields.text("label").to_owned());
     let message = MessageForm { kind, about: about.clone(), text, label, to: fields.all("to"), unit: String::new() };
-    match alerts.send_message(&Author::of(&viewer.account), message).await {
+    match alerts.send_message(&Author::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent, format!("/alerts/requests/{about}")),
         Err(error) => {
             reject(&mut fields, error)?;

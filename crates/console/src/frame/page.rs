@@ -23,6 +23,8 @@ pub struct Page {
     pub token: String,
     /// Whether to offer actions.
     pub may_act: bool,
+    /// Whether to offer acknowledging and relaying alerts.
+    pub handles_alerts: bool,
     /// Country and domain of this hub.
     pub hub: String,
     pub(crate) nav: Option<Nav>,
@@ -38,6 +40,7 @@ impl Page {
             now: hub.now().0,
             token: viewer.session.derive(FORM_TOKEN),
             may_act: viewer.may_act(),
+            handles_alerts: viewer.may_act() && viewer.account.handles_alerts(),
             hub: hub.name(),
             nav,
             person: viewer.account.name.clone(),

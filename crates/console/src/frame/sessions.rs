@@ -7,6 +7,7 @@ use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::SignInMethod;
 use data_encoding::BASE64URL_NOPAD;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -75,6 +76,9 @@ impl Secret {
 struct Entry {
     account: String,
     expires: u64,
+    /// Sessions of earlier releases count as begun by a link.
+    #[serde(default)]
+    method: SignInMethod,
 }
 
 /// All sessions and links of a hub. Every call blocks.
@@ -93,7 +97,12 @@ impl Sessions {
     }
 
     /// A new secret for an account.
-    pub(crate) fn issue(&self, purpose: Purpose, account: &AccountId) -> Result<Secret, ServiceError> {
+    pub(crate) fn issue(
+        &self,
+        purpose: Purpose,
+        account: &AccountId,
+        method: SignInMethod,
+    ) -> Result<Secret, ServiceError> {
         let (secret, account) = (Secret::generate()?, account.to_string());
         let stored = self.entries.range(purpose.prefix(), "", ENTRIES_MAX)?;
         let own = |(name, bytes): (String, Vec<u8>)| {
@@ -103,13 +112,17 @@ impl Sessions {
         let mut earlier: Vec<_> = stored.into_iter().filter_map(own).collect();
         earlier.sort_unstable();
         let ended = earlier.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
-        let entry = Entry { account, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
+        let entry = Entry { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
         self.entries.apply(ended.chain([(name(purpose, &secret), serde_json::to_vec(&entry).ok())]))?;
         Ok(secret)
     }
 
-    /// The enabled account of an unexpired secret.
-    pub(crate) fn account(&self, purpose: Purpose, secret: &Secret) -> Result<Option<Arc<Account>>, ServiceError> {
+    /// The enabled account of an unexpired secret, and how it signed in.
+    pub(crate) fn account(
+        &self,
+        purpose: Purpose,
+        secret: &Secret,
+    ) -> Result<Option<(Arc<Account>, SignInMethod)>, ServiceError> {
         let Some(stored) = self.entries.get(&name(purpose, secret))? else { return Ok(None) };
         let account = self.valid(&stored);
         if account.is_none() {
@@ -121,7 +134,7 @@ impl Sessions {
     /// Uses a link up.
     pub(crate) fn redeem(&self, link: &Secret) -> Result<Option<Arc<Account>>, ServiceError> {
         let _guard = self.redeeming.lock();
-        let Some(account) = self.account(Purpose::Link, link)? else { return Ok(None) };
+        let Some((account, _)) = self.account(Purpose::Link, link)? else { return Ok(None) };
         self.end(Purpose::Link, link)?;
         Ok(Some(account))
     }
@@ -141,9 +154,10 @@ impl Sessions {
         Ok(())
     }
 
-    fn valid(&self, stored: &[u8]) -> Option<Arc<Account>> {
+    fn valid(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
         let entry = serde_json::from_slice::<Entry>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
-        self.accounts.snapshot().get(&AccountId::parse(&entry.account)?).filter(|account| account.is_enabled()).cloned()
+        let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();
+        account.is_enabled().then_some((account, entry.method))
     }
 }
 

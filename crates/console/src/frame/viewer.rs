@@ -7,6 +7,7 @@ use axum::http::request::Parts;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::{Caller, GatewayContext, read_as};
 use cresset_hub::access::Reader;
+use cresset_hub::log::two_person::SignInMethod;
 use cresset_policy::{ClientKind, Surface};
 
 use super::error::PageError;
@@ -54,6 +55,8 @@ pub struct Viewer {
     pub account: Arc<Account>,
     /// Its role.
     pub role: Role,
+    /// How it signed in.
+    pub method: SignInMethod,
     pub(crate) site: Arc<Site>,
     pub(crate) session: Secret,
 }
@@ -99,8 +102,8 @@ impl Viewer {
 
     pub(super) async fn of(site: Arc<Site>, session: Secret) -> Result<Option<Self>, PageError> {
         let look_up = move || {
-            let Some(account) = site.sessions.account(Purpose::Session, &session)? else { return Ok(None) };
-            Ok(Role::of(&account).map(|role| Self { account, role, site, session }))
+            let Some((account, method)) = site.sessions.account(Purpose::Session, &session)? else { return Ok(None) };
+            Ok(Role::of(&account).map(|role| Self { account, role, method, site, session }))
         };
         tokio::task::spawn_blocking(look_up).await?
     }

@@ -14,9 +14,9 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::row::ObjectRow;
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
-use crate::operations::{CopyState, Operations, OwnWithdrawal, WithdrawalList, Withdrawals};
+use crate::operations::{CopyState, Operations, OwnWithdrawal, Receipt, WithdrawalList, Withdrawals};
 use crate::ui::Tone;
-use crate::ui::text::{counted, utc};
+use crate::ui::text::{counted, sentence, utc};
 
 /// Withdrawals of each kind in the list.
 const LISTED: usize = 50;
@@ -130,11 +130,25 @@ impl CopyState {
     }
 }
 
+impl Receipt {
+    fn tone(&self) -> Tone {
+        if self.undelivered.is_some() { Tone::Bad } else { self.copy.tone() }
+    }
+
+    fn words(&self) -> &str {
+        if self.undelivered.is_some() { "Not delivered" } else { self.copy.words() }
+    }
+
+    fn detail(&self) -> String {
+        self.undelivered.map_or_else(|| self.copy.detail(), |reason| sentence(reason.advice()))
+    }
+}
+
 impl OwnWithdrawal {
     /// How far the recipients have complied.
     fn progress(&self) -> (Tone, String) {
         let recipients = self.receipts.iter().filter(|receipt| receipt.is_recipient);
-        let tones: Vec<Tone> = recipients.map(|receipt| receipt.copy.tone()).collect();
+        let tones: Vec<Tone> = recipients.map(Receipt::tone).collect();
         let done = tones.iter().filter(|tone| **tone == Tone::Ok).count();
         let worst = tones.iter().copied().filter(|tone| *tone != Tone::Ok).max().unwrap_or(Tone::Ok);
         match tones.len() {

@@ -2,11 +2,13 @@
 
 use askama::Template;
 use axum::extract::State;
-use cresset_gateway::accounts::Account;
+use axum::response::{IntoResponse, Redirect};
+use cresset_gateway::accounts::{Account, AccountAdmin, AccountRequest, AccountRole};
+use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::UnixSeconds;
 
-use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::frame::{Form, Nav, Page, PageError, PageResult, Viewer, render};
 use crate::operations::{Connection, Operations, user_number};
 use crate::ui::Tone;
 
@@ -26,10 +28,13 @@ struct ConnectionsPage {
 }
 
 struct AccountRow {
+    id: String,
     name: String,
     organisation: String,
     kind: &'static str,
     rights: String,
+    /// Whether it has the alert role; `None` if it cannot.
+    alert_role: Option<bool>,
     /// Its pseudonym, and for a person the number that records name.
     recorded_as: String,
     tone: Tone,
@@ -51,6 +56,25 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -
     let accounts_total = accounts.len();
     accounts.truncate(ACCOUNTS_MAX);
     render(&ConnectionsPage { page, connections, accounts, accounts_total })
+}
+
+/// Grants or revokes the alert role. Nobody passes on a role that they lack.
+pub(super) async fn set_alert_role(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    if !viewer.account.handles_alerts() {
+        return Err(PageError::forbidden("Your account does not have the alert role.")
+            .hint("An operator can grant it: `cresset account grant ID alerts`."));
+    }
+    let (account, role) = (fields.text("account").to_owned(), AccountRole::Alerts);
+    let request = match fields.text("action") {
+        "grant" => AccountRequest::Grant { account, role },
+        "revoke" => AccountRequest::Revoke { account, role },
+        _ => return Err(PageError::bad_request("A role is granted or revoked.")),
+    };
+    let admin = AccountAdmin::new(viewer.context().accounts.clone(), viewer.context().hub.clone());
+    let user = user_number(&viewer.account.id);
+    viewer.blocking(move || Ok(admin.apply(user, request).map_err(ServiceError::from)?)).await?;
+    Ok(Redirect::to("/connections").into_response())
 }
 
 impl Connection {
@@ -88,6 +112,7 @@ impl AccountRow {
             (true, "reads"),
             (account.contributes, "contributes"),
             (account.publishes, "publishes"),
+            (account.handles_alerts(), "alerts"),
             (account.administers, "administers"),
             (account.need_to_know, "need to know"),
             (account.cleared, "TLP:RED"),
@@ -101,6 +126,8 @@ impl AccountRow {
             ClientKind::Anyone => ("Public", String::new()),
         };
         Self {
+            id: account.id.to_string(),
+            alert_role: account.kind.is_own().then(|| account.handles_alerts()),
             name: account.name.clone(),
             organisation: account.organisation.name.clone(),
             kind,

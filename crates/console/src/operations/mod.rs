@@ -13,6 +13,7 @@ mod withdrawal;
 use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
+use cresset_hub::log::two_person::CONSOLE_USER_BIT;
 
 pub use log::{AccessEntry, Leaf, LogSummary, Logs};
 pub use policy::{Bundle, Policies, PolicyChange, PolicyInForce, Preview};
@@ -44,5 +45,5 @@ pub struct Operations {
 /// leave clear in user ids. Two accounts with one number count as one person, which can only refuse a second approval.
 pub fn user_number(account: &AccountId) -> u32 {
     let [a, b, c, d, ..] = *account.as_bytes();
-    u32::from_be_bytes([a, b, c, d]) | 1 << 31
+    u32::from_be_bytes([a, b, c, d]) | CONSOLE_USER_BIT
 }

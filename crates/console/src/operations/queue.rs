@@ -115,6 +115,8 @@ pub struct Case {
     pub terms: Terms,
     /// Why it cannot be admitted or released at all.
     pub obstacle: Option<String>,
+    /// The UUIDs and STIX ids in a contribution whose stored versions it would replace.
+    pub replaces: Vec<String>,
 }
 
 /// An open question about an object of this hub.

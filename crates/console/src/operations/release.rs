@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::SignInMethod;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
 
@@ -16,10 +17,16 @@ pub trait Releases: Send + Sync {
     fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError>;
 
     /// Records the reader's approval of the plan, if it has this digest and somebody else made it.
-    fn approve(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<(), ServiceError>;
+    fn approve(&self, reader: &Reader<'_>, method: SignInMethod, id: u64, digest: &str) -> Result<(), ServiceError>;
 
     /// Releases exactly what the plan with this digest says, or nothing.
-    fn release(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<Released, ServiceError>;
+    fn release(
+        &self,
+        reader: &Reader<'_>,
+        method: SignInMethod,
+        id: u64,
+        digest: &str,
+    ) -> Result<Released, ServiceError>;
 }
 
 /// What is to be planned.

@@ -2,7 +2,7 @@
 
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::withdrawal::Class;
+use cresset_hub::withdrawal::{Class, Exclusion};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 /// Withdraws objects, and reports what the hubs have said so far.
@@ -65,6 +65,8 @@ pub struct Receipt {
     pub is_recipient: bool,
     /// Its copy.
     pub copy: CopyState,
+    /// Why it is not sent the withdrawal.
+    pub undelivered: Option<Exclusion>,
     /// When it last responded.
     pub reported: Option<UnixSeconds>,
 }

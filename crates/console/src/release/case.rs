@@ -9,6 +9,8 @@ use crate::objects::pager::Pager;
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{Case, Question, Waiting, WaitingKind};
 
+/// Replaced ids that the page names.
+const REPLACED_MAX: usize = 10;
 const ROLES: [(&str, &str); 4] =
     [("", "Leave it open"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
 const SIGNS: [(&str, &str); 6] = [
@@ -27,6 +29,7 @@ struct CasePage {
     form: Fields,
     item: Waiting,
     obstacle: Option<String>,
+    replaces: Vec<String>,
     units: Vec<UnitRow>,
     pager: Pager,
     choices: Choices,
@@ -37,7 +40,7 @@ struct CasePage {
 }
 
 pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
-    let (Case { summary: item, view, questions, terms, obstacle }, context) = (case, viewer.context());
+    let (Case { summary: item, view, questions, terms, obstacle, replaces }, context) = (case, viewer.context());
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
     let choices = match item.kind {
         WaitingKind::Contribution => Choices::of_contribution(&context.hub),
@@ -52,6 +55,7 @@ pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
         form: terms::fill_in(form, &terms),
         item,
         obstacle,
+        replaces,
         units: units::rows(context, &view, pager.range()),
         pager,
         choices,
@@ -62,6 +66,14 @@ pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
 }
 
 impl CasePage {
+    fn replaced(&self) -> String {
+        let named = self.replaces.iter().take(REPLACED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+        match self.replaces.len().saturating_sub(REPLACED_MAX) {
+            0 => named,
+            more => format!("{named} and {more} more"),
+        }
+    }
+
     fn is(&self, slug: &str) -> bool {
         self.item.kind.slug() == slug
     }

@@ -5,6 +5,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::SignInMethod;
 use cresset_protocol::object::marking::Tlp;
 
 use super::{case, plan, terms};
@@ -62,8 +63,8 @@ pub(super) async fn act(
         viewer.require_operator()?;
         let action = Action::read(&mut form, kind, id)?;
         if form.is_valid() {
-            let operations = operations.clone();
-            match viewer.read(move |reader| Ok(action.run(&operations, reader, kind, id))).await? {
+            let (operations, method) = (operations.clone(), viewer.method);
+            match viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await? {
                 Ok(Done::See(path)) => return Ok(Redirect::to(&path).into_response()),
                 Ok(Done::Released(released)) => {
                     let is_logged = released.objects.iter().any(|object| object.is_logged);
@@ -128,6 +129,7 @@ impl Action {
         self,
         operations: &Operations,
         reader: &Reader<'_>,
+        method: SignInMethod,
         kind: WaitingKind,
         id: u64,
     ) -> Result<Done, ServiceError> {
@@ -141,8 +143,10 @@ impl Action {
                 ))
             }
             Self::Plan(draft) => Done::See(WaitingKind::Plan.path(releases.prepare(reader, draft)?)),
-            Self::Approve(digest) => releases.approve(reader, id, &digest).map(|()| Done::See(kind.path(id)))?,
-            Self::Release(digest) => match releases.release(reader, id, &digest)? {
+            Self::Approve(digest) => {
+                releases.approve(reader, method, id, &digest).map(|()| Done::See(kind.path(id)))?
+            }
+            Self::Release(digest) => match releases.release(reader, method, id, &digest)? {
                 Released { hold: Some((number, _)), .. } => Done::See(WaitingKind::Hold.path(number)),
                 released => Done::Released(released),
             },

@@ -17,6 +17,8 @@ struct PlanPage {
     matrix: Matrix,
     pager: Pager,
     choices: Choices,
+    /// It needs two people, and the viewer does not count as one in this session.
+    needs_sign_in: bool,
     may_approve: bool,
     may_release: bool,
 }
@@ -25,7 +27,8 @@ pub(super) fn draw(viewer: &Viewer, plan: Plan, form: Fields, is_red: bool) -> P
     let (context, me) = (viewer.context(), user_number(&viewer.account.id));
     let pager = Pager::new(&form, plan.objects.iter().map(|object| object.view.view().units().len()).sum(), is_red);
     let matrix = Matrix::new(context, &plan.objects, pager.range());
-    let is_open = viewer.may_act() && plan.outdated.is_none() && !matrix.recipients.is_empty();
+    let needs_sign_in = !plan.second_person.is_empty() && !context.publisher.policy.second_person.counts(viewer.method);
+    let is_open = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && !matrix.recipients.is_empty();
     let needs_other = !plan.second_person.is_empty() && plan.approvals.iter().all(|approval| approval.user == me);
     let page = PlanPage {
         page: viewer.page(Nav::Release, "Dry run"),
@@ -33,6 +36,7 @@ pub(super) fn draw(viewer: &Viewer, plan: Plan, form: Fields, is_red: bool) -> P
         matrix,
         pager,
         choices: if plan.is_contribution { Choices::of_contribution(&context.hub) } else { Choices::new(&context.hub) },
+        needs_sign_in,
         may_approve: is_open && needs_other && plan.approvals.is_empty() && plan.made.user != me,
         may_release: is_open && !needs_other,
         plan,

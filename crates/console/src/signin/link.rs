@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::{Account, AccountIndex};
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::SignInMethod;
 use serde::{Deserialize, Serialize};
 
 use crate::frame::{Purpose, Role, Site};
@@ -36,7 +37,8 @@ pub struct Link {
 pub(crate) fn issue(site: &Site, url: &str, request: &LinkRequest) -> Result<Link, ServiceError> {
     let account = find(&site.context.accounts.snapshot(), request.account.as_deref())?;
     let expires = site.context.hub.now().0.saturating_add(Purpose::Link.lifetime_s());
-    let url = format!("{url}/signin/link?code={}", site.sessions.issue(Purpose::Link, &account.id)?.reveal());
+    let code = site.sessions.issue(Purpose::Link, &account.id, SignInMethod::Link)?;
+    let url = format!("{url}/signin/link?code={}", code.reveal());
     Ok(Link { url, account: account.id.to_string(), name: account.name.clone(), expires })
 }
 

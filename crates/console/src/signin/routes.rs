@@ -11,6 +11,7 @@ use axum::response::{AppendHeaders, IntoResponse, Redirect};
 use axum::routing::{get, post};
 use axum_server::tls::TlsInfo;
 use cresset_gateway::accounts::Account;
+use cresset_hub::log::two_person::SignInMethod;
 use data_encoding::BASE64URL_NOPAD;
 
 use super::oidc::Provider;
@@ -70,7 +71,9 @@ async fn confirm_link(State(door): State<Arc<SignIn>>, query: Fields) -> PageRes
         return door.refuse(USED_LINK);
     };
     match tokio::task::spawn_blocking(move || site.sessions.account(Purpose::Link, &link)).await?? {
-        Some(account) => render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() }),
+        Some((account, _)) => {
+            render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() })
+        }
         None => door.refuse(USED_LINK),
     }
 }
@@ -81,7 +84,7 @@ async fn by_link(State(door): State<Arc<SignIn>>, headers: HeaderMap, body: Byte
         return door.refuse(USED_LINK);
     };
     match tokio::task::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
-        Some(account) => door.admit(account, "link", "/").await,
+        Some(account) => door.admit(account, SignInMethod::Link, "/").await,
         None => door.refuse(USED_LINK),
     }
 }
@@ -94,7 +97,7 @@ async fn by_certificate(
 ) -> PageResult {
     let form = door.form(&headers, &body)?;
     match door.certificate_holder(&extensions) {
-        Some(account) => door.admit(account, "certificate", form.text("next")).await,
+        Some(account) => door.admit(account, SignInMethod::Certificate, form.text("next")).await,
         None => door.refuse("Your browser has shown no certificate that belongs to an account here."),
     }
 }
@@ -126,7 +129,7 @@ async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, quer
             .refuse(&format!("No enabled account has your subject, {subject}. Ask the hub's operator for one."));
     };
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
-    door.admit(account, "oidc", str::from_utf8(&next).unwrap_or_default()).await
+    door.admit(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
 }
 
 impl SignIn {
@@ -151,13 +154,13 @@ impl SignIn {
         self.site.context.accounts.snapshot().by_client_certificate(certificate).cloned()
     }
 
-    async fn admit(&self, account: Arc<Account>, method: &str, next: &str) -> PageResult {
+    async fn admit(&self, account: Arc<Account>, method: SignInMethod, next: &str) -> PageResult {
         if Role::of(&account).is_none() {
             return self.refuse("The console is for people of the hub's own organisation and for auditors.");
         }
         let (site, id) = (self.site.clone(), account.id);
-        let session = tokio::task::spawn_blocking(move || site.sessions.issue(Purpose::Session, &id)).await??;
-        tracing::info!(target: "cresset::access", account = %id, method, "signed in to the console");
+        let session = tokio::task::spawn_blocking(move || site.sessions.issue(Purpose::Session, &id, method)).await??;
+        tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
         let cookies = [self.site.set_cookie("session", &session.reveal()), self.site.set_cookie("signin", "")];
         Ok((AppendHeaders(cookies), Redirect::to(local_path(next))).into_response())
     }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::Claim;
 use cresset_hub::publish::intake::Options;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::publish::submit::{Request, Terms};
@@ -51,23 +53,30 @@ impl Fetcher {
         if is_full || batch.label != file.label || batch.files.contains_key(&uuid) {
             self.publish(std::mem::take(batch), report).await?;
         }
-        let (versions, row) = (self.publisher.known_versions(&uuid)?, format!("object/{}", uuid.hyphenated()));
-        let is_theirs = self.state.get(&row)?.is_some();
-        // Anybody can write any publisher into a document. What the operator has withdrawn stays so.
-        if versions
-            .last()
-            .is_some_and(|known| !is_theirs || !known.is_live_local() || known.version() >= advisory.version)
-        {
+        if !self.claim(&advisory).map_err(|error| FetchError::Paused(error.message))? {
             report.skipped += 1;
             return Ok(self.finish(&file)?);
-        }
-        // Recorded first: after a crash in between, the next revision would look like a change to somebody else's advisory.
-        if !is_theirs {
-            self.state.set(&row, &[1])?;
         }
         (batch.label, batch.bytes) = (file.label, batch.bytes + document.len());
         batch.files.insert(uuid, (file, document));
         Ok(())
+    }
+
+    /// Claims a revision for this provider, unless it is known or somebody else's: anybody can write any publisher into a document.
+    fn claim(&self, advisory: &Advisory) -> Result<bool, ServiceError> {
+        let (object, organisation) = (advisory.uuid(), source_organisation(&format!("csaf/{}", self.config.name)));
+        // Release 0.2.0 noted a provider's advisories in its own state.
+        if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
+            self.publisher.catalog.adopt(&object, &organisation)?;
+        }
+        let claim = Claim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
+        // What the operator has withdrawn stays so.
+        let newest = self.publisher.known_versions(&object)?.pop();
+        let is_new = newest.is_none_or(|known| known.is_live_local() && known.version() < advisory.version);
+        if !is_new || self.publisher.is_of_others(&claim)? {
+            return Ok(false);
+        }
+        self.publisher.claim(&claim).map(|()| true)
     }
 
     pub(super) async fn publish(&self, batch: Batch, report: &mut Report) -> Result<(), FetchError> {

@@ -65,6 +65,9 @@ pub struct Account {
     /// Whether it may submit events for an operator to review.
     #[cbor(n(14), skip_if = "Not::not")]
     pub contributes: bool,
+    /// Whether an operator has granted or revoked the alert role: see [`Account::handles_alerts`].
+    #[n(15)]
+    pub alerts: Option<bool>,
 }
 
 /// The organisation of an account.
@@ -141,6 +144,7 @@ impl Account {
             administers: false,
             subject: None,
             contributes: false,
+            alerts: None,
         }
     }
 
@@ -176,6 +180,7 @@ impl Account {
             administers,
             subject: _,
             contributes,
+            alerts: _,
         } = self;
         let theirs = &other.organisation;
         (uuid, sector, public_body, kind) == (&theirs.uuid, &theirs.sector, &theirs.public_body, &other.kind)
@@ -184,12 +189,24 @@ impl Account {
             && *publishes <= other.publishes
             && *contributes <= other.may_write()
             && *administers <= other.administers
+            && self.handles_alerts() <= other.handles_alerts()
             && groups.is_subset(&other.groups)
     }
 
     /// Whether it may submit anything, with or without review.
     pub fn may_write(&self) -> bool {
         self.publishes || self.contributes
+    }
+
+    /// Whether it has the alert role: it acknowledges alerts and, if it publishes, clears and relays them. People of the hub's own
+    /// organisation have it unless an operator revokes it, and systems only if one grants it.
+    pub fn handles_alerts(&self) -> bool {
+        self.kind.is_own() && self.alerts.unwrap_or(self.kind == ClientKind::Person)
+    }
+
+    /// Whether it was made by [`Account::of_connector`], so that nobody can sign in as it.
+    pub fn is_connector(&self) -> bool {
+        self.id == AccountId::of_connector(&self.name)
     }
 
     /// Whether it may call at all.

@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use super::api_key::ApiKey;
 use super::{
     Account, AccountError, AccountIndex, AccountKey, AccountKind, AccountList, AccountOrganisation, AccountRequest,
-    AccountSummary, Accounts, KeyScope, Organisation,
+    AccountRole, AccountSummary, Accounts, KeyScope, Organisation,
 };
 use crate::hub_info::HubInfo;
 
@@ -60,6 +60,7 @@ impl AccountAdmin {
                 publishes,
                 contributes,
                 administers,
+                alerts,
                 subject,
                 read_only,
                 days,
@@ -79,6 +80,9 @@ impl AccountAdmin {
                 if publishes && kind == AccountKind::Constituent {
                     return Err(AccountError::ConstituentPublishes);
                 }
+                if alerts {
+                    check_alert_role(client_kind(kind))?;
+                }
                 let (key, entry) = new_key(now, days, scope(read_only))?;
                 let account = Account {
                     id: AccountId::generate()?,
@@ -95,6 +99,7 @@ impl AccountAdmin {
                     publishes,
                     contributes,
                     administers,
+                    alerts: alerts.then_some(true),
                     subject,
                 };
                 accounts.add(account.clone())?;
@@ -104,6 +109,12 @@ impl AccountAdmin {
                 let (key, entry) = new_key(now, days, scope(read_only))?;
                 let change = |account: &mut Account| replace_keys(account, entry, now, at_once);
                 ("given a new key", accounts.change(&account_id(&account)?, change)?, Some(key))
+            }
+            AccountRequest::Grant { account, role: AccountRole::Alerts } => {
+                ("given the alert role", self.set_alert_role(&account, true)?, None)
+            }
+            AccountRequest::Revoke { account, role: AccountRole::Alerts } => {
+                ("stripped of the alert role", self.set_alert_role(&account, false)?, None)
             }
             AccountRequest::Disable { account } => {
                 let change = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
@@ -119,6 +130,12 @@ impl AccountAdmin {
         Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()) })
     }
 
+    fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account, AccountError> {
+        let id = account_id(account)?;
+        check_alert_role(self.accounts.snapshot().get(&id).ok_or(AccountError::NotFound)?.kind)?;
+        self.accounts.change(&id, |account| account.alerts = Some(is_granted))
+    }
+
     pub(super) fn group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>, AccountError> {
         let snapshot = self.hub.membership();
         let find = |name: &String| {
@@ -126,6 +143,15 @@ impl AccountAdmin {
             group.map(|group| group.id).ok_or_else(|| AccountError::UnknownGroup(name.clone()))
         };
         names.iter().map(find).collect()
+    }
+}
+
+fn check_alert_role(kind: ClientKind) -> Result<(), AccountError> {
+    match kind {
+        ClientKind::Organisation | ClientKind::Person => Ok(()),
+        _ => {
+            Err(AccountError::invalid("only people and systems of the hub's own organisation can have the alert role"))
+        }
     }
 }
 
@@ -228,6 +254,7 @@ pub(super) fn summary(account: &Account, snapshot: &Snapshot) -> AccountSummary 
         publishes: account.publishes,
         contributes: account.contributes,
         administers: account.administers,
+        alerts: account.handles_alerts(),
         subject: account.subject.clone(),
         disabled: account.disabled.map(|since| since.0),
     }

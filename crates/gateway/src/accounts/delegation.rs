@@ -70,6 +70,7 @@ impl AccountAdmin {
             publishes: false,
             contributes: request.contributes,
             administers: false,
+            alerts: None,
             subject: None,
         };
         // An unknown group gets the same error as a forbidden one, so that the administrator cannot probe for groups.

@@ -17,5 +17,5 @@ pub use api_key::KeyDigest;
 pub use error::AccountError;
 pub use registry::{AccountIndex, Accounts};
 pub use revocations::learn_revocations;
-pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountSummary};
+pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary};
 pub(crate) use types::{ColleagueRequest, KeyRequest};

@@ -19,6 +19,14 @@ pub enum AccountKind {
     Auditor,
 }
 
+/// A role that an operator grants and revokes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum AccountRole {
+    /// Acknowledge alerts; with the right to publish, also clear and relay them.
+    Alerts,
+}
+
 /// `POST /v1/accounts`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
@@ -46,6 +54,9 @@ pub enum AccountRequest {
         /// It manages the accounts of its organisation; constituents only.
         #[serde(default)]
         administers: bool,
+        /// It has the alert role, which a person has anyway; own organisation only.
+        #[serde(default)]
+        alerts: bool,
         /// Its subject at the identity provider in `[national.oidc]`.
         #[serde(default)]
         subject: Option<String>,
@@ -66,6 +77,20 @@ pub enum AccountRequest {
         /// The new key is read-only.
         #[serde(default)]
         read_only: bool,
+    },
+    /// Give it a role.
+    Grant {
+        /// Hexadecimal id.
+        account: String,
+        /// Which.
+        role: AccountRole,
+    },
+    /// Take a role from it.
+    Revoke {
+        /// Hexadecimal id.
+        account: String,
+        /// Which.
+        role: AccountRole,
     },
     /// Disable it.
     Disable {
@@ -183,6 +208,9 @@ pub struct AccountSummary {
     /// Whether it manages the accounts of its organisation.
     #[serde(default)]
     pub administers: bool,
+    /// Whether it has the alert role.
+    #[serde(default)]
+    pub alerts: bool,
     /// Its subject at the identity provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,

@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::Access;
+use cresset_hub::catalog::Catalog;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::ids::ObjectUuid;
 use utoipa::openapi::OpenApi;
@@ -22,7 +23,6 @@ use crate::accounts::AccountAdmin;
 use crate::hub_info::HubInfo;
 use crate::limits::RateLimit;
 use crate::services::{Gateway, GatewayContext};
-use crate::submissions::SubmissionQueue;
 
 pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
@@ -36,16 +36,25 @@ pub(crate) struct BuiltIn {
     access: Arc<Access>,
     hub: HubInfo,
     withdrawals: Arc<Withdrawals>,
-    submissions: Arc<SubmissionQueue>,
+    catalog: Arc<Catalog>,
     gateways: Vec<Arc<dyn Gateway>>,
     description: OpenApi,
 }
 
 impl BuiltIn {
     pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn Gateway>>, description: OpenApi) -> Self {
-        let GatewayContext { hub, access, accounts, withdrawals, submissions, .. } = context.clone();
+        let GatewayContext { hub, access, accounts, withdrawals, publisher, .. } = context.clone();
         let (admin, account_changes) = (AccountAdmin::new(accounts, hub.clone()), RateLimit::new(accounts::CHANGES));
-        Self { admin, account_changes, access, hub, withdrawals, submissions, gateways, description }
+        Self {
+            admin,
+            account_changes,
+            access,
+            hub,
+            withdrawals,
+            catalog: publisher.catalog.clone(),
+            gateways,
+            description,
+        }
     }
 }
 

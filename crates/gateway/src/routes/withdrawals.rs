@@ -6,6 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
+use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::withdrawal::{Order, class_name, parse_class};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,8 @@ pub(super) struct Withdrawal {
     versions: usize,
     /// Country and domain of the hubs that had one.
     hubs: Vec<String>,
+    /// Those of them that are not sent the withdrawal, because they are blocked, suspended, removed or have left; each with the reason.
+    undelivered: Vec<String>,
     /// Whether it is signed. Otherwise other hubs learn of it as soon as this hub can sign again.
     signed: bool,
 }
@@ -69,9 +72,9 @@ pub(super) async fn add(
     let order = Order { uuid, class, reason, by: format!("account {}", caller.id) };
     let permit = state.access.permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
-        let mut is_owner = state.submissions.owner(&order.uuid)? == Some(caller.organisation.uuid);
+        let mut is_owner = state.catalog.owner(&order.uuid)? == Some(Owner::Organisation(caller.organisation.uuid));
         for gateway in &state.gateways {
-            is_owner = is_owner || gateway.may_withdraw(&caller, &order.uuid)?;
+            is_owner = is_owner && gateway.may_withdraw(&caller, &order.uuid)?;
         }
         drop(permit);
         if !is_owner {
@@ -85,6 +88,7 @@ pub(super) async fn add(
             class,
             versions: withdrawn.versions,
             hubs,
+            undelivered: state.withdrawals.undelivered(&order.uuid)?.iter().map(ToString::to_string).collect(),
             signed: withdrawn.is_signed,
         }))
     };

@@ -1,4 +1,8 @@
-//! Who owns an object, and what this hub published of it.
+//! Who owns an object or a STIX id, and what this hub published of an object.
+
+mod register;
+mod seniority;
+mod stix;
 
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::ObjectUuid;
@@ -6,6 +10,11 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 use cresset_provenance::{Store, StoreError};
 
 use super::Catalog;
+
+pub(crate) use register::Claimant;
+pub use register::{Owner, source_organisation};
+pub use seniority::Seniority;
+pub use stix::{Replaced, content_hash, is_owned};
 
 /// The versions that establish who owns an object. Held and dropped versions do not count, or a stranger's copy could
 /// lock the owner out.

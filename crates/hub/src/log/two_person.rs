@@ -3,12 +3,64 @@
 //!
 //! Signing from an old state forks the log permanently, so one person is not enough, and nobody can do it while a peer
 //! is known to be ahead.
+//!
+//! [`SecondPerson`] says who counts as a person where policy requires two for a release.
 
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::config::SecondPerson;
+use crate::error::ServiceError;
+
+/// Set in the number under which records name a console account. Systems leave it clear in user ids.
+pub const CONSOLE_USER_BIT: u32 = 1 << 31;
 
 /// Seconds within which the second approval must follow.
 const WORD_LIFE_S: u64 = 600;
+
+/// How somebody has proved who they are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SignInMethod {
+    /// As a Unix user at the control socket.
+    UnixUser,
+    /// By a one-time link, which any operator can make for any account.
+    #[default]
+    Link,
+    /// With a client certificate.
+    Certificate,
+    /// By OpenID Connect.
+    Oidc,
+}
+
+impl SignInMethod {
+    /// Its name in the service log.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::UnixUser => "unix-user",
+            Self::Link => "link",
+            Self::Certificate => "certificate",
+            Self::Oidc => "oidc",
+        }
+    }
+}
+
+impl SecondPerson {
+    /// Whether somebody who signed in like this counts as one of the two people.
+    pub fn counts(self, method: SignInMethod) -> bool {
+        self == Self::Any || matches!(method, SignInMethod::Certificate | SignInMethod::Oidc)
+    }
+
+    /// Fails unless they [count](Self::counts).
+    pub fn check(self, method: SignInMethod) -> Result<(), ServiceError> {
+        let refusal = || {
+            ServiceError::usage("the two-person rule counts only people who signed in by OIDC or certificate")
+                .hint("sign in to the console in one of these ways; `second_person` in [policy] requires it")
+        };
+        self.counts(method).then_some(()).ok_or_else(refusal)
+    }
+}
 
 /// One operator's approval.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -23,6 +23,7 @@ use cresset_protocol::ids::{PolicyDigest, TreeSize};
 use cresset_provenance::Store;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use crate::config::SecondPerson;
 use crate::log::LocalLog;
 use crate::log::two_person::TwoPersonRule;
 use crate::membership::{Membership, Snapshot};
@@ -36,6 +37,8 @@ pub use selection::stored;
 
 /// The policy in force.
 pub struct Policy {
+    /// Who counts where a rule requires a second person.
+    pub second_person: SecondPerson,
     log: Arc<LocalLog>,
     store: Arc<Store>,
     membership: Arc<Membership>,
@@ -60,7 +63,7 @@ struct InForce {
 
 impl Policy {
     /// Starts with the last policy in force. An error blocks releases, not the start, so the hub still receives.
-    pub fn open(local: Arc<LocalLog>) -> Result<Self, EngineError> {
+    pub fn open(local: Arc<LocalLog>, second_person: SecondPerson) -> Result<Self, EngineError> {
         let (store, log, membership) = (&local.store, &local.id, &local.membership);
         let wanted = || {
             let selection = selection::wanted(store, log, membership)?;
@@ -74,6 +77,7 @@ impl Policy {
             Ok::<_, EngineError>(InForce { engine: Arc::new(engine), consortium, fault: Some(fault) })
         })?;
         Ok(Self {
+            second_person,
             store: store.clone(),
             membership: membership.clone(),
             log: local,

@@ -11,7 +11,7 @@ use super::change::log_and_enact;
 use super::history::{self, Generations};
 use super::selection::{self, Selection, stored};
 use crate::error::ServiceError;
-use crate::log::two_person::{Consent, OperatorApproval};
+use crate::log::two_person::{Consent, OperatorApproval, SignInMethod};
 use crate::policy::error::{PolicyError, refusal};
 
 /// Policies that an operator wants in force.
@@ -61,7 +61,7 @@ pub fn adopt(
     }
     let selection = Selection { consortium, national: Some(bundle.clone()) };
     let engine = selection.engine()?;
-    if let Some(until) = second_word(policy, &engine, word) {
+    if let Some(until) = second_word(policy, &engine, word)? {
         return Ok(Ordered::SecondWord(until));
     }
     // Store it before the log names it.
@@ -72,14 +72,21 @@ pub fn adopt(
 
 /// The deadline for a second approval, if one is needed. Otherwise one operator could lift a second-person rule,
 /// publish, and restore it.
-fn second_word(policy: &Policy, engine: &Engine, word: &OperatorApproval) -> Option<UnixSeconds> {
+fn second_word(
+    policy: &Policy,
+    engine: &Engine,
+    word: &OperatorApproval,
+) -> Result<Option<UnixSeconds>, AdoptionError> {
     if engine.keeps_second_person(&policy.current()) {
-        return None;
+        return Ok(None);
+    }
+    if !policy.second_person.counts(SignInMethod::UnixUser) {
+        return Err(AdoptionError::UnixUsersDoNotCount);
     }
     let about = engine.bundles().iter().map(PolicyDigest::to_string).collect();
     match policy.operators.say(OperatorApproval { about, ..word.clone() }) {
-        Consent::First { until } => Some(until),
-        Consent::Both { .. } => None,
+        Consent::First { until } => Ok(Some(until)),
+        Consent::Both { .. } => Ok(None),
     }
 }
 
@@ -104,7 +111,7 @@ pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Opt
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
     let selection = Selection { consortium, national: before.clone() };
     let engine = selection.engine()?;
-    if let Some(until) = second_word(policy, &engine, word) {
+    if let Some(until) = second_word(policy, &engine, word)? {
         return Ok(Ordered::SecondWord(until));
     }
     log_and_enact(policy, &policy.alone(), &selection, engine.into(), word.at)?;
@@ -142,6 +149,12 @@ pub enum AdoptionError {
     /// The bundle is too large.
     #[error("the policies make a bundle of {0} bytes, where {BUNDLE_BYTES_MAX} are allowed")]
     TooLarge(usize),
+    /// It lifts a second-person rule, and the configuration does not let Unix users approve that.
+    #[error(
+        "this drops or changes a rule that requires a second person, and Unix users do not count as two people here\nhint: set \
+         `second_person = \"any\"` in [policy] and reload the hub; two operators can then order the change"
+    )]
+    UnixUsersDoNotCount,
     /// There is none.
     #[error("no national policy is in force")]
     NothingToTakeBack,

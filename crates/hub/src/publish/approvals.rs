@@ -9,6 +9,7 @@ use cresset_protocol::ids::{PlanDigest, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 use crate::error::ServiceError;
+use crate::log::two_person::{CONSOLE_USER_BIT, SignInMethod};
 use crate::publish::{ApprovedPlan, Publisher};
 
 /// How long a plan can be approved and executed, in seconds.
@@ -73,7 +74,11 @@ impl Publisher {
 
     /// The stored approvals of a plan.
     pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
+        // A Unix user may have approved it before the configuration ruled that out.
+        let counts = |approval: &PlanApproval| {
+            approval.by.user & CONSOLE_USER_BIT != 0 || self.policy.second_person.counts(SignInMethod::UnixUser)
+        };
         // A damaged row approves nothing.
-        Ok(self.store.approvals(plan)?.iter().filter_map(|row| read_approval(row)).collect())
+        Ok(self.store.approvals(plan)?.iter().filter_map(|row| read_approval(row)).filter(counts).collect())
     }
 }

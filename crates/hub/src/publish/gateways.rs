@@ -30,6 +30,11 @@ impl KnownVersion {
         self.0.object.version
     }
 
+    /// Its format.
+    pub fn media_type(&self) -> &str {
+        &self.0.format
+    }
+
     /// Whether this hub published it and has not withdrawn it.
     pub fn is_live_local(&self) -> bool {
         self.0.standing == ObjectStanding::Own

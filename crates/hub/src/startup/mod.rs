@@ -263,7 +263,7 @@ impl Services {
             outbox: Notify::new(),
         });
         let first_contact = FirstContact::new(membership, peers.clone());
-        let policy = Arc::new(Policy::open(log.clone())?);
+        let policy = Arc::new(Policy::open(log.clone(), config.policy.second_person)?);
         let catalog = Arc::new(Catalog::new(me, store, formats));
         let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));

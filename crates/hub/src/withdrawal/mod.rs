@@ -18,6 +18,7 @@ mod suppress;
 #[cfg(test)]
 pub(crate) mod tests;
 mod too_wide;
+mod undelivered;
 mod views;
 
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub use legal_hold::LegalHold;
 pub use order::{Order, Withdrawn};
 pub use recall::{HubOutcome, Recall, Report};
 pub use too_wide::withdraw_too_wide;
+pub use undelivered::{Exclusion, Undelivered};
 
 /// Withdraws, hides and destroys objects. Every method blocks.
 pub struct Withdrawals {

@@ -6,6 +6,7 @@ use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::LeafRef;
+use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::StoreError;
 use cresset_provenance::withdrawal::Update;
 use minicbor::{Decode, Encode};
@@ -128,7 +129,7 @@ impl Withdrawals {
         rows::all(&self.store, RECALL)
     }
 
-    /// Those for which some active hub has not given its last receipt.
+    /// Those for which some active or suspended hub has not given its last receipt.
     pub fn pending_recalls(&self) -> Result<Vec<Recall>, StoreError> {
         let names = self.store.cursor_names(PENDING)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
@@ -168,7 +169,10 @@ impl Withdrawals {
 
     fn save_recalls(&self, recalls: &[Recall]) -> Result<(), StoreError> {
         let (snapshot, mut update) = (self.log.membership.snapshot(), Update::default());
-        let others: Vec<HubId> = snapshot.active().iter().map(|hub| hub.id).filter(|hub| *hub != self.log.me).collect();
+        // A suspended hub is asked once it is reinstated.
+        let may_answer = |hub: &&HubEntry| matches!(hub.status, HubStatus::Active | HubStatus::Suspended);
+        let hubs = snapshot.roster.hubs().iter().filter(may_answer).map(|hub| hub.id);
+        let others: Vec<HubId> = hubs.filter(|hub| *hub != self.log.me).collect();
         for recall in recalls {
             let is_pending = others.iter().any(|hub| !recall.is_settled_with(hub));
             update.cursors.push(rows::put(format!("{RECALL}{}", recall.uuid), recall));

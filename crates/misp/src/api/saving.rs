@@ -104,7 +104,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     let (shared, claimed) = (api.clone(), contribution(api, caller, &pending, Status::Published));
     let claim = move || {
         cancel_hold(&shared, &pending)?;
-        let before = shared.contributions.queue.claim(&claimed)?;
+        let before = shared.contributions.claim(&claimed)?;
         Ok::<_, ApiError>((pending, claimed, before))
     };
     let (pending, claimed, before) =
@@ -146,8 +146,8 @@ fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<(), ApiError>
 async fn disclaim(api: &Arc<ApiState>, claimed: Contribution, before: Option<Entry>, error: ApiError) -> ApiError {
     let contributions = api.contributions.clone();
     let disclaim = move || {
-        contributions.queue.disclaim(&claimed, before)?;
-        contributions.is_of_others(&claimed.event, &claimed.organisation)
+        contributions.disclaim(&claimed, before)?;
+        Ok::<_, ServiceError>(contributions.is_of_others(&claimed.event, &claimed.organisation)?)
     };
     match tokio::task::spawn_blocking(disclaim).await {
         Ok(Ok(false)) => error,

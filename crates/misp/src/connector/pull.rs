@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::PublishError;
 use cresset_hub::publish::request::PublishQuery;
@@ -23,7 +24,7 @@ use super::sync_state::IndexMark;
 use super::{
     Connector, ConnectorError, Entry, Kind, Outcome, SyncState, clusters, missing, proposals, reason, sightings,
 };
-use crate::contributions::Status;
+use crate::contributions::claim_of;
 use crate::organisations::host;
 
 /// The outcome for a version, with its reason.
@@ -209,6 +210,8 @@ async fn process(
     }
     // Recorded first: after a crash in between, the next version would look like a change to somebody else's event.
     state.record(vec![(*event, Entry { is_theirs: true, ..waiting.clone() })])?;
+    let claim = claim_of(*event, organisation(connector), Some(contribution.version));
+    connector.publisher.claim(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
     let mut document = contribution.document;
     if let Some(version) = returning_version(connector, event, waiting)?.filter(|next| *next > contribution.version) {
         let mut revision = Revision::default();
@@ -252,15 +255,20 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
     {
         return Ok(Some((Outcome::Unchanged, String::new())));
     }
-    // A mere draft reserves nothing.
-    let is_on_hold = || {
-        let known = connector.events.contributions.queue.about(event)?;
-        Ok::<_, ConnectorError>(known.iter().any(|entry| entry.contribution.state == Status::OnHold))
-    };
-    if !waiting.is_theirs && (!versions.is_empty() || is_on_hold()?) {
+    let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
+    if waiting.is_theirs {
+        // Releases up to 0.2.0 noted a connector's events in its own state alone.
+        connector.publisher.catalog.adopt(&claim.object, &claim.organisation)?;
+    }
+    if connector.events.contributions.is_of_others(&claim.object, &claim.organisation)? {
         return Ok(Some((Outcome::NotOurs, "somebody else published it through this hub, and changes it".to_owned())));
     }
     Ok(None)
+}
+
+/// The owner of the events that a connector publishes.
+fn organisation(connector: &Connector) -> ObjectUuid {
+    source_organisation(&format!("misp/{}", connector.config.name))
 }
 
 /// The lowest version under which an event that the connector withdrew is shared again: MISP publishes it with its old timestamp, and the

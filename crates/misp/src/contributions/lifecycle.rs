@@ -91,23 +91,6 @@ impl Contributions {
         Ok(!self.publisher.known_versions(event)?.is_empty())
     }
 
-    /// Whether an event is another hub's, or was or is about to be published through this hub by somebody other than `organisation`.
-    pub(crate) fn is_of_others(
-        &self,
-        event: &ObjectUuid,
-        organisation: &ObjectUuid,
-    ) -> Result<bool, ContributionError> {
-        let all = self.queue.about(event)?.into_iter().map(|entry| entry.contribution);
-        let (own, others): (Vec<_>, Vec<_>) = all.partition(|one| one.organisation == *organisation);
-        if others.iter().any(|one| one.state == Status::OnHold) {
-            return Ok(true);
-        }
-        let (known, me) = (self.publisher.known_versions(event)?, self.hub.id());
-        let is_published = |version| known.iter().any(|known| known.origin() == me && known.version() == version);
-        let is_owned = own.iter().filter_map(|one| one.published).any(is_published);
-        Ok(known.iter().any(|known| known.origin() != me) || (!known.is_empty() && !is_owned))
-    }
-
     /// Cancels the hold of an event before it is changed: a version that its author has corrected must not be released.
     pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<(), ContributionError> {
         let object = (on_hold.event, on_hold.version);

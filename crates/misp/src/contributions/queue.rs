@@ -128,7 +128,7 @@ impl ContributionQueue {
 
     /// Records whose event is about to be published, so that it has an owner even if the hub stops right then. Returns the previous entry,
     /// for [`Self::disclaim`].
-    pub fn claim(&self, new: &Contribution) -> Result<Option<Entry>, ContributionError> {
+    pub(super) fn claim(&self, new: &Contribution) -> Result<Option<Entry>, ContributionError> {
         self.with_index(|index| {
             let before = index.get(&key(new)).cloned();
             match &before {
@@ -143,7 +143,7 @@ impl ContributionQueue {
     }
 
     /// Reverts a claim when nothing was published.
-    pub fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<(), ContributionError> {
+    pub(super) fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<(), ContributionError> {
         self.with_index(|index| match before {
             Some(before) => self.update(index, before).map(drop),
             None => Ok(self.stored.remove(index.remove(&key(claimed)).map(|claim| claim.number).as_slice())?),

@@ -181,13 +181,13 @@ impl Contributions {
         }
         // If it is put on hold, its author still has to see it.
         let copy = Arc::new(native.clone());
-        let before = self.queue.claim(&contribution)?;
+        let before = self.claim(&contribution)?;
         let report = self.publisher.publish(operator, [plan, native].concat(), query).await;
         let is_on_hold = report.as_ref().is_ok_and(|report| report.hold.is_some());
         let is_stored =
             report.as_ref().is_ok_and(|report| report.objects.iter().any(|object| object.release.is_some()));
         if !is_on_hold && !is_stored {
-            self.queue.disclaim(&contribution, before)?;
+            self.disclaim(&contribution, before)?;
             return Ok((report?, None));
         }
         let (this, released) = (self.clone(), Contribution { since: self.hub.now(), ..contribution });

@@ -20,7 +20,7 @@ use crate::read::{Filter, Versions};
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope, Status};
 
 /// Adds up to 50,000 objects, which are published under policy, after an operator's review unless the account may publish. An invalid
-/// object fails alone. A new version with a stricter TLP withdraws the organisation's earlier ones.
+/// object fails alone, and so does a version of somebody else's object. A new version with a stricter TLP withdraws the organisation's earlier ones.
 #[utoipa::path(
     post,
     path = "/taxii2/cti/collections/{collection}/objects/",

@@ -14,12 +14,11 @@ use std::time::Duration;
 use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_hub::catalog::ownership::source_organisation;
 use cresset_provenance::StoreError;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
-use uuid::Uuid;
 
 use crate::write::{Envelope, Receipt, Writer};
 use remote::{RemoteCollection, quote};
@@ -224,7 +223,7 @@ impl Poller {
     /// A system of the hub's own organisation. Each source owns its objects, so that one cannot withdraw another's.
     fn account(&self) -> Account {
         let name = format!("taxii/{}", self.config.name);
-        let uuid = ObjectUuid(Uuid::new_v5(&Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes());
+        let uuid = source_organisation(&name);
         let organisation = Organisation { uuid, name: name.clone(), sector: None, public_body: true };
         Account { publishes: true, ..Account::of_connector(&name, organisation) }
     }

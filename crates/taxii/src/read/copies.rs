@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_hub::access::{Memo, ObjectHandle, Query, Reader, Term};
+use cresset_hub::catalog::ownership::{Owner, Seniority};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
@@ -34,6 +35,9 @@ pub(super) type Holders = Vec<Rc<Holder>>;
 pub(crate) struct Session<'a> {
     pub(super) library: &'a Library,
     pub(super) reader: &'a Reader<'a>,
+    pub(super) seniority: Seniority<'a>,
+    /// By STIX id.
+    pub(super) owners: HashMap<String, Option<Owner>>,
     known: HashMap<ObjectUuid, Option<Rc<Holder>>>,
     open: HashMap<ObjectUuid, Arc<Document>>,
     open_bytes: usize,
@@ -43,7 +47,8 @@ impl<'a> Session<'a> {
     /// It sees everything that was stored before.
     pub(crate) fn new(library: &'a Library, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
         library.timeline.catch_up()?;
-        Ok(Self { library, reader, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
+        let (seniority, owners) = (Seniority::new(&library.catalog), HashMap::new());
+        Ok(Self { library, reader, seniority, owners, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
     }
 
     /// `None` if the document is hidden, or has changed since it got the slot.
@@ -70,15 +75,12 @@ impl<'a> Session<'a> {
         Ok(document)
     }
 
-    /// For each id, the visible STIX documents that may have it; none if there are more than [`HOLDERS_MAX`].
+    /// For each id, the visible documents that may have it; none if there are more than [`HOLDERS_MAX`].
     pub(crate) fn holders_each<'i>(&mut self, ids: impl Iterator<Item = &'i str>) -> Result<Vec<Holders>, StoreError> {
         let terms: Vec<Term> = ids.map(|id| Term::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))).collect();
         let mut all = Vec::with_capacity(terms.len());
         for documents in self.library.access.candidates_each(&terms)? {
-            let mut holders =
-                self.visible(documents.filter(|found| found.len() <= HOLDERS_MAX).into_iter().flatten())?;
-            holders.retain(|holder| holder.slot.is_stix);
-            all.push(holders);
+            all.push(self.visible(documents.filter(|found| found.len() <= HOLDERS_MAX).into_iter().flatten())?);
         }
         Ok(all)
     }
@@ -107,8 +109,8 @@ impl<'a> Session<'a> {
         Ok(holders)
     }
 
-    /// Whether the object at a position is a version that was asked for, and the newest copy of it. Only documents of the same hub count:
-    /// nobody can hide another hub's object by publishing its id.
+    /// Whether the object at a position is a version that was asked for, and the newest copy of it. Only its owner's versions count:
+    /// nobody can hide or supersede another's object by publishing its id.
     pub(super) fn is_selected(
         &mut self,
         (holder, document, position): (&Holder, &Arc<Document>, usize),
@@ -118,10 +120,8 @@ impl<'a> Session<'a> {
         let Some(object) = document.objects.get(position) else { return Ok(false) };
         let added = holder.slot.added(position);
         let version = object.time.unwrap_or_else(|| added.timestamp());
-        let mut rivals = others
-            .iter()
-            .map(Rc::as_ref)
-            .filter(|other| other.handle.origin == holder.handle.origin && other.slot.document != holder.slot.document);
+        let Some(rivals) = self.rivals(holder, object, others)? else { return Ok(false) };
+        let mut rivals = rivals.iter().map(Rc::as_ref);
         let mut compared: Vec<&Holder> = [holder].into_iter().chain(rivals.by_ref().take(COMPARED_MAX)).collect();
         compared.extend(rivals.next_back().filter(|_| versions.first));
         let (mut has_older, mut has_newer) = (false, false);

@@ -4,6 +4,7 @@ mod collection;
 mod copies;
 mod document;
 mod filter;
+mod owners;
 mod page;
 mod timeline;
 
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Access, AccountId};
+use cresset_hub::catalog::Catalog;
 use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -29,6 +31,8 @@ const HINTS_MAX: u64 = 200_000;
 pub(crate) struct Library {
     pub(crate) access: Arc<Access>,
     pub(crate) formats: Formats,
+    /// Only for who owns what: content is read through `access`.
+    catalog: Arc<Catalog>,
     pub(crate) timeline: Timeline,
     /// A conversion derives some ids, which the catalog does not know: this says in which document an account was last served one. Keys
     /// are keyed hashes, and a hint is followed only through a reader.
@@ -41,6 +45,7 @@ impl Library {
         Self {
             access: context.access.clone(),
             formats: context.publisher.catalog.formats.clone(),
+            catalog: context.publisher.catalog.clone(),
             timeline: Timeline::new(context),
             hints: moka::sync::Cache::builder()
                 .max_capacity(HINTS_MAX)

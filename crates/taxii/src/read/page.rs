@@ -116,7 +116,8 @@ impl Session<'_> {
         let is_history = versions.all || versions.first || !versions.exact.is_empty();
         let mut by_date = BTreeMap::new();
         for id in ids {
-            let mut holders = self.holders(id)?;
+            let holders = self.holders(id)?;
+            let mut holders = self.owners_first(id, holders)?;
             holders.truncate(if is_history { HOLDERS_MAX } else { COMPARED_MAX });
             by_date.extend(holders.iter().map(|holder| (holder.slot.last, holder.clone())));
             search.by_id.insert(id, holders);
@@ -160,10 +161,14 @@ impl Session<'_> {
             if batch.is_empty() {
                 break;
             }
-            let looked_up = match slot.is_stix && by_id.is_empty() {
+            let mut looked_up = match by_id.is_empty() {
                 true => self.holders_each(batch.iter().map(|(_, object)| &*object.id))?,
                 false => Vec::new(),
             };
+            // Converted documents are not compared with each other: many events share a galaxy cluster, and each would be converted.
+            for holders in looked_up.iter_mut().filter(|_| !slot.is_stix) {
+                holders.retain(|other| other.slot.is_stix || other.slot.document == slot.document);
+            }
             for (number, (position, object)) in batch.into_iter().enumerate() {
                 let others = looked_up.get(number).or_else(|| by_id.get(&*object.id)).map_or(&[][..], Vec::as_slice);
                 if page.next.is_none()

@@ -1,6 +1,7 @@
 //! The gateway on a real hub, through the real router.
 
 mod hidden;
+mod owners;
 mod polling;
 mod protocol;
 mod reading;

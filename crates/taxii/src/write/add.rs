@@ -59,6 +59,8 @@ impl Writer {
         let requested = Micros::now().to_string();
         let (mut valid, mut failures) = envelope.validate(&requested);
         self.refuse_withdrawn(&reader, &mut valid, &mut failures)?;
+        let needs_review = self.refuse_foreign(by, &reader, (&mut valid, &mut failures), label)?;
+        let by = &Account { publishes: by.publishes && !needs_review, ..by.clone() };
         let mut attempt = self.add_valid(by, &reader, &valid, label);
         if is_invalid(&attempt) {
             // Only the format's parser finds some faults, and it stops at the first.
@@ -148,6 +150,17 @@ impl Writer {
         tracing::warn!(account = %by.id, kind = ?error.kind, "an earlier version of a STIX object cannot be withdrawn");
         let cause = if error.kind == ErrorKind::Invalid { &error.message } else { "delete it" };
         Some(format!("An earlier version may still be served: {cause}."))
+    }
+
+    /// The texts of the objects that the account cannot read already.
+    pub(super) fn unknown<'e>(
+        &self,
+        reader: &Reader<'_>,
+        objects: &[Posted<'e>],
+        is_labelled: bool,
+    ) -> Result<Vec<&'e str>, StoreError> {
+        let novelty = objects.iter().zip(self.compare(reader, objects, is_labelled)?);
+        Ok(novelty.filter(|(_, novelty)| *novelty != Novelty::Known).map(|(object, _)| object.json).collect())
     }
 
     fn compare(

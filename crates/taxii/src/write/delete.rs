@@ -174,7 +174,7 @@ impl Writer {
         let draft = self.draft_of(&own.owner.organisation, &kept, None)?;
         // A relationship is as strict as its ends, and a marking needs its definition.
         let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
-        self.submissions.record_owner(&draft.uuid, &own.owner.organisation)?;
+        self.claim(own.owner.organisation, &draft)?;
         for object in self.preview(&draft, withdrawn)?.objects.iter().filter(|object| !object.is_derived) {
             let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
             if earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking) {

@@ -4,6 +4,7 @@ mod add;
 mod context;
 mod delete;
 mod envelope;
+mod owners;
 mod pending;
 mod status;
 mod withdrawn;
@@ -18,10 +19,10 @@ use cresset_gateway::submissions::{NewSubmission, SubmissionQueue};
 use cresset_hub::access::AccountId;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
-use cresset_hub::publish::Publisher;
 use cresset_hub::publish::intake::{Options, take_in};
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::submit::{Request, Terms};
+use cresset_hub::publish::{Claim, Publisher};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::Warning;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -154,6 +155,10 @@ impl Writer {
         document.ok_or_else(|| ServiceError::internal("a STIX bundle cannot be rebuilt"))
     }
 
+    fn claim(&self, organisation: ObjectUuid, draft: &Draft) -> Result<(), ServiceError> {
+        self.publisher.claim(&Claim { organisation, object: draft.uuid, media_type: STIX_MEDIA_TYPE, version: None })
+    }
+
     /// Stores a draft durably. What policy releases only with a person's consent goes to review. Returns why no other hub gets it, if so.
     fn store(
         &self,
@@ -164,7 +169,7 @@ impl Writer {
     ) -> Result<Option<String>, ServiceError> {
         // First, so that no document is without its owner after a crash.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
-        self.submissions.record_owner(&draft.uuid, &owner.organisation)?;
+        self.claim(owner.organisation, draft)?;
         if release != Release::AfterReview {
             let request = Request {
                 native: draft.native.clone(),

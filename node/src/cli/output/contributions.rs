@@ -6,6 +6,9 @@ use cresset_misp::contributions::{ContributionList, ContributionSummary};
 use super::table::Table;
 use crate::control::contributions::ContributionAnswer;
 
+/// Replaced objects that are named.
+const REPLACED_MAX: usize = 20;
+
 /// Everything that waits.
 pub(crate) fn list(answer: &ContributionList) -> String {
     if answer.contributions.is_empty() {
@@ -28,8 +31,14 @@ pub(crate) fn one(answer: &ContributionAnswer) -> String {
     facts.row(["title", title]);
     facts.row(["from", &format!("{account}, {organisation}")]);
     facts.row(["since", &time(*since)]);
+    for replaced in answer.replaces.iter().take(REPLACED_MAX) {
+        facts.row(["replaces", &format!("{} of {}", replaced.id, replaced.owner)]);
+    }
+    if answer.replaces.len() > REPLACED_MAX {
+        facts.row(["", &format!("and {} more; --json lists all", answer.replaces.len() - REPLACED_MAX)]);
+    }
     if *taken {
-        facts.row(["UUID", "taken by an event of somebody else: refuse this one. Its author may not see the other, so do not tell of it"]);
+        facts.row(["UUID", "taken by an object of somebody else: refuse this one. Its author may not see the other, so do not tell of it"]);
     }
     let mut units = Table::headed(0, &["unit", "tlp", "what", "value"]);
     for one in &answer.units {

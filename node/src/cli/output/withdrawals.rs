@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use cresset_hub::text::{clean, time};
 
 use super::table::Table;
-use crate::control::withdrawals::{CopyStatus, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer};
+use crate::control::withdrawals::{
+    CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
+};
 
 /// What `cresset withdraw` has done.
 pub(crate) fn withdrawn(answer: &WithdrawAnswer) -> String {
@@ -15,6 +17,7 @@ pub(crate) fn withdrawn(answer: &WithdrawAnswer) -> String {
     let recipients = if answer.recipients.is_empty() { "no other hub".to_owned() } else { answer.recipients.join(" ") };
     table.row(["given to", &recipients]);
     table.row(["this hub", &answer.here.as_ref().map_or_else(String::new, sentence)]);
+    answer.undelivered.iter().for_each(|hub| table.row(["NOT SENT to", &hub.to_string()]));
     let unsigned =
         "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n";
     format!(
@@ -53,8 +56,11 @@ pub(crate) fn one(answer: &WithdrawalsAnswer) -> String {
         for hub in &own.hubs {
             let role = if hub.recipient { "recipient" } else { "relay" };
             let age = hub.reported.filter(|_| !hub.connected).map(|at| format!("; unreachable, last heard {}", time(at)));
-            let detail = detail(&hub.copy) + &age.unwrap_or_default();
-            table.row([&format!("{} {}", hub.country, hub.domain), role, &hub.copy.state, &detail]);
+            let detail = match hub.undelivered {
+                Some(reason) => reason.advice().to_owned(),
+                None => detail(&hub.copy) + &age.unwrap_or_default(),
+            };
+            table.row([&format!("{} {}", hub.country, hub.domain), role, state(hub), &detail]);
         }
         let by = if own.by.is_empty() { String::new() } else { format!(" by {}", clean(&own.by)) };
         let unseen: String = answer.unseen_channels.iter().map(|channel| format!("  - {channel}\n")).collect();
@@ -108,9 +114,13 @@ fn received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
 /// How many recipients are in each state.
 fn summary(own: &OwnWithdrawal) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    own.hubs.iter().filter(|hub| hub.recipient).for_each(|hub| *counts.entry(&hub.copy.state).or_default() += 1);
+    own.hubs.iter().filter(|hub| hub.recipient).for_each(|hub| *counts.entry(state(hub)).or_default() += 1);
     let counts: Vec<String> = counts.into_iter().map(|(state, count)| format!("{count} {state}")).collect();
     if counts.is_empty() { "none".to_owned() } else { counts.join(", ") }
+}
+
+fn state(hub: &HubReceipt) -> &str {
+    if hub.undelivered.is_some() { "undelivered" } else { &hub.copy.state }
 }
 
 fn sentence(copy: &CopyStatus) -> String {
@@ -139,3 +149,6 @@ fn detail(copy: &CopyStatus) -> String {
 fn versions(count: usize) -> String {
     if count == 1 { "1 version".to_owned() } else { format!("{count} versions") }
 }
+
+#[cfg(test)]
+mod tests;

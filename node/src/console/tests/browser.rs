@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, header};
+use axum::{Extension, Router};
+use axum_server::tls::TlsInfo;
 use cresset_console::operations::user_number;
 use cresset_console::{Console, ConsoleConfig, LinkRequest};
 use cresset_gateway::GatewayContext;
@@ -12,6 +13,8 @@ use cresset_gateway::accounts::{Account, AccountAdmin, AccountKind, AccountOrgan
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::fixture::{Reply, Right};
 use cresset_hub::access::AccountId;
+use cresset_hub::config::HubConfig;
+use cresset_network::transport::spki_digest;
 use tower::ServiceExt;
 
 use crate::console::operations;
@@ -28,6 +31,7 @@ pub(super) struct Bench {
 }
 
 pub(super) struct Browser {
+    pub(super) account: AccountId,
     pub(super) user: u32,
     router: Router,
     cookie: String,
@@ -36,7 +40,11 @@ pub(super) struct Browser {
 
 impl Bench {
     pub(super) async fn start() -> Self {
-        let hub = TestNode::start(|_| ()).await;
+        Self::configured(|_| ()).await
+    }
+
+    pub(super) async fn configured(configure: impl FnOnce(&mut HubConfig)) -> Self {
+        let hub = TestNode::start(configure).await;
         let (node, directory) = (&hub.node, hub.config.data_dir.join("national"));
         let (accounts, config) = (Arc::new(Accounts::open(&directory).unwrap()), GatewayConfig::default());
         let (contributions, submissions) = (node.contributions.clone(), node.submissions.clone());
@@ -66,6 +74,7 @@ impl Bench {
             publishes: rights.contains(&Right::Publishes),
             contributes: false,
             administers: false,
+            alerts: false,
             subject: None,
             read_only: false,
             days: 365,
@@ -83,16 +92,32 @@ impl Bench {
     pub(super) async fn sign_in(&self, kind: AccountKind, rights: &[Right]) -> Browser {
         let id = self.account(kind, rights).id;
         let link = self.console.link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
-        let (user, router) = (user_number(&id), self.console.router());
-        let mut browser = Browser { user, router, cookie: String::new(), token: String::new() };
-        let reply = browser.post("/signin/link", &[("code", link.split_once("code=").unwrap().1)]).await;
-        browser.cookie = reply.header("set-cookie").split(';').next().unwrap().to_owned();
-        browser.token = between(&browser.get("/log").await.text(), r#"name="token" value=""#, '"');
-        browser
+        let form = [("code", link.split_once("code=").unwrap().1)];
+        Browser::sign_in(id, self.console.router(), "/signin/link", &form).await
+    }
+
+    /// A new person who publishes, by a client certificate.
+    pub(super) async fn certified(&self) -> Browser {
+        let id = self.account(AccountKind::Person, &[Right::Publishes]).id;
+        let certificate = rcgen::generate_simple_self_signed(["staff.example".to_owned()]).unwrap().cert;
+        let key = spki_digest(certificate.der()).unwrap();
+        self.context.accounts.change(&id, |account| account.certificate = Some(key)).unwrap();
+        let mut tls = TlsInfo::default();
+        tls.peer_certificates.push(certificate.der().to_vec());
+        Browser::sign_in(id, self.console.router().layer(Extension(Arc::new(tls))), "/signin/certificate", &[]).await
     }
 }
 
 impl Browser {
+    async fn sign_in(account: AccountId, router: Router, path: &str, form: &[(&str, &str)]) -> Self {
+        let user = user_number(&account);
+        let mut browser = Self { account, user, router, cookie: String::new(), token: String::new() };
+        let reply = browser.post(path, form).await;
+        browser.cookie = reply.header("set-cookie").split(';').next().unwrap().to_owned();
+        browser.token = between(&browser.get("/log").await.text(), r#"name="token" value=""#, '"');
+        browser
+    }
+
     pub(super) async fn get(&self, target: &str) -> Reply {
         self.send(Request::get(target), Body::empty()).await
     }

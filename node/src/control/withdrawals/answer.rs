@@ -1,6 +1,6 @@
 //! The responses about withdrawals.
 
-use cresset_hub::withdrawal::HubOutcome;
+use cresset_hub::withdrawal::{Exclusion, HubOutcome, Undelivered};
 use cresset_misp::ServerCopy;
 use cresset_network::Receipt;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ pub(crate) struct WithdrawAnswer {
     pub(crate) versions: usize,
     /// Countries of the hubs that were given it.
     pub(crate) recipients: Vec<String>,
+    /// Those of them that are not sent the withdrawal.
+    #[serde(default)]
+    pub(crate) undelivered: Vec<Undelivered>,
     /// It had been withdrawn before.
     pub(crate) repeated: bool,
     /// Until it is signed, other hubs do not learn of it.
@@ -72,6 +75,9 @@ pub(crate) struct HubReceipt {
     pub(crate) connected: bool,
     #[serde(flatten)]
     pub(crate) copy: CopyStatus,
+    /// Why it is not sent the withdrawal.
+    #[serde(default)]
+    pub(crate) undelivered: Option<Exclusion>,
     /// POSIX seconds of its last response.
     pub(crate) reported: Option<u64>,
 }

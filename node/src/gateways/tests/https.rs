@@ -145,6 +145,7 @@ impl Bench {
             publishes: has("publishes"),
             contributes: has("contributes"),
             administers: has("administers"),
+            alerts: has("alerts"),
             subject: rights.iter().find_map(|right| right.strip_prefix("subject ")).map(str::to_owned),
             read_only: has("read only"),
             days: 1,
@@ -168,9 +169,20 @@ impl Bench {
     }
 
     async fn ask(&self, key: &str, method: &str, target: &str, body: &Value) -> (ResponseParts, String) {
+        self.ask_as("application/json", key, method, target, body).await
+    }
+
+    async fn ask_as(
+        &self,
+        content_type: &str,
+        key: &str,
+        method: &str,
+        target: &str,
+        body: &Value,
+    ) -> (ResponseParts, String) {
         let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
         let request = Request::builder().method(method).uri(target).header("authorization", key);
-        let request = request.header("content-type", "application/json").body(body).unwrap();
+        let request = request.header("content-type", content_type).body(body).unwrap();
         let (parts, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
         let body = axum::body::to_bytes(body, 1 << 24).await.unwrap();
         (parts, String::from_utf8(body.to_vec()).unwrap())

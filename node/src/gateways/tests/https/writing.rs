@@ -411,14 +411,33 @@ async fn a_stop_after_publishing_leaves_no_event_without_an_owner() {
     bench.done(&writer, "/events/add", second.clone()).await;
     let draft = bench.known().remove(0).contribution;
     // A claim that comes to nothing changes nothing.
-    let before = bench.alone.node.contributions.queue.claim(&draft).unwrap();
-    bench.alone.node.contributions.queue.disclaim(&draft, before).unwrap();
+    let before = bench.alone.node.contributions.claim(&draft).unwrap();
+    bench.alone.node.contributions.disclaim(&draft, before).unwrap();
     assert_eq!(bench.known()[0].contribution, draft);
-    bench.alone.node.contributions.queue.claim(&draft).unwrap();
+    bench.alone.node.contributions.claim(&draft).unwrap();
     bench.publish(second).await;
     assert_eq!(bench.view(&writer).await.unwrap()["published"], true);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
     assert_eq!(bench.out(), ["Second", "Third"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_of_an_earlier_release_keep_their_owner() {
+    let bench = Bench::open().await;
+    let (node, writer) = (&bench.alone.node, bench.account(AccountKind::Person, &["publishes"]));
+    bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
+    let uuid = bench.known()[0].contribution.event;
+    let owner = || node.services.catalog.owner(&uuid).unwrap();
+    let registered = owner();
+    // Release 0.2.0 wrote neither row.
+    for row in [&format!("submission-owner/{DRAFT}"), "misp/owners-registered"] {
+        node.services.log.store.remove_cursor(row).unwrap();
+    }
+    assert_ne!(owner(), registered);
+    node.contributions.register_owners().unwrap();
+    assert_eq!(owner(), registered);
+    bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
+    assert_eq!(bench.out(), ["First", "Second"]);
 }
 
 /// Constituents get national events before the hub does.

@@ -1,0 +1,38 @@
+//! Who has sent an alert, and who may change it.
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Claim;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::author::Author;
+use crate::error::AlertError;
+use crate::release::Release;
+use crate::service::Alerts;
+use crate::views::Sent;
+
+impl Alerts {
+    /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
+    pub(crate) fn release_new(&self, by: &Author, release: Release) -> Result<Sent, ServiceError> {
+        if let Some(organisation) = by.organisation() {
+            let new = &release.planned.parsed.object;
+            let (object, version) = (new.uuid, Some(new.version));
+            self.publisher.claim(&Claim { organisation, object, media_type: &new.media_type, version })?;
+            self.senders.set(&object.hyphenated(), by.principal().account.as_bytes())?;
+        }
+        self.release(by, release)
+    }
+
+    /// Fails unless the author has sent this alert, or has the alert role for its owner.
+    pub(crate) fn check_changes(&self, by: &Author, id: &ObjectUuid) -> Result<(), AlertError> {
+        let owner = self.publisher.catalog.owner(id).map_err(ServiceError::from)?;
+        let sender = self.senders.get(&id.hyphenated()).map_err(ServiceError::from)?;
+        let is_sender = sender.is_some_and(|sender| sender == by.principal().account.as_bytes());
+        if is_sender || owner.is_some_and(|owner| by.may_change(owner)) {
+            return Ok(());
+        }
+        Err(AlertError::Forbidden(
+            "somebody else has sent this alert; only its sender, its organisation's accounts with the alert role and the \
+             hub's operators change it",
+        ))
+    }
+}

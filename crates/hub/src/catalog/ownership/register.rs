@@ -1,0 +1,97 @@
+//! The one register of who owns each object, for all formats and gateways.
+
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::versions_taken;
+use crate::catalog::Catalog;
+
+/// Rows by hyphenated UUID: the organisation, and perhaps the version that it claimed. Release 0.2.0 wrote them without one.
+const CLAIMS: &str = "submission-owner/";
+
+/// Who owns an object, or who asks to change one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Owner {
+    /// Another hub. Which of its organisations is not known here.
+    Hub(HubId),
+    /// This hub's operators, who own whatever no organisation has claimed.
+    Operator,
+    /// An organisation with accounts at this hub, or a source that it polls.
+    Organisation(ObjectUuid),
+}
+
+impl Owner {
+    /// Whether it may change what belongs to `owner`.
+    pub fn may_change(self, owner: Self) -> bool {
+        self == owner || matches!((self, owner), (Self::Operator, Self::Organisation(_)))
+    }
+}
+
+/// The organisation that stands for a configured source, such as `taxii/partner`. Each source owns what it delivers.
+pub fn source_organisation(name: &str) -> ObjectUuid {
+    ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
+}
+
+/// An organisation that has published an object, or is about to.
+#[derive(Clone, Copy)]
+pub(crate) struct Claimant {
+    pub(crate) organisation: ObjectUuid,
+    /// The claim counts only once this version is stored, so that a cancelled publish does not own what others publish later.
+    pub(crate) version: Option<ObjectVersion>,
+}
+
+impl Catalog {
+    /// The owner of a stored object, withdrawn or not, whoever may see it.
+    pub fn owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+        self.owner_of_versions(&versions_taken(&self.store, object)?)
+    }
+
+    /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.
+    pub fn publisher_of(&self, object: &ObjectUuid) -> Result<Owner, StoreError> {
+        let claimed = |claimant: Claimant| Owner::Organisation(claimant.organisation);
+        self.owner(object)?.map_or_else(|| Ok(self.claimant(object)?.map_or(Owner::Operator, claimed)), Ok)
+    }
+
+    /// Gives an organisation a stored object that has no other owner than the operators.
+    pub fn adopt(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+        match self.owner(object)? {
+            Some(Owner::Operator) => {
+                self.set_claimant(object, Some(Claimant { organisation: *organisation, version: None }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn owner_of_versions(&self, versions: &[ObjectRecord]) -> Result<Option<Owner>, StoreError> {
+        let Some(first) = versions.first() else { return Ok(None) };
+        if let Some(foreign) = versions.iter().find(|record| record.origin != self.me) {
+            return Ok(Some(Owner::Hub(foreign.origin)));
+        }
+        let is_stored = |version| versions.iter().any(|record| record.object.version == version);
+        let claimant = self.claimant(&first.object.uuid)?.filter(|claimant| claimant.version.is_none_or(is_stored));
+        Ok(Some(claimant.map_or(Owner::Operator, |claimant| Owner::Organisation(claimant.organisation))))
+    }
+
+    pub(crate) fn claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
+        Ok(self.store.cursor(&row_name(object))?.and_then(|row| {
+            let (organisation, version) = row.split_first_chunk()?;
+            let version = version.try_into().ok().map(|bytes| ObjectVersion(u64::from_be_bytes(bytes)));
+            Some(Claimant { organisation: ObjectUuid(*organisation), version })
+        }))
+    }
+
+    /// Not synced: the publish that follows syncs it.
+    pub(crate) fn set_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
+        let Some(Claimant { organisation, version }) = claimant else {
+            return self.store.remove_cursor(&row_name(object));
+        };
+        let mut row = organisation.0.to_vec();
+        row.extend(version.into_iter().flat_map(|version| version.0.to_be_bytes()));
+        self.store.set_cursor(&row_name(object), &row)
+    }
+}
+
+fn row_name(object: &ObjectUuid) -> String {
+    format!("{CLAIMS}{}", object.hyphenated())
+}

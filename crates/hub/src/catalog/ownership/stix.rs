@@ -1,0 +1,175 @@
+//! Which stored STIX objects a document would change, in whatever format they were published.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
+
+use cresset_interop::convert::to_stix;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use jiff::Timestamp;
+use serde_json::{Map, Value};
+
+use super::seniority::HOLDERS_MAX;
+use super::{Owner, Seniority};
+use crate::catalog::{Catalog, Query, Term};
+
+/// Documents of the owner that are searched for an equal copy, newest first.
+const COMPARED_MAX: usize = 16;
+
+/// Something stored of which a document has another version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replaced {
+    /// Its STIX id in lower case, or the hyphenated UUID of a whole object.
+    pub id: String,
+    /// The stored object that has it.
+    pub object: ObjectUuid,
+    /// Whose it is.
+    pub owner: Owner,
+    /// `false` if the owner has a later version, which stays in force.
+    pub is_superseded: bool,
+}
+
+/// Whether a STIX id has an owner. Observables and marking definitions have no versions, and producers share their ids.
+pub fn is_owned(id: &str, version: Option<Timestamp>) -> bool {
+    version.is_some() && !id.starts_with("marking-definition--")
+}
+
+/// Equal, within one process, for STIX objects that differ at most in spelling and in their markings: whoever passes an object on
+/// marks it.
+pub fn content_hash(json: &str) -> u64 {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    let Ok(mut object) = serde_json::from_str::<Map<String, Value>>(json) else { return HASHER.hash_one(json) };
+    object.remove("object_marking_refs");
+    HASHER.hash_one(object)
+}
+
+/// A version of a STIX object that has an owner.
+struct Incoming<'j> {
+    id: String,
+    element: ObjectUuid,
+    time: Timestamp,
+    json: &'j str,
+}
+
+impl<'j> Incoming<'j> {
+    fn of(json: &'j str) -> Option<Self> {
+        #[derive(serde::Deserialize)]
+        struct Name {
+            id: String,
+            modified: Option<String>,
+            created: Option<String>,
+        }
+        let Name { id, modified, created } = serde_json::from_str(json).ok()?;
+        let (id, time) = (id.to_ascii_lowercase(), modified.or(created)?.parse().ok()?);
+        let element = ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()?;
+        is_owned(&id, Some(time)).then_some(Self { id, element, time, json })
+    }
+}
+
+/// The time and content hash of each version, by id.
+type Copies = HashMap<String, Vec<(Option<Timestamp>, u64)>>;
+
+/// One comparison of a document with the store. It opens each stored object once.
+struct Comparison<'c> {
+    catalog: &'c Catalog,
+    seniority: Seniority<'c>,
+    ids: HashSet<&'c str>,
+    opened: BTreeMap<ObjectUuid, Copies>,
+}
+
+impl Catalog {
+    /// The stored STIX objects of which `objects` have a version that their owner has not published, whoever may see them. Those of
+    /// `except` are left out.
+    pub fn replaced_stix<'j>(
+        &self,
+        objects: impl IntoIterator<Item = &'j str>,
+        except: Option<Owner>,
+    ) -> Result<Vec<Replaced>, StoreError> {
+        let objects: Vec<Incoming<'_>> = objects.into_iter().filter_map(Incoming::of).collect();
+        let terms: Vec<Term> = objects.iter().map(|object| Term::Element(object.element)).collect();
+        let ids = objects.iter().map(|object| object.id.as_str()).collect();
+        let mut comparison =
+            Comparison { catalog: self, seniority: Seniority::new(self), ids, opened: BTreeMap::new() };
+        let mut replaced = Vec::new();
+        for (object, candidates) in objects.iter().zip(self.candidates_each(&terms)?) {
+            let holders: Vec<ObjectUuid> = match candidates {
+                Some(candidates) => candidates.into_iter().take(HOLDERS_MAX).collect(),
+                None => {
+                    let query = Query { terms: vec![vec![Term::Element(object.element)]], ..Query::default() };
+                    let records = self.scan(&query).take(HOLDERS_MAX);
+                    records.map(|record| record.map(|record| record.object.uuid)).collect::<Result<_, _>>()?
+                }
+            };
+            replaced.extend(comparison.replaced(object, &holders, except)?);
+        }
+        Ok(replaced)
+    }
+}
+
+impl Comparison<'_> {
+    fn replaced(
+        &mut self,
+        new: &Incoming<'_>,
+        holders: &[ObjectUuid],
+        except: Option<Owner>,
+    ) -> Result<Option<Replaced>, StoreError> {
+        let mut live: Vec<(ObjectRecord, Owner)> = Vec::new();
+        for holder in holders {
+            let Some(history) = self.seniority.history(holder)? else { continue };
+            let current = history.versions.last().filter(|record| record.standing != ObjectStanding::Withdrawn);
+            live.extend(current.map(|record| (record.clone(), history.owner)));
+        }
+        if live.iter().all(|(_, owner)| Some(*owner) == except) {
+            return Ok(None);
+        }
+        live.sort_by_key(|(record, _)| (record.stored, record.origin != self.catalog.me, record.object.index));
+        let Some((object, owner)) = self.first(new, &live)?.filter(|(_, owner)| Some(*owner) != except) else {
+            return Ok(None);
+        };
+        let (hash, mut is_superseded) = (content_hash(new.json), true);
+        for (record, _) in live.iter().rev().filter(|(_, by)| by.may_change(owner)).take(COMPARED_MAX) {
+            for (time, stored) in self.copies(record)?.get(&new.id).into_iter().flatten() {
+                if *stored == hash {
+                    return Ok(None);
+                }
+                is_superseded &= *time <= Some(new.time);
+            }
+        }
+        Ok(Some(Replaced { id: new.id.clone(), object, owner, is_superseded }))
+    }
+
+    /// The object that makes its owner the owner of an id.
+    fn first(
+        &mut self,
+        new: &Incoming<'_>,
+        live: &[(ObjectRecord, Owner)],
+    ) -> Result<Option<(ObjectUuid, Owner)>, StoreError> {
+        let objects: Vec<ObjectUuid> = live.iter().map(|(record, _)| record.object.uuid).collect();
+        for (object, owner) in self.seniority.rank(&new.element, &objects)? {
+            if let Some((record, _)) = live.iter().find(|(record, _)| record.object.uuid == object)
+                && self.copies(record)?.contains_key(&new.id)
+            {
+                return Ok(Some((object, owner)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn copies(&mut self, record: &ObjectRecord) -> Result<&Copies, StoreError> {
+        let mut copies = Copies::new();
+        if !self.opened.contains_key(&record.object.uuid) {
+            let view = self.catalog.open_if_readable(&record.object)?;
+            let converted = view.and_then(|view| to_stix(&self.catalog.formats, &view).ok()).unwrap_or_default();
+            for object in converted.objects {
+                let id = object.id.to_ascii_lowercase();
+                if self.ids.contains(id.as_str()) {
+                    let time = object.version.and_then(|version| version.parse().ok());
+                    copies.entry(id).or_default().push((time, content_hash(&object.json)));
+                }
+            }
+        }
+        Ok(self.opened.entry(record.object.uuid).or_insert(copies))
+    }
+}

@@ -1,0 +1,93 @@
+//! Publishing for an organisation: every gateway claims an object before it publishes a version of it.
+
+use cresset_interop::convert::to_stix;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::Publisher;
+use super::hold::{self, HoldError};
+use crate::catalog::ownership::{Claimant, Owner, Replaced, versions_taken};
+use crate::error::ServiceError;
+
+/// An organisation's wish to publish an object, or a new version of it.
+#[derive(Clone, Copy, Debug)]
+pub struct Claim<'c> {
+    /// The organisation.
+    pub organisation: ObjectUuid,
+    /// The object.
+    pub object: ObjectUuid,
+    /// Its format.
+    pub media_type: &'c str,
+    /// The version; may be left out if the hub has made the UUID up, so that nobody else can use it.
+    pub version: Option<ObjectVersion>,
+}
+
+impl Publisher {
+    /// Whether the object is stored for somebody else, or on hold for another organisation. An object in another format counts as
+    /// somebody else's: it has its own gateway, with its own roles.
+    pub fn is_of_others(&self, claim: &Claim<'_>) -> Result<bool, HoldError> {
+        let versions = versions_taken(&self.store, &claim.object)?;
+        if let Some(owner) = self.catalog.owner_of_versions(&versions)? {
+            let is_other_format = versions.iter().any(|record| record.format != claim.media_type);
+            return Ok(is_other_format || !Owner::Organisation(claim.organisation).may_change(owner));
+        }
+        let other = self.catalog.claimant(&claim.object)?.filter(|other| other.organisation != claim.organisation);
+        Ok(other.is_some() && self.is_on_hold(&claim.object)?)
+    }
+
+    /// Records the owner of a new object before it is published, so that a crash leaves none without one. Fails if the object
+    /// [is somebody else's](Self::is_of_others), with a message that does not say whose.
+    pub fn claim(&self, claim: &Claim<'_>) -> Result<(), ServiceError> {
+        if self.is_of_others(claim)? {
+            return Err(ServiceError::usage("somebody else publishes this object already"));
+        }
+        let covers_all_versions = |known: Claimant| known.organisation == claim.organisation && known.version.is_none();
+        if self.catalog.owner(&claim.object)?.is_none()
+            && !self.catalog.claimant(&claim.object)?.is_some_and(covers_all_versions)
+        {
+            let claimant = Claimant { organisation: claim.organisation, version: claim.version };
+            self.catalog.set_claimant(&claim.object, Some(claimant))?;
+        }
+        Ok(())
+    }
+
+    /// Takes a claim back if nothing of the object was stored or put on hold.
+    pub fn disclaim(&self, claim: &Claim<'_>) -> Result<(), ServiceError> {
+        let claimant = self.catalog.claimant(&claim.object)?;
+        let is_own = claimant.is_some_and(|claimant| claimant.organisation == claim.organisation);
+        if is_own && self.catalog.owner(&claim.object)?.is_none() && !self.is_on_hold(&claim.object)? {
+            self.catalog.set_claimant(&claim.object, None)?;
+        }
+        Ok(())
+    }
+
+    /// What a document would replace: stored objects with its UUIDs, and earlier versions of its STIX objects. For operators, because
+    /// it includes what policy hides.
+    pub fn replaced_by(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<Replaced>, ServiceError> {
+        let mut replaced = Vec::new();
+        for view in self.draft_views(media_type, document)? {
+            let object = view.share().uuid;
+            let whole = |owner| Replaced { id: object.hyphenated(), object, owner, is_superseded: true };
+            replaced.extend(self.catalog.owner(&object)?.map(whole));
+            if view.share().media_type == STIX_MEDIA_TYPE {
+                let stix = to_stix(&self.catalog.formats, &view).map_err(|it| ServiceError::usage(it.to_string()))?;
+                replaced.extend(self.catalog.replaced_stix(stix.objects.iter().map(|it| it.json.as_str()), None)?);
+            }
+        }
+        replaced.retain(|replaced| replaced.is_superseded);
+        Ok(replaced)
+    }
+
+    /// The first STIX id of somebody else that a claimed document would replace.
+    pub fn foreign_stix_id(&self, claim: &Claim<'_>, document: &[u8]) -> Result<Option<String>, ServiceError> {
+        if claim.media_type != STIX_MEDIA_TYPE {
+            return Ok(None);
+        }
+        let is_foreign = |replaced: &Replaced| !Owner::Organisation(claim.organisation).may_change(replaced.owner);
+        Ok(self.replaced_by(Some(claim.media_type), document)?.into_iter().find(is_foreign).map(|it| it.id))
+    }
+
+    fn is_on_hold(&self, object: &ObjectUuid) -> Result<bool, HoldError> {
+        Ok(hold::list(self)?.iter().flat_map(|(_, held)| &held.objects).any(|(held, _)| held == object))
+    }
+}

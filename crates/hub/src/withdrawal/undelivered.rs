@@ -1,0 +1,85 @@
+//! The recipients that a withdrawal is not sent to, because this hub has no full session with them.
+
+use std::fmt;
+
+use cresset_network::Receipt;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::membership::roster::{HubEntry, HubStatus};
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+use super::{Recall, Withdrawals};
+use crate::membership::{Block, Snapshot};
+
+/// Why a hub is sent no withdrawal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Exclusion {
+    /// This hub's operators have blocked it.
+    Blocked,
+    /// Officers have suspended it.
+    Suspended,
+    /// Officers have removed it.
+    Removed,
+    /// It has left the consortium.
+    Left,
+}
+
+impl Exclusion {
+    /// What it means for the withdrawal, and what to do.
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::Blocked => "blocked here, so only other hubs can pass the withdrawal on; call its operator",
+            Self::Suspended => "suspended, and serves its copy until it is reinstated; call its operator",
+            Self::Removed => "removed from the consortium, and never gets the withdrawal; call its operator",
+            Self::Left => "has left, and had to destroy its copy then unless a law kept it; ask its operator",
+        }
+    }
+}
+
+/// A hub that was given an object, and is not sent its withdrawal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undelivered {
+    /// Two letters.
+    pub country: String,
+    /// DNS name.
+    pub domain: String,
+    /// Why.
+    pub reason: Exclusion,
+}
+
+impl fmt::Display for Undelivered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}: {}", self.country, self.domain, self.reason.advice())
+    }
+}
+
+impl Recall {
+    /// Why a hub is not sent this withdrawal; `None` if it is, or has reported that it knows it.
+    pub fn exclusion(&self, snapshot: &Snapshot, hub: &HubEntry) -> Option<Exclusion> {
+        let receipt = self.reports.get(&hub.id).and_then(|report| report.receipt.as_ref());
+        if receipt.is_some_and(|receipt| *receipt != Receipt::Unaware) {
+            return None;
+        }
+        match (hub.status, snapshot.barred.get(&hub.id)) {
+            (HubStatus::Removed, _) => Some(Exclusion::Removed),
+            (HubStatus::Left, _) => Some(Exclusion::Left),
+            (HubStatus::Active, None) => None,
+            (HubStatus::Active, Some(Block::Blocked(_))) => Some(Exclusion::Blocked),
+            (HubStatus::Active | HubStatus::Suspended, _) => Some(Exclusion::Suspended),
+        }
+    }
+}
+
+impl Withdrawals {
+    /// The recipients of a withdrawn object that are not sent its withdrawal.
+    pub fn undelivered(&self, uuid: &ObjectUuid) -> Result<Vec<Undelivered>, StoreError> {
+        let Some(recall) = self.recall(uuid)? else { return Ok(Vec::new()) };
+        let snapshot = self.log.membership.snapshot();
+        let undelivered = |hub: &HubEntry| {
+            let reason = recall.exclusion(&snapshot, hub).filter(|_| recall.was_given_to(&hub.id))?;
+            Some(Undelivered { country: hub.country.to_string(), domain: hub.domain.clone(), reason })
+        };
+        Ok(snapshot.roster.hubs().iter().filter_map(undelivered).collect())
+    }
+}

@@ -1,0 +1,60 @@
+//! Contributions in the hub's register of owners.
+
+use cresset_gateway::storage::Storage;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Claim;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::{Contribution, ContributionError, Contributions, Entry, Status};
+
+/// Set once the register has the events that were published before it existed.
+const REGISTERED: &str = "owners-registered";
+
+/// An organisation's claim to an event.
+pub(crate) fn claim_of(event: ObjectUuid, organisation: ObjectUuid, version: Option<ObjectVersion>) -> Claim<'static> {
+    Claim { organisation, object: event, media_type: MISP_MEDIA_TYPE, version }
+}
+
+impl Contributions {
+    /// Whether an event is another hub's, or was or is about to be published through this hub by somebody other than `organisation`.
+    pub(crate) fn is_of_others(
+        &self,
+        event: &ObjectUuid,
+        organisation: &ObjectUuid,
+    ) -> Result<bool, ContributionError> {
+        let is_of_others = self.publisher.is_of_others(&claim_of(*event, *organisation, None));
+        is_of_others.map_err(|error| ContributionError::Hold(error.to_string()))
+    }
+
+    /// Records whose event is about to be published. Returns its entry as it was, for [`Self::disclaim`].
+    pub fn claim(&self, new: &Contribution) -> Result<Option<Entry>, ServiceError> {
+        self.publisher.claim(&claim_of(new.event, new.organisation, Some(new.version)))?;
+        Ok(self.queue.claim(new)?)
+    }
+
+    /// Reverts a claim when nothing was published.
+    pub fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<(), ServiceError> {
+        self.queue.disclaim(claimed, before)?;
+        self.publisher.disclaim(&claim_of(claimed.event, claimed.organisation, None))
+    }
+
+    /// Registers the owners of the events that accounts published with a release up to 0.2.0, which kept them in this queue alone.
+    pub fn register_owners(&self) -> Result<(), ServiceError> {
+        let marks = Storage::new(self.publisher.store.clone()).key_values("misp/");
+        if marks.get(REGISTERED)?.is_some() {
+            return Ok(());
+        }
+        for entry in self.queue.list(|one| one.published.is_some())? {
+            let Contribution { event, organisation, published, state, .. } = entry.contribution;
+            let (known, is_on_hold) = (self.publisher.known_versions(&event)?, state == Status::OnHold);
+            if is_on_hold || known.iter().any(|known| Some(known.version()) == published) {
+                self.publisher.catalog.adopt(&event, &organisation)?;
+            }
+            if is_on_hold && !self.is_of_others(&event, &organisation)? {
+                self.publisher.claim(&claim_of(event, organisation, published))?;
+            }
+        }
+        Ok(marks.set(REGISTERED, &[1])?)
+    }
+}

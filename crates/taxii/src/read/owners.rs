@@ -1,0 +1,102 @@
+//! Whose versions of an id are served: its owner's. Only documents that the reader sees compete for an id.
+
+use std::rc::Rc;
+
+use cresset_hub::catalog::ownership::{Owner, content_hash, is_owned};
+use cresset_provenance::StoreError;
+
+use super::copies::{COMPARED_MAX, Holder, Holders, Session};
+use super::document::{Object, uuid_of};
+
+impl Session<'_> {
+    /// The other documents whose versions of an object count beside this one, newest first. `None` if this version is not served,
+    /// because somebody else owns the id and has not published it.
+    pub(super) fn rivals(
+        &mut self,
+        holder: &Holder,
+        object: &Object,
+        holders: &[Rc<Holder>],
+    ) -> Result<Option<Holders>, StoreError> {
+        let others: Holders = holders.iter().filter(|it| it.slot.document != holder.slot.document).cloned().collect();
+        let publisher = if others.is_empty() { None } else { self.seniority.owner(&holder.slot.document)? };
+        let Some(publisher) = publisher else { return Ok(Some(others)) };
+        let owner = if is_owned(&object.id, object.time) { self.owner_of(&object.id, holders)? } else { None };
+        let Some(owner) = owner else { return Ok(Some(self.partition(others, |by| by == publisher)?.0)) };
+        let (entitled, _) = self.partition(others, |by| by.may_change(owner))?;
+        let is_served = publisher.may_change(owner) || self.has_copy(&entitled, object)?;
+        Ok(is_served.then_some(entitled))
+    }
+
+    /// The documents of an id with those of its owner first, so that others cannot crowd them out.
+    pub(super) fn owners_first(&mut self, id: &str, holders: Holders) -> Result<Holders, StoreError> {
+        let Some(owner) = self.owner_of(id, &holders)? else { return Ok(holders) };
+        let (entitled, others) = self.partition(holders, |by| by.may_change(owner))?;
+        Ok([entitled, others].concat())
+    }
+
+    /// Whether the reader sees an id in a document of this owner.
+    pub(crate) fn sees_copy_of(&mut self, id: &str, owner: Owner) -> Result<bool, StoreError> {
+        let holders = self.holders(id)?;
+        for holder in self.partition(holders, |by| by == owner)?.0.iter().take(COMPARED_MAX) {
+            if self.has_id(holder, id)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn owner_of(&mut self, id: &str, holders: &[Rc<Holder>]) -> Result<Option<Owner>, StoreError> {
+        let Some(element) = uuid_of(id).filter(|_| holders.len() > 1) else { return Ok(None) };
+        if let Some(known) = self.owners.get(id) {
+            return Ok(*known);
+        }
+        let documents: Vec<_> = holders.iter().rev().map(|holder| holder.slot.document).collect();
+        let ranked = self.seniority.rank(&element, &documents)?;
+        let is_contested = ranked.iter().any(|(_, by)| ranked.first().is_some_and(|(_, first)| first != by));
+        let mut owner = None;
+        for (document, by) in ranked.into_iter().take(COMPARED_MAX) {
+            // The index also finds documents that show the reader nothing of the id.
+            if let Some(holder) = holders.iter().find(|holder| holder.slot.document == document)
+                && (!is_contested || self.has_id(holder, id)?)
+            {
+                owner = Some(by);
+                break;
+            }
+        }
+        self.owners.insert(id.to_owned(), owner);
+        Ok(owner)
+    }
+
+    /// Those whose owner is accepted, and the others.
+    fn partition(
+        &mut self,
+        holders: Holders,
+        accepts: impl Fn(Owner) -> bool,
+    ) -> Result<(Holders, Holders), StoreError> {
+        let (mut accepted, mut others) = (Holders::new(), Holders::new());
+        for holder in holders {
+            match self.seniority.owner(&holder.slot.document)?.is_some_and(&accepts) {
+                true => accepted.push(holder),
+                false => others.push(holder),
+            }
+        }
+        Ok((accepted, others))
+    }
+
+    fn has_id(&mut self, holder: &Holder, id: &str) -> Result<bool, StoreError> {
+        Ok(self.open(holder)?.is_some_and(|document| document.with_id(id).next().is_some()))
+    }
+
+    fn has_copy(&mut self, holders: &[Rc<Holder>], object: &Object) -> Result<bool, StoreError> {
+        let is_same = |copy: &Object| {
+            copy.time == object.time
+                && (copy.json == object.json || content_hash(&copy.json) == content_hash(&object.json))
+        };
+        for holder in holders.iter().take(COMPARED_MAX) {
+            if self.open(holder)?.is_some_and(|document| document.with_id(&object.id).any(|(_, copy)| is_same(copy))) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

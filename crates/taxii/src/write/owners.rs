@@ -1,0 +1,103 @@
+//! Keeps an envelope from changing the STIX objects of others.
+
+use std::collections::BTreeSet;
+
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::Reader;
+use cresset_hub::catalog::ownership::Owner;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_protocol::object::marking::Tlp;
+
+use super::Writer;
+use super::add::is_definition;
+use super::envelope::{Detail, Posted};
+use crate::read::{Document, Session};
+
+const FOREIGN: &str =
+    "this id belongs to somebody else, who alone changes it; send an object with a new id, or a note or an opinion";
+const DEPENDENT: &str = "it takes its marking from an object that was refused; send it again with that marking";
+/// Rounds in which objects are refused because a refused one restricted them. After these all are.
+const ROUNDS_MAX: usize = 4;
+
+impl Writer {
+    /// Takes out the versions of others' objects. Returns whether the rest would replace an object that is hidden from the account:
+    /// a refusal would reveal that one, so an operator has to decide.
+    pub(super) fn refuse_foreign<'e>(
+        &self,
+        by: &Account,
+        reader: &Reader<'_>,
+        (objects, failures): (&mut Vec<Posted<'e>>, &mut Vec<Detail>),
+        label: Option<Tlp>,
+    ) -> Result<bool, ServiceError> {
+        let unknown = self.unknown(reader, objects, label.is_some())?;
+        let replaced =
+            self.publisher.catalog.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
+        let mut session = Session::new(&self.library, reader)?;
+        let (mut foreign, mut replaces_hidden) = (BTreeSet::new(), false);
+        for one in replaced {
+            // A restore has lost the owner of this document.
+            if one.owner == Owner::Operator && self.publisher.was_minted_for(&one.object, &by.organisation.uuid) {
+                self.publisher.catalog.adopt(&one.object, &by.organisation.uuid)?;
+                continue;
+            }
+            // Only operators read what became of a poll.
+            if by.is_connector() || session.sees_copy_of(&one.id, one.owner)? {
+                foreign.insert(one.id);
+            } else {
+                replaces_hidden |= one.is_superseded;
+            }
+        }
+        let is_foreign = |object: &Posted<'e>| foreign.contains(&object.detail.id.to_ascii_lowercase());
+        if foreign.is_empty() || objects.iter().all(is_foreign) {
+            refuse(objects, failures, FOREIGN, is_foreign);
+            return Ok(replaces_hidden);
+        }
+        let before = self.marked(objects, label);
+        refuse(objects, failures, FOREIGN, is_foreign);
+        match before.and_then(|before| self.refuse_dependents(&before, (objects, failures), label)) {
+            Err(error) if error.kind == ErrorKind::Invalid => refuse(objects, failures, &error.message, |_| true),
+            result => result?,
+        }
+        Ok(replaces_hidden)
+    }
+
+    /// A refused object may have restricted others, such as the relationships of a victim.
+    fn refuse_dependents(
+        &self,
+        before: &Document,
+        (objects, failures): (&mut Vec<Posted<'_>>, &mut Vec<Detail>),
+        label: Option<Tlp>,
+    ) -> Result<(), ServiceError> {
+        for _ in 0..ROUNDS_MAX {
+            if objects.is_empty() {
+                return Ok(());
+            }
+            let after = self.marked(objects, label)?;
+            let weaker = after.objects.iter().filter(|object| {
+                let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
+                !is_definition(&object.id) && earlier.any(|(_, it)| !object.marking.at_least_as_strict_as(&it.marking))
+            });
+            let (weaker, count): (BTreeSet<&str>, _) = (weaker.map(|object| &*object.id).collect(), objects.len());
+            refuse(objects, failures, DEPENDENT, |object| weaker.contains(object.detail.id.as_str()));
+            if objects.len() == count {
+                return Ok(());
+            }
+        }
+        refuse(objects, failures, DEPENDENT, |_| true);
+        Ok(())
+    }
+
+    fn marked(&self, objects: &[Posted<'_>], label: Option<Tlp>) -> Result<Document, ServiceError> {
+        let texts: Vec<&str> = objects.iter().map(|object| object.json).collect();
+        self.preview(&self.draft(&texts, label)?, &[])
+    }
+}
+
+fn refuse<'e>(
+    objects: &mut Vec<Posted<'e>>,
+    failures: &mut Vec<Detail>,
+    cause: &str,
+    is_refused: impl Fn(&Posted<'e>) -> bool,
+) {
+    failures.extend(objects.extract_if(.., |object| is_refused(object)).map(|object| object.detail.saying(cause)));
+}

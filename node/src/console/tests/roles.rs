@@ -1,0 +1,92 @@
+//! The alert role, who counts as a second person, and what an approver is told.
+
+use cresset_gateway::accounts::{AccountAdmin, AccountRequest};
+use cresset_hub::config::SecondPerson;
+use cresset_hub::publish::response::PlanOut;
+use data_encoding::BASE64;
+
+use super::*;
+use crate::control::plans::PlanQuery;
+use crate::control::policy::RollbackRequest;
+
+const UNCOUNTED: &str = "only people who signed in by OIDC or certificate";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_grants_and_revokes_the_alert_role() {
+    let bench = Bench::start().await;
+    let (operator, analyst) = (bench.person(&[Publishes]).await, bench.person(&[]).await);
+    let sensor = bench.account(AccountKind::Organisation, &[Publishes]).id;
+    let (id, path) = (sensor.to_string(), "/connections/alert-role");
+    let has_role = || bench.context.accounts.snapshot().get(&sensor).unwrap().handles_alerts();
+    let [grant, revoke] = ["grant", "revoke"].map(|action| [("account", id.as_str()), ("action", action)]);
+    assert_eq!((analyst.post(path, &grant).await.status, has_role()), (StatusCode::FORBIDDEN, false));
+    assert!(operator.get("/connections").await.text().contains("Grant alert role"));
+    assert_eq!((operator.submit(path, &grant).await.as_str(), has_role()), ("/connections", true));
+    assert_eq!((operator.submit(path, &revoke).await.as_str(), has_role()), ("/connections", false));
+
+    operator.submit(path, &[("account", &operator.account.to_string()), ("action", "revoke")]).await;
+    assert_eq!((operator.post(path, &grant).await.status, has_role()), (StatusCode::FORBIDDEN, false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
+    let bench = Bench::configured(|config| config.policy.second_person = SecondPerson::OidcOrCertificate).await;
+    bench.require_second_person().await;
+    let (linked, first, second) = (bench.person(&[Publishes]).await, bench.certified().await, bench.certified().await);
+    let plan = linked.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
+    let digest = linked.digest(&plan).await;
+    let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
+    assert!(linked.get(&plan).await.text().contains("You signed in by a link"));
+    assert!(bench.person(&[Publishes]).await.post(&plan, &approve).await.text().contains(UNCOUNTED));
+    assert!(first.post(&plan, &release).await.text().contains("nobody has approved it"));
+    second.submit(&plan, &approve).await;
+    assert!(linked.post(&plan, &release).await.text().contains(UNCOUNTED));
+
+    let admin = AccountAdmin::new(bench.context.accounts.clone(), bench.context.hub.clone());
+    admin.apply(1_001, AccountRequest::Disable { account: second.account.to_string() }).unwrap();
+    assert!(first.post(&plan, &release).await.text().contains("disabled or removed"));
+    admin.apply(1_001, AccountRequest::Enable { account: second.account.to_string() }).unwrap();
+    assert!(bench.record(1).is_none());
+    assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
+
+    // Unix users neither approve a plan nor lift the rule.
+    let (control, document) = (&bench.hub.node.control, event(2, "green", &[""]).into_bytes());
+    let query = PublishQuery { dry_run: true, plan_out: true, ..PublishQuery::default() };
+    let PlanOut { file, .. } =
+        control.publishing.publish(OPERATOR, document.clone(), query).await.unwrap().plan.unwrap();
+    let file = BASE64.decode(file.as_bytes()).unwrap();
+    let query = PlanQuery { plan_bytes: Some(file.len() as u64), ..PlanQuery::default() };
+    let refusal = control.plans.approve_plan(OPERATOR, query, &[file, document].concat()).unwrap_err();
+    assert!(refusal.message.contains(UNCOUNTED));
+    let refusal = control.policies.roll_back_policy(OPERATOR, RollbackRequest { reason: "quicker".into() }).await;
+    assert!(refusal.unwrap_err().message.contains("Unix users do not count"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_approver_sees_what_a_submission_would_replace() {
+    const ID: &str = "indicator--8e2e2d2b-17d4-4cbf-938f-000000000001";
+    let bundle = |number: u8, modified: &str| {
+        let indicator = json!({
+            "type": "indicator", "spec_version": "2.1", "id": ID, "created": "2026-03-01T12:00:00.000Z", "modified": modified,
+            "pattern": "[domain-name:value = 'beacon.example.org']", "pattern_type": "stix", "valid_from": modified,
+            "object_marking_refs": ["marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da"],
+        });
+        json!({ "type": "bundle", "id": format!("bundle--{}", uuid(number)), "objects": [indicator] }).to_string()
+    };
+    let bench = Bench::start().await;
+    let (operator, node) = (bench.person(&[Publishes]).await, &bench.hub.node);
+    let (object, version) = (ObjectUuid::parse_hyphenated(&uuid(2)).unwrap(), ObjectVersion(1));
+    let new =
+        NewSubmission { media_type: cresset_interop::stix::STIX_MEDIA_TYPE, object, version, title: "STIX".into() };
+    let by = bench.account(AccountKind::Constituent, &[]);
+    let number = node.submissions.submit(&by, new, bundle(2, "2026-03-09T12:00:00.000Z").into_bytes()).unwrap().0;
+    let page = async || operator.get(&format!("/release/contributions/{number}")).await.text();
+    assert!(!page().await.contains("would replace"));
+
+    bench.publish(bundle(1, "2026-03-01T12:00:00.000Z"), 0).await;
+    let text = page().await;
+    assert!(text.contains("would replace") && text.contains(ID) && text.contains("It cannot go out"));
+    let shown = node.control.submissions.contribution(&bench.context.accounts, number).unwrap();
+    let replaced = json!([{ "id": ID, "object": uuid(1), "owner": "this hub's operators", "foreign": true }]);
+    assert_eq!((shown.summary.taken, json!(shown.replaces)), (true, replaced));
+}
