@@ -238,7 +238,12 @@ async fn process(
 
 /// The outcome, if it follows without fetching the event: from who owns it, and whether this version is published.
 fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Resolution>, ConnectorError> {
-    let versions = connector.publisher.known_versions(&connector.events.stored_uuid(event)?)?;
+    let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
+    if waiting.is_theirs {
+        // Releases up to 0.2.0 noted a connector's events in its own state alone.
+        connector.publisher.catalog.adopt(&claim.object, &claim.organisation)?;
+    }
+    let versions = connector.publisher.known_versions(&claim.object)?;
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
         let snapshot = connector.hub.membership();
         let owner = snapshot.roster.hub(&foreign.origin()).map(|hub| hub.country.to_string()).unwrap_or_default();
@@ -254,11 +259,6 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
             || !connector.publisher.was_kept_local(newest)?)
     {
         return Ok(Some((Outcome::Unchanged, String::new())));
-    }
-    let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
-    if waiting.is_theirs {
-        // Releases up to 0.2.0 noted a connector's events in its own state alone.
-        connector.publisher.catalog.adopt(&claim.object, &claim.organisation)?;
     }
     if connector.events.contributions.is_of_others(&claim.object, &claim.organisation)? {
         return Ok(Some((Outcome::NotOurs, "somebody else published it through this hub, and changes it".to_owned())));
