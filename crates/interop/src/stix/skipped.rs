@@ -9,8 +9,8 @@ use super::document::{Document, Edited, Header, token};
 use super::lattice::restriction;
 use super::stored::{Outside, OutsideObject};
 use super::survey::{Facts, Survey};
-use super::validate::{Invalid, TIMES, text, time, validate};
-use super::values::properties;
+use super::validate::{Invalid, TIMES, count_values, text, time, validate};
+use super::values::{TOO_MANY_VALUES, VALUES_MAX, properties};
 use crate::format::Warning;
 use crate::json::{self, Kind, Value};
 use crate::labels::printable;
@@ -55,13 +55,18 @@ pub(super) fn set_aside(
     lines: &mut Lines<'_>,
 ) -> Result<Option<String>, Refusal> {
     let (mut faults, mut edits, mut entries) = (Vec::<Refusal>::new(), BTreeMap::new(), Vec::new());
-    let mut has_content = false;
+    let (mut has_content, mut values) = (false, 0);
     for (at, object) in document.objects().enumerate() {
-        let checked = validate(&object).or_else(|invalid| {
+        let checked = count_values(&object).or_else(|invalid| {
             let repaired = with_utc_times(&object).ok_or(invalid)?;
             edits.insert(at, repaired);
-            Ok::<_, Invalid>(())
+            Ok::<_, Invalid>(0)
         });
+        // Parsing would find it too, after far more work.
+        values += checked.as_ref().copied().unwrap_or_default();
+        if values > VALUES_MAX {
+            return Err((lines.locate(&object).0, TOO_MANY_VALUES.to_string()));
+        }
         let Err(invalid) = checked else {
             has_content |= text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
             continue;

@@ -14,7 +14,7 @@ use super::links::is_optional_reference;
 use super::selector;
 use super::survey::{Facts, Survey, selected_limits, stated_role, with_role};
 use super::validate::{split_id, text, time};
-use super::values::{self, Found, properties};
+use super::values::{self, Found, TOO_MANY_VALUES, VALUES_MAX, properties};
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
 use crate::json::{self, Derived, Kind, Part, Step, Value};
@@ -32,9 +32,6 @@ const TITLE: &str = "Title";
 /// Types whose name can be the title of their document, the best first.
 const TITLED: [&[&str]; 3] =
     [&["report", "x-mitre-collection"], &["grouping", "incident"], &["campaign", "intrusion-set", "threat-actor"]];
-
-/// Values in the patterns and observables of one document. A larger bundle of single indicators has more fields than an object can hold.
-const VALUES_MAX: usize = 1 << 18;
 
 /// The units of a document, and the UUID of the identity that created all of it.
 pub(super) fn cut(
@@ -69,7 +66,7 @@ pub(super) fn cut(
         }
         match values {
             ..=VALUES_MAX => Ok(part),
-            _ => Err(ParseError::TooMany { what: "values in patterns and observables", max: VALUES_MAX }),
+            _ => Err(TOO_MANY_VALUES),
         }
     })?;
     Ok((units, outline.creator.as_ref().map(|creator| creator.uuid.hyphenated())))

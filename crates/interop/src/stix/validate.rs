@@ -124,6 +124,11 @@ pub enum Invalid {
 /// # Errors
 /// The first fault.
 pub fn validate(object: &Value<'_>) -> Result<(), Invalid> {
+    count_values(object).map(drop)
+}
+
+/// [`validate`], with the number of values in the object's pattern.
+pub(super) fn count_values(object: &Value<'_>) -> Result<usize, Invalid> {
     if !matches!(object.kind, Kind::Object(_)) {
         return Err(Invalid::NotAnObject);
     }
@@ -157,11 +162,11 @@ pub fn validate(object: &Value<'_>) -> Result<(), Invalid> {
     }
     check_times(object)?;
     match stix_pattern(object).filter(|_| type_name == "indicator") {
-        Some(pattern) => Pattern::parse(&pattern).map(drop).map_err(|fault| match fault {
+        Some(pattern) => Pattern::parse(&pattern).map(|it| it.comparisons.len()).map_err(|fault| match fault {
             Fault::Syntax(position) => Invalid::Pattern(position),
             Fault::TooLarge(limit) => Invalid::PatternTooLarge(limit),
         }),
-        None => Ok(()),
+        None => Ok(0),
     }
 }
 

@@ -5,12 +5,19 @@ use std::net::IpAddr;
 
 use super::pattern::{Comparison, Pattern};
 use super::validate::{is_observable, stix_pattern, text};
+use crate::format::ParseError;
 use crate::indicator::RULE_TYPES;
 use crate::json::{Kind, Value};
 use crate::observable::CveId;
 
 /// The type of a pattern that says more than its values do.
 pub(super) const PATTERN: &str = "stix2-pattern";
+
+/// Values in the patterns and observables of one document. A larger bundle of single indicators has more fields than an object can hold.
+pub(super) const VALUES_MAX: usize = 1 << 18;
+
+pub(super) const TOO_MANY_VALUES: ParseError =
+    ParseError::TooMany { what: "values in patterns and observables", max: VALUES_MAX };
 
 /// A value in an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -35,8 +35,11 @@ fn a_pattern_beyond_its_limit_is_refused_on_intake_and_not_parsed_on_receipt() {
 fn values_and_marked_properties_are_limited_in_a_whole_document() {
     let values = Vec::from_iter((0..1 << 14).map(|number| number.to_string())).join(",");
     let many = indicator(1, GREEN, &format!("[mutex:name IN ({values})]"));
-    let error = parse_error((0..17).map(|number| with_id(many.clone(), number)));
-    assert!(error.starts_with("more than 262144 values in patterns"), "{error}");
+    let objects = Vec::from_iter((0..17).map(|number| with_id(many.clone(), number)));
+    let on_intake = normalised(bundle(&objects).to_string().as_bytes()).map(drop).unwrap_err().to_string();
+    for error in [on_intake, parse_error(objects.into_iter())] {
+        assert!(error.starts_with("more than 262144 values in patterns"), "{error}");
+    }
 
     let mut marked = tool(1, GREEN);
     let selectors = Vec::from_iter((0..1024).map(|index| format!("aliases.[{index}]")));
