@@ -1,7 +1,7 @@
 //! From a file of any kind, as an analyst saved it, to a document of a registered format.
 
 use crate::extract;
-use crate::files::{FileKind, intended_kind};
+use crate::files::{FILE_BYTES_MAX, FileKind, intended_kind};
 use crate::format::Format;
 use crate::intake::{IntakeError, Sample, decode};
 use crate::list::{self, ColumnChoice, Layout, List};
@@ -138,7 +138,8 @@ impl Formats {
             let cause = format!("a document of the format `{}` has no columns", format.name());
             return Err(IntakeError::new(cause, "leave out `--column`"));
         }
-        let list_text = (format.media_type() == FileKind::File.media_type()).then(|| extract::read(&text).text());
+        let is_signed_file = format.media_type() == FileKind::File.media_type() && text.len() <= FILE_BYTES_MAX;
+        let list_text = is_signed_file.then(|| extract::read(&text).text());
         match format.wrap(text, title)? {
             (_, false) if about.title.is_some() => {
                 let cause = format!("a document of the format `{}` has its own title", format.name());

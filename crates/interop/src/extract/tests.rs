@@ -126,7 +126,7 @@ fn a_hostile_document_ends_at_a_limit() {
         pdf("/X Do", (5..50).flat_map(form).collect::<Vec<_>>()),
         pdf(STEPS, stream(9, "/Type /ObjStm /First 4", format!("7 0 [{}]", "0 ".repeat(2_000_000)).as_bytes())),
         pdf(STEPS, stream(9, "/Type /ObjStm /First 0", &spaces).repeat(100)),
-        pdf(STEPS, stream(3, "", &spaces.repeat(2))),
+        pdf(STEPS, stream(3, "", &vec![0; 33 << 20])),
         docx("word/footer1.xml", &"<a>".repeat(100_000)),
         xlsx(&r#"<c t="s"><v>0</v></c>"#.repeat(1_000), [&"a".repeat(1 << 20), "", "", ""]),
         package(&[("[Content_Types].xml", spaces.repeat(5))]),

@@ -156,7 +156,9 @@ impl Walk<'_> {
             let place = match (name, key) {
                 ("textpath", "string") => Place::Margin,
                 ("sheet" | "table", "name") => property("sheet"),
-                (_, "descr" | "alt" | "title" | "tooltip" | "prompt" | "author" | "displayName") => property(key),
+                (_, "descr" | "alt" | "label" | "title" | "tooltip" | "prompt" | "author" | "displayName") => {
+                    property(key)
+                }
                 ("Relationship", "Target") | ("a", "href") if value.contains(':') => property("link"),
                 ("docVar" | "tag" | "user-field-decl", "val" | "string-value") => {
                     own_name.clone().unwrap_or_else(|| property(name))

@@ -1,5 +1,8 @@
 //! One YAML document as a tree that knows where each value stands.
 
+mod dialect;
+
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -12,6 +15,8 @@ use super::part::{Fault, check_rule_size};
 
 /// Lines and commas of one document, which bound its values. The parser may buffer a whole `[…]` before its first event.
 const SEPARATORS_MAX: usize = 200_000;
+/// Strings and lists of one document whose lines are joined. Each takes another pass.
+const JOINS_MAX: usize = 16;
 /// All that the aliases and templates of one file may copy, by [`Node::weight`].
 const COPIED_BYTES_MAX: usize = 32 << 20;
 const CORRECT: &str = "correct the file there; check the indentation, and quote values with `:`, `*` or `%`";
@@ -135,17 +140,19 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut Budget) -> Re
         let cause = format!("the rule has more than {SEPARATORS_MAX} lines and commas");
         return Err(Fault::new(within.start, cause, "split the rule"));
     }
-    let (parser, start) = (Parser::new_from_str(source), within.start);
-    let mut reader = Reader { text, parser, start, last: (0, start), anchors: BTreeMap::new(), budget };
-    let mut root = None;
-    loop {
-        match reader.next()? {
-            (Event::StreamEnd, _) => return Ok(root.filter(|root: &Node| !matches!(root.value, Value::Null))),
-            (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
-            (_, at) if root.is_some() => return Err(invalid(at, "a rule must begin with `---`")),
-            (event, at) => root = Some(reader.node(event, at, 0)?),
-        }
+    let (mut source, mut first_fault) = (Cow::Borrowed(source), None);
+    for _ in 0..JOINS_MAX {
+        let mut reader = Reader::new(&source, within.start, budget);
+        let fault = match reader.document() {
+            Ok(root) => return Ok(root),
+            Err(fault) => fault,
+        };
+        let joined = reader.misindented.and_then(|(at, is_quoted)| dialect::join_lines(&source, at, is_quoted));
+        drop(reader);
+        let Some(joined) = joined else { return Err(first_fault.unwrap_or(fault)) };
+        (source, first_fault) = (Cow::Owned(joined), first_fault.or(Some(fault)));
     }
+    Err(first_fault.unwrap_or_else(|| invalid(within.start, "invalid indentation")))
 }
 
 fn invalid(at: usize, cause: &str) -> Fault {
@@ -153,27 +160,66 @@ fn invalid(at: usize, cause: &str) -> Fault {
 }
 
 struct Reader<'t> {
-    text: &'t str,
+    source: &'t str,
     parser: Parser<'t, StrInput<'t>>,
+    /// The offset of the source in its file.
     start: usize,
-    /// The last place that was looked up, in characters and as an offset: the parser counts characters.
+    /// The last place that was looked up, in characters and as an offset in the source: the parser counts characters.
     last: (usize, usize),
     anchors: BTreeMap<usize, Node>,
     budget: &'t mut Budget,
+    /// The quoted and block scalars so far.
+    texts: Vec<Range<usize>>,
+    /// Where the parser found too little indentation, and whether that is a quoted string.
+    misindented: Option<(usize, bool)>,
 }
 
 impl<'t> Reader<'t> {
+    fn new(source: &'t str, start: usize, budget: &'t mut Budget) -> Self {
+        let (parser, anchors) = (Parser::new_from_str(source), BTreeMap::new());
+        Self { source, parser, start, last: (0, 0), anchors, budget, texts: Vec::new(), misindented: None }
+    }
+
+    fn document(&mut self) -> Result<Option<Node>, Fault> {
+        let mut root = None;
+        loop {
+            match self.next()? {
+                (Event::StreamEnd, _) => break,
+                (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
+                (_, at) if root.is_some() => return Err(invalid(at, "a rule must begin with `---`")),
+                (event, at) => root = Some(self.node(event, at, 0)?),
+            }
+        }
+        match dialect::stray_tab(self.source, &self.texts) {
+            Some(at) => {
+                Err(Fault::new(self.start + at, "invalid YAML: a tab outside quotes", "replace it with spaces"))
+            }
+            None => Ok(root.filter(|root: &Node| !matches!(root.value, Value::Null))),
+        }
+    }
+
     fn next(&mut self) -> Result<(Event<'t>, usize), Fault> {
         match self.parser.next_event() {
-            Some(Ok((event, span))) => Ok((event, self.offset(&span.start))),
-            Some(Err(error)) => Err(invalid(self.offset(error.marker()), &error.info().escape_debug().to_string())),
+            Some(Ok((event, span))) => {
+                let at = self.offset(&span.start);
+                if matches!(&event, Event::Scalar(_, style, ..) if *style != ScalarStyle::Plain) {
+                    let end = self.offset(&span.end);
+                    self.texts.push(at..end);
+                }
+                Ok((event, self.start + at))
+            }
+            Some(Err(error)) => {
+                let (at, cause) = (self.offset(error.marker()), error.info());
+                self.misindented = cause.starts_with("invalid indentation").then_some((at, cause.contains("quoted")));
+                Err(invalid(self.start + at, &cause.escape_debug().to_string()))
+            }
             None => Ok((Event::StreamEnd, self.start)),
         }
     }
 
     fn offset(&mut self, marker: &Marker) -> usize {
         let ((index, offset), wanted) = (self.last, marker.index());
-        let (before, after) = self.text.split_at_checked(offset).unwrap_or_default();
+        let (before, after) = self.source.split_at_checked(offset).unwrap_or_default();
         let offset = match wanted.checked_sub(index) {
             Some(ahead) => offset + after.chars().take(ahead).map(char::len_utf8).sum::<usize>(),
             None => offset - before.chars().rev().take(index - wanted).map(char::len_utf8).sum::<usize>(),

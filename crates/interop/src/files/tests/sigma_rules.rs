@@ -22,6 +22,7 @@ fn what_pysigma_loads_is_accepted() {
         format!("{RULE}date: 2024/1/5\nmodified: 2024-02-01 10:00:00\nauthor: NULL\n"),
         RULE.replace("product: p", "product: p, custom: [1]"),
         format!("{RULE}---\n{RULE}"),
+        format!("{RULE}description: 'It''s\nlong'\nfields: [a,\nb]\nauthor: \"A\tB\" #\tC\nlicense: |\n  D\tE\n"),
         with_correlation("type: temporal, condition: not (t)"),
         with_correlation("type: value_count, rules: t, group-by: a, condition: {gte: '3', field: b}"),
     ];
@@ -35,6 +36,7 @@ fn what_pysigma_refuses_is_named() {
     let cases = [
         (with_selection("{a|re: '(a|b'}"), "`re` needs a regular expression: a `(` is not closed (line 5,"),
         (with_selection(r"{a|re: 'C:\Program'}"), "unknown escape"),
+        (format!("{RULE}level: low\t\n"), "a tab outside quotes (line 7, column 11)"),
         (with_selection("{a|re: '*a'}"), "nothing to repeat"),
         (with_selection("{a|re: 'a(?i)b'}"), "must come first"),
         (with_selection(r"{a|re: '[\w-.]'}"), "invalid range"),

@@ -101,7 +101,7 @@ pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), Fault> {
             "and" | "or" | "," if token.text == "," || previous.is_some_and(ends_operand) => {
                 level = Level { is_range: level.is_range, deepest: level.depth(), ..Level::default() };
             }
-            _ => level.operators += usize::from(!ends_operand(token) && token.text != "."),
+            _ => level.operators += usize::from(!ends_operand(token) && ![".", "}"].contains(&token.text)),
         }
         if level.depth() > CHAIN_MAX {
             return refuse(format!("the condition has more than {CHAIN_MAX} operators in a row"));

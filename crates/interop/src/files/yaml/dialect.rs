@@ -1,0 +1,47 @@
+//! Where pySigma's YAML parser departs from the standard, which ours follows.
+
+use std::ops::Range;
+
+/// Joins the lines of a quoted string or a `[…]` that are indented too little, given the place of that fault. A line break means
+/// a space there, and each byte keeps its offset.
+pub(super) fn join_lines(source: &str, at: usize, is_quoted: bool) -> Option<String> {
+    let (before, rest) = source.split_at_checked(at)?;
+    let range = if is_quoted {
+        at..at + quoted_length(rest)?
+    } else {
+        let start = before.trim_end().len();
+        let end = at + rest.find([']', '}'])?;
+        // A comment would swallow the next line.
+        let line = before.get(..start)?.rfind('\n').unwrap_or(0);
+        Some(start..end).filter(|_| source.get(line..end).is_some_and(|lines| !lines.contains('#')))?
+    };
+    let mut joined = source.to_owned();
+    joined.replace_range(range.clone(), &source.get(range)?.replace("\\\n", "  ").replace(['\r', '\n'], " "));
+    Some(joined).filter(|joined| joined != source)
+}
+
+/// Up to the closing quote of the string that a text begins with.
+fn quoted_length(text: &str) -> Option<usize> {
+    let mut bytes = text.bytes().enumerate().peekable();
+    let (_, quote) = bytes.next()?;
+    loop {
+        match bytes.next()? {
+            (_, b'\\') if quote == b'"' => drop(bytes.next()),
+            (_, b'\'') if quote == b'\'' && bytes.next_if(|(_, next)| *next == quote).is_some() => {}
+            (at, byte) if byte == quote => return Some(at),
+            _ => {}
+        }
+    }
+}
+
+/// The offset of a tab outside comments and the given quoted and block scalars, which are in order. pySigma refuses it.
+pub(super) fn stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<usize> {
+    let (mut scalars, mut is_comment, mut previous) = (scalars.iter().peekable(), false, b'\n');
+    source.bytes().enumerate().position(|(at, byte)| {
+        while scalars.next_if(|scalar| scalar.end <= at).is_some() {}
+        let is_text = scalars.peek().is_some_and(|scalar| scalar.contains(&at));
+        is_comment = byte != b'\n' && (is_comment || (byte == b'#' && !is_text && previous.is_ascii_whitespace()));
+        previous = byte;
+        byte == b'\t' && !is_text && !is_comment
+    })
+}
