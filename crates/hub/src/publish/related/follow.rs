@@ -15,7 +15,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
 
 use super::lookup::{Age, Content, Holder, Lookup, Visit, open};
-use super::owner::Owner;
+use crate::catalog::ownership::Owner;
 use crate::catalog::{self, ChangeKind, Cursor, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::{Amended, PublishOrder};

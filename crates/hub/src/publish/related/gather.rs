@@ -12,8 +12,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::lookup::{Age, Holder, Lookup, Visit, open};
-use super::owner::Owner;
 use super::rows;
+use crate::catalog::ownership::Owner;
 
 /// Documents that are opened for one id in one class. Their copies have passed their markings on to each other.
 const COPIES_MAX: usize = 4;

@@ -12,8 +12,8 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
-use super::owner::Owner;
 use super::rows;
+use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
 
 /// Memory of the opened documents that are kept between requests.
@@ -98,7 +98,7 @@ impl<'s> Lookup<'s> {
     pub(super) fn standing(&self, uuid: &ObjectUuid) -> Result<(Owner, Age), StoreError> {
         let catalog = &self.service.catalog;
         let since = catalog.versions(uuid)?.first().map(|first| (first.stored, first.object.index));
-        Ok((Owner::of(catalog, uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
+        Ok((catalog.publisher_of(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
     }
 
     /// `None` unless it is a live STIX document.

@@ -11,7 +11,6 @@ mod follow;
 mod gather;
 mod identity;
 mod lookup;
-mod owner;
 mod rows;
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::catalog::CatalogEntry;
 
 use super::*;
-use crate::publish::{MarkingAnswers, hold};
+use crate::publish::{Claim, MarkingAnswers, hold};
 use crate::review;
 use crate::startup::fixture::settled_counters;
 use crate::withdrawal::{Class, Order};
@@ -28,8 +28,9 @@ impl Hubs {
     async fn publish_for(&mut self, organisation: u8, objects: &[Value]) {
         let bundle = self.bundle(objects);
         let object = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
-        let row = format!("submission-owner/{}", object.hyphenated());
-        self.origin.services.log.store.set_cursor(&row, &[organisation; 16]).unwrap();
+        let claim =
+            Claim { organisation: ObjectUuid([organisation; 16]), object, media_type: STIX_MEDIA_TYPE, version: None };
+        self.origin.services.publisher.claim(&claim).unwrap();
         self.send(bundle.to_string(), PublishQuery::default()).await;
     }
 
