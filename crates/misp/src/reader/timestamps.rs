@@ -88,12 +88,15 @@ impl Served {
     }
 }
 
+/// Reads a row of a table of fetches.
+type Decoder = fn(&[u8]) -> Option<Served>;
+
 impl EventReader<'_> {
     /// What the account has fetched of all events.
     pub(crate) fn fetches(&self) -> Result<Fetches, StoreError> {
         let mut all = HashMap::new();
         let by_version = |bytes: &[u8]| Some(Served::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
-        let tables: [(_, _, fn(&[u8]) -> Option<Served>); 2] = [
+        let tables: [(_, _, Decoder); 2] = [
             (&self.events.pulled, format!("{}/", self.account.id), by_version),
             (&self.events.served, self.served_prefix(), decode),
         ];
