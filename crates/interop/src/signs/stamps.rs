@@ -26,12 +26,15 @@ pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool) -> Option<S
     let (tlp, counts) = match term {
         Term::Request(tlp) => (tlp, ends || begins && continues || is_in_capitals(context.term) && continues),
         Term::Stamp(tlp) if is_phrase => (tlp, begins && (ends || continues) || is_in_capitals(context.term) && ends),
-        // "Confidential", "Example Corp Confidential", "strictly confidential".
+        // "Confidential", "Example Corp Confidential", "strictly confidential", "Confidential report".
         Term::Stamp(tlp) => {
             let is_heading = is_capitalised(context.term) && words(context.clause_before()).all(is_capitalised);
             let is_stressed =
                 begins && !context.begins_clause() && context.sentence_before() == context.clause_before();
-            (tlp, ends && (is_whole || is_heading || is_stressed || is_in_capitals(context.term)))
+            let mut rest = words(context.sentence_after());
+            let is_title =
+                is_heading && rest.next().is_some_and(|word| is(word, Cue::Document)) && rest.next().is_none();
+            (tlp, is_title || ends && (is_whole || is_heading || is_stressed || is_in_capitals(context.term)))
         }
         Term::WeakStamp(tlp) => {
             let is_alone = context.before.chars().chain(context.after.chars()).all(|c| " \t#*/=!".contains(c));

@@ -79,6 +79,8 @@ fn unclear_signs_ask_a_person() {
         "Example Corp Confidential",
         "confidential",
         "strictly confidential",
+        "CONFIDENTIAL REPORT",
+        "Please treat as confidential.",
         "[INTERNAL] Wave",
         "Classification: Internal",
         "Bitte nicht weitergeben!",

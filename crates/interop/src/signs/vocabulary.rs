@@ -52,6 +52,8 @@ const TERMS: [(Term, &str); 16] = [
         don't distribute, do not redistribute, do not disclose, do not disseminate, do not circulate, do not pass on, \
         do not release, never share, no sharing, no forwarding, no further distribution, no further sharing, \
         no further dissemination, keep confidential, keep this confidential, keep internal, keep this internal, \
+        treat as confidential, treat this as confidential, treat confidentially, vertraulich behandeln, \
+        vertraulich zu behandeln, \
         не споделяйте, не разпространявайте, да не се разпространява, да не се споделя, nesdílet, nesdílejte, nešířit, \
         nešiřte, nepřeposílat, må ikke deles, må ikke videresendes, må ikke videregives, del ikke, nicht weitergeben, \
         nicht weiterleiten, nicht teilen, nicht verbreiten, nicht verteilen, keine Weitergabe, Weitergabe verboten, \
@@ -74,6 +76,7 @@ const TERMS: [(Term, &str); 16] = [
     (Term::Stamp(Tlp::Amber), "confidential, in confidence, contains confidential information, internal only, \
         internal use only, for internal use, for internal use only, internal distribution only, for official use only, \
         official use only, fouo, official sensitive, eyes only, for your eyes only, named recipients only, not for sharing, \
+        recipients only, own organisation only, own organization only, national use only, \
         not for distribution, not for redistribution, not for further distribution, not for external distribution, \
         not for external use, not for disclosure, not for dissemination, not for release, not to be shared, \
         not to be distributed, not to be forwarded, not to be disclosed, not be shared, not be distributed, \
@@ -194,7 +197,7 @@ const CUES: [(Cue, &str); 20] = [
     (Cue::Conjunction, "and or strict und oder et ou y o e en of"),
     (Cue::Lead, "please strictly highly company and is for must should may bitte streng merci de prière à strictement por \
         favor de estrictamente strettamente ad per strikt ściśle prosím proszę"),
-    (Cue::Continuation, "outside beyond further externally publicly with without or and to außerhalb ohne an hors sans en \
+    (Cue::Continuation, "outside beyond anywhere abroad onward further externally publicly with without or and to außerhalb ohne an hors sans en \
         fuera sin fuori senza buiten zonder poza bez dalej fora sem mimo utanför"),
     (Cue::Public, "public publicly community internet press online öffentlich publiquement"),
     (Cue::Target, "target targets targeted affected impacted attacked Ziel Ziele cible cibles objetivo objetivos bersaglio \
