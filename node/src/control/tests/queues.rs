@@ -454,3 +454,35 @@ async fn no_hub_fills_the_review_queue_of_another() {
     assert!(intake.has_room(&log).unwrap() && !intake.has_room(&log).unwrap());
     assert!(intake.has_room(&LogId([2; 32])).unwrap());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_answer_settles_a_stix_marking_for_every_document() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.node.control;
+    let publish = async |number: u8| {
+        let indicator = serde_json::json!({
+            "type": "indicator", "spec_version": "2.1", "id": format!("indicator--5f1c2d8e-0d3c-4a3d-9f5e-{number:012}"),
+            "created": "2026-03-01T12:00:00.000Z", "modified": "2026-03-01T12:00:00.000Z", "valid_from": "2026-03-01T12:00:00Z",
+            "pattern_type": "stix", "pattern": format!("[domain-name:value = 'host{number}.example.org']"),
+            "object_marking_refs": [format!("marking-definition--{EVENT}")],
+        });
+        let query = PublishQuery { media_type: Some("application/stix+json".into()), ..PublishQuery::default() };
+        hub.publishing.publish(ALICE, indicator.to_string().into_bytes(), query).await.unwrap().objects.remove(0)
+    };
+    for number in [1, 2] {
+        assert!(reached(&publish(number).await).is_empty());
+    }
+    let answer = AnswerRequest {
+        id: hub.reviews.review().unwrap().cases[0].id,
+        reason: "asked them".into(),
+        label: Some("green".into()),
+        distribution: None,
+        role: None,
+        false_alarm: false,
+        units: vec![],
+        document: false,
+    };
+    let answered = hub.reviews.answer_case(BOB, answer).await.unwrap().published.unwrap();
+    assert_eq!((reached(&answered.objects[0]).len(), hub.reviews.review().unwrap().cases.len()), (2, 0));
+    assert_eq!(reached(&publish(3).await).len(), 2);
+}
