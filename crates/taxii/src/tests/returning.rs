@@ -38,6 +38,20 @@ async fn an_erased_value_is_refused_under_any_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_refused_object_restricts_is_refused_with_it() {
+    let bench = Bench::start().await;
+    let objects = vec![bench.add(&green([1])).await["x_cresset_object"].as_str().unwrap().to_owned()];
+    let (value, reason) = ("beacon1.example.org".to_owned(), "request 7".to_owned());
+    let request = EraseRequest { value, rest: Rest::Republish, reason, objects, items: Default::default() };
+    block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
+    let mut report = red_report(2);
+    report["description"] = "Seen at beacon1.example.org".into();
+    let status = bench.add_as(&bench.writer, &[report, unmarked(2), indicator(3, GREEN)]).await;
+    assert_eq!(column(&status["failures"], "id")[1..], ids([2]), "{status}");
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([3]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_its_organisation_deletes_from_a_document_whose_owner_a_restore_has_lost() {
     let bench = Bench::start().await;
     let document = bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned();

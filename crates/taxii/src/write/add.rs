@@ -1,6 +1,6 @@
 //! Adds the objects of an envelope as one document.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
@@ -58,7 +58,7 @@ impl Writer {
         let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
         let requested = Micros::now().to_string();
         let (mut valid, mut failures) = envelope.validate(&requested);
-        self.refuse_withdrawn(&reader, &mut valid, &mut failures)?;
+        self.refuse_withdrawn(&reader, (&mut valid, &mut failures), label)?;
         let needs_review = self.refuse_foreign(by, &reader, (&mut valid, &mut failures), label)?;
         let by = &Account { publishes: by.publishes && !needs_review, ..by.clone() };
         let mut attempt = self.add_valid(by, &reader, &valid, label);
@@ -82,23 +82,24 @@ impl Writer {
     }
 
     /// Takes out the objects that were erased or withdrawn, unless the account can still read them elsewhere.
-    fn refuse_withdrawn(
+    fn refuse_withdrawn<'e>(
         &self,
         reader: &Reader<'_>,
-        objects: &mut Vec<Posted<'_>>,
-        failures: &mut Vec<Detail>,
-    ) -> Result<(), StoreError> {
-        let causes = self.suppressed(objects)?;
-        let mut is_suspect = causes.iter().map(Option::is_some);
-        let suspects: Vec<Posted<'_>> = objects.extract_if(.., |_| is_suspect.next() == Some(true)).collect();
-        let novelty = self.compare(reader, &suspects, true)?;
-        for ((object, novelty), cause) in suspects.into_iter().zip(novelty).zip(causes.iter().flatten()) {
-            match novelty {
-                Novelty::Known => objects.push(object),
-                _ => failures.push(object.detail.saying(cause)),
-            }
+        (objects, failures): (&mut Vec<Posted<'e>>, &mut Vec<Detail>),
+        label: Option<Tlp>,
+    ) -> Result<(), ServiceError> {
+        let (mut causes, mut suspects) = (HashMap::new(), Vec::new());
+        for (object, cause) in objects.iter().zip(self.suppressed(objects)?) {
+            let Some(cause) = cause else { continue };
+            causes.insert(object.json, cause);
+            suspects.push(Posted { detail: object.detail.clone(), json: object.json });
         }
-        Ok(())
+        if suspects.is_empty() {
+            return Ok(());
+        }
+        let unknown: BTreeSet<&str> = self.unknown(reader, &suspects, true)?.into_iter().collect();
+        causes.retain(|json, _| unknown.contains(json));
+        self.refuse_with_dependents((objects, failures), label, |object| causes.get(object.json).map(String::as_str))
     }
 
     fn add_valid(

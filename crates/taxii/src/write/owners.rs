@@ -47,18 +47,27 @@ impl Writer {
                 replaces_hidden |= one.is_superseded;
             }
         }
-        let is_foreign = |object: &Posted<'e>| foreign.contains(&object.detail.id.to_ascii_lowercase());
-        if foreign.is_empty() || objects.iter().all(is_foreign) {
-            refuse(objects, failures, FOREIGN, is_foreign);
-            return Ok(replaces_hidden);
-        }
-        let before = self.marked(objects, label);
-        refuse(objects, failures, FOREIGN, is_foreign);
+        let cause = |object: &Posted<'e>| foreign.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
+        self.refuse_with_dependents((objects, failures), label, cause)?;
+        Ok(replaces_hidden)
+    }
+
+    /// Takes out the objects that have a `cause`, and those that would be shared more widely without them.
+    pub(super) fn refuse_with_dependents<'e, 'c>(
+        &self,
+        (objects, failures): (&mut Vec<Posted<'e>>, &mut Vec<Detail>),
+        label: Option<Tlp>,
+        cause: impl Fn(&Posted<'e>) -> Option<&'c str>,
+    ) -> Result<(), ServiceError> {
+        let refused = objects.iter().filter_map(&cause).count();
+        let before = (1..objects.len()).contains(&refused).then(|| self.marked(objects, label));
+        objects.retain(|object| cause(object).map(|text| failures.push(object.detail.clone().saying(text))).is_none());
+        let Some(before) = before else { return Ok(()) };
         match before.and_then(|before| self.refuse_dependents(&before, (objects, failures), label)) {
             Err(error) if error.kind == ErrorKind::Invalid => refuse(objects, failures, &error.message, |_| true),
             result => result?,
         }
-        Ok(replaces_hidden)
+        Ok(())
     }
 
     /// A refused object may have restricted others, such as the relationships of a victim.
