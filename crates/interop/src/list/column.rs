@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use super::cell::{self, is_blank};
+use super::entry::Entry;
 use super::hint::{self, Hint, has_any, is_in, words};
 use super::layout::ColumnUse;
 use super::range;
@@ -57,6 +58,7 @@ const MEANINGS: [(Meaning, &str, &str); 11] = [
 /// Headers of reports about vulnerable, exposed or infected hosts, such as Shadowserver's and those of scanners.
 const SCAN_HEADERS: &str = "geo naics banner cvss plugin qid vulnerable vulnerability vulnerabilities vuln vulns infection \
                             patched exposed exposure schwachstelle";
+const RECIPIENTS: &str = "recipient recipients rcpt empfänger destinataire";
 const SOURCES: &str = "src source srcip ipsrc sender from";
 const DESTINATIONS: &str = "dst dest destination dstip ipdst";
 
@@ -86,7 +88,7 @@ impl Meaning {
             Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
             _ => {}
         }
-        if signs::names_victim(header) || joined == "to" || has_any(&words, "recipient recipients rcpt empfänger") {
+        if signs::names_victim(header) || joined == "to" || words.len() <= 3 && has_any(&words, RECIPIENTS) {
             return Some(Self::Victim);
         }
         let known = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)).map(|(meaning, ..)| *meaning);
@@ -175,6 +177,15 @@ impl Column {
     }
 }
 
+/// Whether something is true of most cells of a column.
+fn most(sample: &[Vec<String>], at: usize, is: &dyn Fn(&str) -> bool) -> bool {
+    2 * cells(sample, at).filter(|cell| is(cell)).count() > cells(sample, at).count()
+}
+
+fn cells(sample: &[Vec<String>], at: usize) -> impl Iterator<Item = &String> {
+    sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank(cell))
+}
+
 /// The columns of a table with these headers, which are empty if it has none, and these first rows.
 ///
 /// # Errors
@@ -185,22 +196,22 @@ pub(super) fn columns(
     choices: &[ColumnChoice],
 ) -> Result<Vec<Column>, IntakeError> {
     let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
-    let cells = |at: usize| sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank(cell));
-    let most = |at: usize, is: &dyn Fn(&str) -> bool| 2 * cells(at).filter(|cell| is(cell)).count() > cells(at).count();
+
     // `Indicator,Data,Note` has the types under `Indicator`.
     let mut has_type = columns.iter().any(|column| column.meaning == Meaning::Type);
     for (at, column) in columns.iter_mut().enumerate() {
         let is_type = |cell: &str| Hint::of_type(cell).is_some() && !cell::is_values(cell);
         let is_generic = column.meaning == Meaning::Values(Hint::Any);
-        let has_no_value = || !cells(at).any(|cell| !cell::leading(cell, Hint::Any).entries.is_empty());
-        if !has_type && (is_generic || column.meaning == Meaning::Ignore) && most(at, &is_type) {
-            let is_exact = cells(at).any(|cell| !matches!(Hint::of_type(cell), Some(Hint::Any | Hint::Name) | None));
+        let has_no_value = || !cells(sample, at).any(|cell| !cell::leading(cell, Hint::Any).entries.is_empty());
+        if !has_type && (is_generic || column.meaning == Meaning::Ignore) && most(sample, at, &is_type) {
+            let is_exact =
+                cells(sample, at).any(|cell| !matches!(Hint::of_type(cell), Some(Hint::Any | Hint::Name) | None));
             has_type = is_exact;
             column.set(
                 if is_exact { Meaning::Type } else { Meaning::Ignore },
                 if is_exact { "content" } else { "unknown" },
             );
-        } else if is_generic && !has_type && cells(at).next().is_some() && has_no_value() {
+        } else if is_generic && !has_type && cells(sample, at).next().is_some() && has_no_value() {
             column.set(Meaning::Ignore, "unknown");
         }
     }
@@ -218,7 +229,7 @@ pub(super) fn columns(
     }
     let is_main = |column: &Column| matches!(column.meaning, Meaning::Values(hint) if hint != Hint::File);
     if !columns.iter().any(is_main) {
-        by_content(&mut columns, sample, &most);
+        by_content(&mut columns, sample);
     }
     Ok(columns)
 }
@@ -240,20 +251,19 @@ fn by_other_columns(columns: &mut [Column]) {
 }
 
 /// Takes the columns of hashes and defanged values, and one of plain values. Of several with headers, any may be the victims'.
-fn by_content(columns: &mut [Column], sample: &[Vec<String>], most: &dyn Fn(usize, &dyn Fn(&str) -> bool) -> bool) {
-    let begins = |cell: &str, is: fn(&super::entry::Entry) -> bool| {
-        cell::leading(cell, Hint::Any).entries.first().is_some_and(is)
-    };
+fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
+    let begins = |cell: &str, is: fn(&Entry) -> bool| cell::leading(cell, Hint::Any).entries.first().is_some_and(is);
     let is_open =
         |(_, column): &(usize, &Column)| column.decided_by == "unknown" && !hint::is_third_party(&column.words);
     let open = || columns.iter().enumerate().filter(is_open).map(|(at, _)| at);
     let has_headers = columns.iter().any(|column| !column.header.is_empty());
     let is_guessed_scan = columns.iter().any(|column| column.decided_by == "other columns");
     let mut taken: Vec<usize> = open()
-        .filter(|at| most(*at, &|cell| begins(cell, |entry| entry.is_evident()) && cell::is_values(cell)))
+        .filter(|at| most(sample, *at, &|cell| begins(cell, |entry| entry.is_evident()) && cell::is_values(cell)))
         .collect();
-    let plain: Vec<usize> =
-        open().filter(|at| most(*at, &|cell| begins(cell, |entry| entry.is_for_detection()))).collect();
+    let plain: Vec<usize> = open()
+        .filter(|at| most(sample, *at, &|cell| begins(cell, |entry| entry.is_for_detection() || entry.doubt.is_some())))
+        .collect();
     if let Some(first) = plain.first().filter(|_| !is_guessed_scan && (!has_headers || plain.len() == 1)) {
         taken.push(*first);
     }

@@ -8,11 +8,18 @@ const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "au
 /// Digits of POSIX seconds in this century.
 const EPOCH_DIGITS: usize = 10;
 
+/// A spreadsheet's day numbers, which a cell shows if it has lost its format: 1982 to 2064, and 1970-01-01.
+const SERIALS: std::ops::Range<f64> = 30_000.0..60_000.0;
+const EPOCH_SERIAL: f64 = 25_569.0;
+
 /// A time, in UTC unless it has an offset. `None` also for `01/02/2026`, which has two meanings.
 pub(super) fn read(cell: &str) -> Option<Timestamp> {
     let cell = cell.trim_end_matches("UTC").trim();
     if cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit()) {
         return Timestamp::from_second(cell.parse().ok()?).ok();
+    }
+    if let Some(days) = cell.parse::<f64>().ok().filter(|days| SERIALS.contains(days)) {
+        return Timestamp::from_second(((days - EPOCH_SERIAL) * 86_400.0).round() as i64).ok();
     }
     let time = cell.parse().ok().or_else(|| {
         let civil = cell.parse::<DateTime>().ok().or_else(|| day(cell).map(DateTime::from))?;

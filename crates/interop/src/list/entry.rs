@@ -131,7 +131,8 @@ impl Entry {
     fn of_other(text: &str, hint: Hint, is_defanged: bool) -> Option<Self> {
         // AsciiDoc writes a link as `https://host/path[title]`.
         let titled = text.split_once('[').filter(|(url, _)| !is_defanged && url.contains("://") && url.contains('.'));
-        let titled = titled.filter(|(url, _)| !url.contains('?'));
+        let is_title = |title: &str| title.find(']').is_none_or(|end| end + 1 == title.len());
+        let titled = titled.filter(|(url, title)| hint != Hint::Url && !url.contains('?') && is_title(title));
         let found = indicator(titled.map_or(text, |(url, _)| url))?;
         let type_name = match (found.type_name, hint) {
             ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,

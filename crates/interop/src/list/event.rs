@@ -98,9 +98,11 @@ impl Event {
         !self.has_values
     }
 
-    /// Whether it has a value that nobody would write in a text that is not about threats.
+    /// Whether it has a value that ordinary prose does not have by itself on a line, unlike a link or a name.
     pub(super) fn has_evident_value(&self) -> bool {
-        let is_evident = |entry: &Entry| entry.is_evident() || entry.is_announced && entry.type_name != "link";
+        let is_evident = |entry: &Entry| {
+            entry.is_evident() || entry.type_name.starts_with("ip-") || entry.is_announced && entry.type_name != "link"
+        };
         self.attributes.iter().any(|attribute| is_evident(&attribute.entry))
     }
 

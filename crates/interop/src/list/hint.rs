@@ -72,14 +72,16 @@ const NEUTRAL: &str = "address addresses adresse adressen addr name names port p
 /// Words for a party other than the attacker, whose values are never indicators.
 const THIRD_PARTY: &str = "recipient recipients empfänger destinataire rcpt reporter analyst author authors contact kontakt \
                            customer customers kunde kunden internal intern our sensor honeypot owner employee";
-const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist whitelisted allowlist allowlisted allow \
-                      allowed safe trusted falsepositive falsepositives fp knowngood nonmalicious notmalicious donotblock \
+const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist whitelisted allowlist allowlisted \
+                      allowed falsepositive falsepositives fp knowngood nonmalicious notmalicious donotblock \
                       harmlos gutartig legitim unbedenklich fehlalarm légitime bénin legítimo legittimo";
+/// Words that are a verdict only by themselves: not in "Safe Surfing".
+const BENIGN_ALONE: &str = "allow safe trusted";
 /// Words that turn a word of [`BENIGN`] into a description of the attack.
 const DECEPTIVE: &str = "not no non fake impersonating impersonates mimics mimicking masquerading masquerades posing \
                          disguised spoofing spoofed nicht";
 /// Terms of several words, which [`words`] joins.
-const COMPOUNDS: [&str; 20] = [
+const COMPOUNDS: [&str; 22] = [
     "sha 1",
     "sha 224",
     "sha 256",
@@ -99,6 +101,8 @@ const COMPOUNDS: [&str; 20] = [
     "not malicious",
     "do not",
     "donot block",
+    "allow list",
+    "white list",
     "command line",
 ];
 
@@ -129,10 +133,12 @@ pub(super) fn words(text: &str) -> Vec<String> {
 }
 
 pub(super) fn is_in(list: &str, word: &str) -> bool {
-    list.match_indices(word).any(|(at, _)| {
-        let is_boundary = |byte: Option<&u8>| byte.is_none_or(|byte| *byte == b' ');
-        is_boundary(list.as_bytes().get(at.wrapping_sub(1))) && is_boundary(list.as_bytes().get(at + word.len()))
-    })
+    // Most words are in no list, and `contains` finds that out much faster.
+    list.contains(word)
+        && list.match_indices(word).any(|(at, _)| {
+            let is_boundary = |byte: Option<&u8>| byte.is_none_or(|byte| *byte == b' ');
+            is_boundary(list.as_bytes().get(at.wrapping_sub(1))) && is_boundary(list.as_bytes().get(at + word.len()))
+        })
 }
 
 pub(super) fn has_any(words: &[String], list: &str) -> bool {
@@ -149,7 +155,7 @@ pub(super) fn is_third_party(words: &[String]) -> bool {
 
 /// Whether a verdict, a remark or a heading calls its values harmless.
 pub(super) fn is_benign(words: &[String]) -> bool {
-    let verdict = words.iter().position(|word| is_in(BENIGN, word));
+    let verdict = words.iter().position(|word| is_in(BENIGN, word) || words.len() == 1 && is_in(BENIGN_ALONE, word));
     verdict.is_some_and(|at| {
         let before = words.get(..at).unwrap_or_default();
         let is_short = words.len() <= VERDICT_WORDS_MAX && !is_hostile(words);

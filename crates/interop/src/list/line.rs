@@ -71,7 +71,8 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
     let (text, remark) = without_remark(&line);
     let mut row = Row::default();
     let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
-    let is_anchored = values.is_some();
+    // What follows a link is the rest of a sentence.
+    let is_anchored = values.as_ref().is_some_and(|values| values.entries.iter().any(|it| it.type_name != "link"));
     let Values { entries, rest } = values.unwrap_or(Values { entries: Vec::new(), rest: text });
     row.entries = entries;
     // `Mar 19 - hxxp://evil[.]example/a - 76de9d…` has values between its dashes.
@@ -112,7 +113,9 @@ pub(super) fn describe(row: &mut Row, remark: &str) {
     if !remark.contains(':') && signs::names_victim(remark) {
         row.mark_as_victims();
     }
-    if let Some(hint @ (Hint::Certificate | Hint::Type(_))) = Hint::named(&words) {
+    if row.entries.iter().any(Entry::is_digest)
+        && let Some(hint @ (Hint::Certificate | Hint::Type(_))) = Hint::named(&words)
+    {
         for entry in row.entries.iter_mut().filter(|entry| entry.is_digest()) {
             entry.type_name = Entry::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
         }
@@ -127,6 +130,11 @@ fn ad_block(line: &str) -> Option<Row> {
     let (target, options) = pattern.split_at(end.unwrap_or(pattern.len()));
     let entry = Entry { is_announced: true, ..Entry::of(target, Hint::Host)? };
     Some(Row { entries: vec![entry], is_benign: rule.is_some(), signs: signs::in_cell(options), ..Row::default() })
+}
+
+/// Whether a line is one of a hosts file. Those for `localhost` have no value.
+pub(super) fn is_of_hosts_file(line: &str) -> bool {
+    hosts(line).is_some()
 }
 
 fn hosts(text: &str) -> Option<Values<'_>> {

@@ -10,7 +10,7 @@ const RESEARCH_SITES: &str = "abuse.ch alienvault.com any.run cisa.gov cve.org f
                               mitre.org nist.gov tria.ge urlscan.io virustotal.com wikipedia.org";
 const REPORT_WORDS: &str = "advisories advisory analysis article articles blog blogs bulletin labs news publications report \
                             reports research threat threats whitepaper wiki";
-const PAYLOAD_WORDS: &str = "apk aspx bat bin dll elf exe hta js msi php ps1 sh zip";
+const PAYLOAD_WORDS: &str = "apk aspx bat bin dat dll elf exe hta js msi php ps1 sh zip";
 const CONTACTS: &str = "abuse cert cirt contact csirt cti incident incidents intel ncsc research soc threatintel";
 
 /// Whether a value can be part of a signature block.

@@ -23,6 +23,8 @@ mod table;
 mod tests;
 mod workbook;
 
+use std::collections::HashSet;
+
 pub use column::ColumnChoice;
 pub use layout::{ColumnUse, Layout, LineOutcome, LineRun};
 pub(crate) use workbook::is_workbook;
@@ -107,9 +109,12 @@ fn read_text(file: &[u8], name: &str, reader: &mut Reader<'_>) -> Result<String,
 fn read_workbook(file: &[u8], name: &str, reader: &mut Reader<'_>) -> Result<String, IntakeError> {
     let workbook = workbook::read(file)?;
     let mut all = String::new();
+    let sheet_names: HashSet<&str> = workbook.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
     reader.event.label_all(Labels::from(signs::in_text(&name.replace('_', " "))).restrictions());
     for Piece { place, text } in &workbook.outside_cells {
         let (labels, place) = match place {
+            // A sheet's name is read with that sheet.
+            Place::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
             Place::Margin => (Labels::from(signs::in_text(text)), "a page header or footer"),
             Place::Property(name) => (Labels::from(signs::in_field(name, text)).restrictions(), "a document property"),
             // Nothing says which cell a comment is about.

@@ -328,7 +328,7 @@ impl<'c> Reader<'c> {
         let is_mistyped = word_count == 1 && line.contains(|c: char| c.is_ascii_digit()) && line.len() > 8;
         let is_title = section::is_title(line) && !is_mistyped;
         let is_marked = is_comment(cursor.line) || section::depth(line) > 0 || line.ends_with(':');
-        let is_known = is_title && self.section.title(line);
+        let is_known = line::is_of_hosts_file(line) || is_title && self.section.title(line);
         if !is_title {
             self.section.prose(line);
         }

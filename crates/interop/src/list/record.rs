@@ -143,7 +143,8 @@ fn swallows_rows(lines: &[&str], separator: char, width: usize) -> bool {
         line.split(separator).count() >= cells.max(2)
             && line.split(separator).take(COLUMNS_MAX).any(|cell| is_values(cell.trim()))
     };
-    middle.iter().any(|line| is_row(line, width.saturating_sub(1))) || is_row(first, width) && is_row(last, width)
+    middle.iter().any(|line| !line.contains('"') && is_row(line, width.saturating_sub(1)))
+        || is_row(first, width) && (is_row(last, width) || middle.iter().any(|line| is_row(line, width)))
 }
 
 /// AsciiDoc lets a row, and a cell, go on in the next lines.

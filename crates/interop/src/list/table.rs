@@ -73,8 +73,7 @@ impl Header {
         let cells = separator.split(text);
         let filled = || cells.iter().filter(|cell| !cell.is_empty());
         let is_name = |cell: &String| {
-            let is_dotted_name =
-                || Hint::named(&words(cell)).is_some() && !cell.contains(|c: char| c == '/' || c == '[');
+            let is_dotted_name = || Hint::named(&words(cell)).is_some() && !cell.contains(['/', '[']);
             cell.len() <= HEADER_BYTES_MAX
                 && (cell::leading(cell, Hint::Any).entries.is_empty()
                     || is_dotted_name() && !hint::is_hostile(&words(cell)))
@@ -168,7 +167,7 @@ impl Table {
         let filled = || cells.iter().enumerate().filter(|(_, cell)| !is_blank(cell));
         let meaning = |at: usize| self.columns.get(at).map_or(Meaning::Ignore, |column| column.meaning);
         let stated = filled().find(|(at, _)| meaning(*at) == Meaning::Type).map_or("", |(_, cell)| cell);
-        let mut remarks = Vec::new();
+        let (stated, mut remarks) = (Stated::of(stated), Vec::new());
         for (at, cell) in filled() {
             let column = self.columns.get(at);
             let mut signs = match column {
@@ -190,7 +189,7 @@ impl Table {
                 Meaning::Values(hint) => {
                     let end = cells.get(at + 1).filter(|end| meaning(at + 1) == Meaning::RangeEnd && !is_blank(end));
                     let (mut entries, rest) = values(cell, end, hint, stated, outer);
-                    if entries.is_empty() && Hint::of_type(stated) != Some(Hint::Reference) {
+                    if entries.is_empty() && stated.exact != Some(Hint::Reference) {
                         unread = Some(cell.clone());
                     }
                     signs = signs.and(match entries.first() {
@@ -245,7 +244,7 @@ impl Table {
         }
         let is_word = |remark: &&String| remark.contains(char::is_alphabetic) && !remark.contains(['/', '\\', '@']);
         remarks.iter().filter(is_word).for_each(|remark| line::describe(&mut row, remark));
-        if hint::is_third_party(&words(stated)) || is_shifted && self.has(Meaning::Victim) {
+        if stated.is_third_party || is_shifted && self.has(Meaning::Victim) {
             row.mark_as_victims();
         }
         row.entries.extend(victims);
@@ -276,9 +275,28 @@ impl Table {
     }
 }
 
+/// What the type column says about a row.
+#[derive(Clone, Copy, Default)]
+struct Stated {
+    exact: Option<Hint>,
+    /// The type that it mentions among other words.
+    topic: Option<Hint>,
+    is_third_party: bool,
+}
+
+impl Stated {
+    fn of(cell: &str) -> Self {
+        if cell.is_empty() {
+            return Self::default();
+        }
+        let (exact, words) = (Hint::of_type(cell), words(cell));
+        Self { exact, topic: exact.or_else(|| Hint::topic(&words)), is_third_party: hint::is_third_party(&words) }
+    }
+}
+
 /// The values of a cell, and the text after them.
-fn values(cell: &str, end: Option<&String>, column: Hint, stated: &str, outer: Hint) -> (Vec<Entry>, String) {
-    let hint = match (column, Hint::of_type(stated)) {
+fn values(cell: &str, end: Option<&String>, column: Hint, stated: Stated, outer: Hint) -> (Vec<Entry>, String) {
+    let hint = match (column, stated.exact) {
         (Hint::Any | Hint::Digest | Hint::Address, Some(stated)) if column == Hint::Any || stated != Hint::File => {
             stated
         }
@@ -288,14 +306,16 @@ fn values(cell: &str, end: Option<&String>, column: Hint, stated: &str, outer: H
         return (range::of_cells(cell, end, hint).unwrap_or_default(), String::new());
     }
     let text = line::respaced(cell);
-    let values = match (hint, Hint::topic(&words(stated)).unwrap_or(outer)) {
+    let values = match (hint, stated.topic.unwrap_or(outer)) {
         (Hint::Digest, exact @ (Hint::Certificate | Hint::Type(_))) => cell::leading(&text, exact),
         // A link in the column of indicators is one, whatever the heading says.
         (Hint::Any, Hint::Reference) => cell::leading(&text, Hint::Any),
         (Hint::Any, topic) => cell::leading(&text, topic),
         (hint, _) => cell::stated(&text, hint),
     };
-    let announced = values.entries.into_iter().map(|entry| Entry { is_announced: true, ..entry });
+    // A column of certificates can also name their subjects.
+    let entries = values.entries.into_iter().filter(|entry| hint != Hint::Certificate || entry.is_digest());
+    let announced = entries.map(|entry| Entry { is_announced: true, ..entry });
     (announced.collect(), values.rest.to_owned())
 }
 

@@ -174,7 +174,7 @@ fn a_damaged_list_gives_an_event_or_an_error() {
     let list = "T, TLP:GREEN;;\nvalue;type;tlp\n\"a[.]example\";domain;red\n192.0.2.1:80;ü;\n".as_bytes();
     for cut in 0..list.len() {
         for damaged in [list[..cut].to_vec(), list[cut..].to_vec(), [&list[..cut], b"\"", &list[cut..]].concat()] {
-            if let Ok(list) = read(&damaged, Options::default()) {
+            if let Ok(list) = read(&damaged, Options { title: "damaged", ..Options::default() }) {
                 assert_eq!(crate::misp::intake::check(&list.event), Ok(1));
             }
         }
