@@ -63,12 +63,7 @@ impl Writer {
         let by = &Account { publishes: by.publishes && !needs_review, ..by.clone() };
         let mut attempt = self.add_valid(by, &reader, &valid, label);
         if is_invalid(&attempt) {
-            // Only the format's parser finds some faults, and it stops at the first.
-            valid.retain(|object| {
-                let parsed = self.draft(&[object.json], label).and_then(|draft| self.parse(&draft));
-                let fault = parsed.err().filter(|error| error.kind == ErrorKind::Invalid);
-                fault.map(|fault| failures.push(object.detail.clone().saying(&fault.message))).is_none()
-            });
+            self.refuse_invalid((&mut valid, &mut failures), label);
             attempt = self.add_valid(by, &reader, &valid, label);
         }
         let receipt = match attempt {
@@ -79,6 +74,19 @@ impl Writer {
             attempt => attempt?,
         };
         Ok(Receipt { requested, failures, ..receipt })
+    }
+
+    /// Tries each object alone: only the format's parser finds some faults, and it stops at the first.
+    pub(super) fn refuse_invalid(
+        &self,
+        (objects, failures): (&mut Vec<Posted<'_>>, &mut Vec<Detail>),
+        label: Option<Tlp>,
+    ) {
+        objects.retain(|object| {
+            let parsed = self.draft(&[object.json], label).and_then(|draft| self.parse(&draft));
+            let fault = parsed.err().filter(|error| error.kind == ErrorKind::Invalid);
+            fault.map(|fault| failures.push(object.detail.clone().saying(&fault.message))).is_none()
+        });
     }
 
     /// Takes out the objects that were erased or withdrawn, unless the account can still read them elsewhere.
@@ -196,7 +204,7 @@ pub(super) fn is_definition(id: &str) -> bool {
     id.contains("-definition--")
 }
 
-fn is_invalid<T>(result: &Result<T, ServiceError>) -> bool {
+pub(super) fn is_invalid<T>(result: &Result<T, ServiceError>) -> bool {
     result.as_ref().is_err_and(|error| error.kind == ErrorKind::Invalid)
 }
 

@@ -9,7 +9,7 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
 
 use super::Writer;
-use super::add::is_definition;
+use super::add::{is_definition, is_invalid};
 use super::envelope::{Detail, Posted};
 use crate::read::{Document, Session};
 
@@ -60,7 +60,11 @@ impl Writer {
         cause: impl Fn(&Posted<'e>) -> Option<&'c str>,
     ) -> Result<(), ServiceError> {
         let refused = objects.iter().filter_map(&cause).count();
-        let before = (1..objects.len()).contains(&refused).then(|| self.marked(objects, label));
+        let mut before = (1..objects.len()).contains(&refused).then(|| self.marked(objects, label));
+        if before.as_ref().is_some_and(is_invalid) {
+            self.refuse_invalid((objects, failures), label);
+            before = Some(self.marked(objects, label));
+        }
         objects.retain(|object| cause(object).map(|text| failures.push(object.detail.clone().saying(text))).is_none());
         let Some(before) = before else { return Ok(()) };
         match before.and_then(|before| self.refuse_dependents(&before, (objects, failures), label)) {
