@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_policy::plan::file::PlanFile;
+use cresset_provenance::desk::Desk;
+use cresset_provenance::queues::QueueNumber;
 
 use super::hold::HeldPublish;
 use super::intake::{self, Options};
@@ -31,8 +33,13 @@ pub(crate) fn hold(
     submit::release(service, &request).map(drop)
 }
 
-/// Opens a review case for a document under the terms of a case that it replaces. Nothing is released.
-pub(crate) fn review_case(service: &Publisher, case: &OwnCase, document: Vec<u8>) -> Result<(), PublishError> {
+/// Replaces a review case by one for a document under the same terms. Nothing is released.
+pub(crate) fn review_case(
+    service: &Publisher,
+    number: QueueNumber,
+    case: &OwnCase,
+    document: Vec<u8>,
+) -> Result<(), PublishError> {
     let (format, overrides) = (service.format(case.order.media_type.as_deref()), case.overrides.unwrap_or_default());
     let options = Options { label: overrides.label, distribution: overrides.distribution.map(|(_, to)| to) };
     let (native, amendments) = intake::take_in(service, format, document, options, overrides.user)?;
@@ -40,6 +47,8 @@ pub(crate) fn review_case(service: &Publisher, case: &OwnCase, document: Vec<u8>
     let plans = plan(service, &native, &order)?;
     // Only an operator's file is asked about its distribution; who that was does not matter.
     let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
+    // After all that may refuse the document, and before `note` can take the new case for a repetition of this one.
+    service.store.clear_desk(Desk::Review, &[number])?;
     let settled = review::note(&service.review, &native, &decided(service, &plans), &order, operator)?;
     Ok(settled.clear(&service.review, &BTreeSet::new())?)
 }

@@ -25,8 +25,9 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
         });
         let item = Item::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
         if visit(item.keeping_rest(rest.is_some()))? {
-            hold::undo(publisher, number)?;
+            // First, so that a failure loses nothing. The suppression list keeps the original from going out.
             rest.map_or(Ok(()), |(plan, rest)| requeue::hold(publisher, &held, &plan, rest))?;
+            hold::undo(publisher, number)?;
         }
     }
     for (number, case) in review::cases(&publisher.review)? {
@@ -42,8 +43,10 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
         let media_type = case.order.media_type.as_deref();
         let rest = document.filter(|_| !is_stored).and_then(|it| rest_of(publisher, media_type, &it, needle));
         if visit(Item::new("review case", number.0, Some(&case.uuid)).keeping_rest(rest.is_some()))? {
-            store.clear_desk(Desk::Review, &[number])?;
-            rest.map_or(Ok(()), |rest| requeue::review_case(publisher, &case, rest))?;
+            match rest {
+                Some(rest) => requeue::review_case(publisher, number, &case, rest)?,
+                None => store.clear_desk(Desk::Review, &[number])?,
+            }
         }
     }
     for event in store.sighted_events()? {

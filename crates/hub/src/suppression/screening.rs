@@ -45,6 +45,9 @@ pub enum Cause {
         /// Its version.
         version: ObjectVersion,
     },
+    /// The same for a program, which may not know of the withdrawn object. The service log names it.
+    #[error("an object was withdrawn, and this has its content again")]
+    WithdrawnUnnamed,
 }
 
 impl Cause {
@@ -53,6 +56,7 @@ impl Cause {
         let command = match self {
             Self::Erased => "subject allow VALUE".to_owned(),
             Self::Withdrawn { object, .. } => format!("withdrawals allow {}", object.hyphenated()),
+            Self::WithdrawnUnnamed => "withdrawals allow UUID".to_owned(),
         };
         format!("correct it at its source, or let an operator run `cresset {command} --reason TEXT`")
     }
@@ -76,6 +80,8 @@ pub(crate) struct Arrival<'a> {
 pub struct Screening<'s> {
     service: &'s Suppressions,
     opened: HashSet<ObjectUuid>,
+    /// Withdrawn objects that the service log has named.
+    logged: HashSet<ObjectUuid>,
     /// The digests of the opened objects, each with its widest TLP.
     served: HashMap<Digest, Tlp>,
 }
@@ -92,7 +98,8 @@ impl Suppressions {
     pub fn screening(&self) -> Result<Option<Screening<'_>>, StoreError> {
         self.catch_up()?;
         let list = self.list.read();
-        let screening = Screening { service: self, opened: HashSet::new(), served: HashMap::new() };
+        let screening =
+            Screening { service: self, opened: HashSet::new(), logged: HashSet::new(), served: HashMap::new() };
         Ok((list.has_withdrawn() || !list.values.is_empty()).then_some(screening))
     }
 }
@@ -108,6 +115,17 @@ impl Screening<'_> {
         let found = match self.unit_with_erased_value(object)? {
             Some(position) => Some((Cause::Erased, Some(position))),
             None => self.withdrawn_content(object, arrival)?,
+        };
+        let found = match found {
+            Some((Cause::Withdrawn { object: withdrawn, .. }, position))
+                if !arrival.by_operator && withdrawn != object.uuid =>
+            {
+                if self.logged.insert(withdrawn) {
+                    tracing::warn!(withdrawn = %withdrawn.hyphenated(), "content of a withdrawn object was sent again");
+                }
+                Some((Cause::WithdrawnUnnamed, position))
+            }
+            found => found,
         };
         let named = |position: usize| Some((position, object.units.get(position)?.type_name.clone()));
         Ok(found.map(|(cause, position)| Suppressed { cause, unit: position.and_then(named) }))
