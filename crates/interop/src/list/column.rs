@@ -88,7 +88,8 @@ impl Meaning {
             Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
             _ => {}
         }
-        if signs::names_victim(header) || joined == "to" || words.len() <= 3 && has_any(&words, RECIPIENTS) {
+        let is_recipient = joined == "to" || words.len() <= 3 && has_any(&words, RECIPIENTS);
+        if signs::names_victim(header) || is_recipient || hint::names_others_machines(&words) {
             return Some(Self::Victim);
         }
         let known = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)).map(|(meaning, ..)| *meaning);
@@ -239,7 +240,9 @@ fn by_other_columns(columns: &mut [Column]) {
     let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
     let has_generic = any(&|column| column.meaning == Meaning::Values(Hint::Any) && !column.is_hostile);
     let has_header = |list: &str| any(&|column| has_any(&column.words, list));
-    let is_scan = has_header(SCAN_HEADERS) || has_header("cve") && has_header("port");
+    let is_scan = has_header(SCAN_HEADERS)
+        || has_header("cve") && has_header("port")
+        || has_header("risk") && has_header("protocol");
     let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any(&column.words, SOURCES)));
     for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
         if is_scan && !has_generic || is_flow && has_any(&column.words, DESTINATIONS) {

@@ -137,6 +137,8 @@ impl Entry {
         let type_name = match (found.type_name, hint) {
             ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
             ("ip-dst", _) if found.value.parse().is_ok_and(is_sink) => return None,
+            // Windows writes `https://+/path` for where a server listens.
+            ("url", _) if text.contains("://+") || text.contains("://*") => return None,
             ("url", _) if !text.contains("://") && !begins_with_host(text, is_defanged) => return None,
             ("url", _) if !is_defanged && (hint == Hint::Reference || titled.is_some()) => "link",
             ("ip-dst", Hint::Type("ip-src")) => "ip-src",

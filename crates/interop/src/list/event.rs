@@ -137,7 +137,7 @@ impl Event {
         (self.has_values, self.is_above_sheet) = (true, false);
         self.section.add(take(&mut self.pending));
         self.footer.1 += row.entries.len();
-        if self.footer.1 > CONTACTS_MAX || !row.entries.iter().all(could_be_contact) {
+        if self.footer.0.is_empty() || self.footer.1 > CONTACTS_MAX || !row.entries.iter().all(could_be_contact) {
             self.footer = Default::default();
         }
         let labels = self.labels_of(&row);

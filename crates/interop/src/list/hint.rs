@@ -72,6 +72,10 @@ const NEUTRAL: &str = "address addresses adresse adressen addr name names port p
 /// Words for a party other than the attacker, whose values are never indicators.
 const THIRD_PARTY: &str = "recipient recipients empfänger destinataire rcpt reporter analyst author authors contact kontakt \
                            customer customers kunde kunden internal intern our sensor honeypot owner employee";
+const MACHINES: &str = "host hosts machine machines system systems systeme client clients endpoint endpoints workstation \
+                        workstations device devices computers rechner accounts users";
+const STATES: &str = "infected compromised vulnerable exposed scanned infizierte kompromittierte verwundbare";
+const OWNERS: &str = "our customer customers constituent constituents internal interne kunden unsere";
 const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist whitelisted allowlist allowlisted \
                       allowed falsepositive falsepositives fp knowngood nonmalicious notmalicious donotblock \
                       harmlos gutartig legitim unbedenklich fehlalarm légitime bénin legítimo legittimo";
@@ -151,6 +155,14 @@ pub(super) fn is_hostile(words: &[String]) -> bool {
 
 pub(super) fn is_third_party(words: &[String]) -> bool {
     has_any(words, THIRD_PARTY)
+}
+
+/// Whether a heading or a header names machines that are somebody else's: `Infected hosts`, `Systems of our customer`.
+/// Compromised sites and servers are not among them: vendors list those as the attacker's infrastructure.
+pub(super) fn names_others_machines(words: &[String]) -> bool {
+    let is_state = words.first().is_some_and(|first| is_in(STATES, first)) && has_any(words, MACHINES);
+    let is_owned = has_any(words, OWNERS) && (has_any(words, MACHINES) || has_any(words, "ip ips addresses servers"));
+    (is_state || is_owned) && !is_hostile(words)
 }
 
 /// Whether a verdict, a remark or a heading calls its values harmless.

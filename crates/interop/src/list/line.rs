@@ -75,6 +75,8 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
     let is_anchored = values.as_ref().is_some_and(|values| values.entries.iter().any(|it| it.type_name != "link"));
     let Values { entries, rest } = values.unwrap_or(Values { entries: Vec::new(), rest: text });
     row.entries = entries;
+    // The other end of `a -> b` may be a victim.
+    let is_anchored = is_anchored && !rest.starts_with("->") && !rest.starts_with('→');
     // `Mar 19 - hxxp://evil[.]example/a - 76de9d…` has values between its dashes.
     let mut remarks = Vec::new();
     for part in rest.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
@@ -106,7 +108,10 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
 pub(super) fn describe(row: &mut Row, remark: &str) {
     let words = words(remark);
-    row.is_benign |= hint::is_benign(&words);
+    // `clean.bat` is a name.
+    let is_name = |word: &str| word.trim_end_matches('.').contains('.');
+    let verdict = || remark.split_whitespace().filter(|word| !is_name(word)).collect::<Vec<_>>().join(" ");
+    row.is_benign |= hint::is_benign(&words) && hint::is_benign(&hint::words(&verdict()));
     if words.len() > ROLE_WORDS_MAX {
         return;
     }

@@ -15,7 +15,7 @@ const CONTACTS: &str = "abuse cert cirt contact csirt cti incident incidents int
 
 /// Whether a value can be part of a signature block.
 pub(super) fn could_be_contact(entry: &Entry) -> bool {
-    let is_site = entry.is_host() && entry.value.starts_with("www.");
+    let is_site = entry.is_host() && (entry.value.starts_with("www.") || has_any(&words(&entry.value), CONTACTS));
     !entry.is_defanged && (is_site || matches!(entry.type_name, "url" | "link" | "email-src"))
 }
 
@@ -42,7 +42,8 @@ impl Survey {
         let count = |is: fn(&Entry) -> bool| entries.clone().filter(|entry| is(entry)).count();
         let urls = count(|entry| !entry.is_announced && plain_url(entry).is_some());
         let mailboxes = count(|entry| entry.type_name == "email-src");
-        let first_indicator = entries.clone().position(|entry| entry.is_for_detection() && !could_be_contact(entry));
+        let first_indicator =
+            entries.clone().position(|entry| entry.is_for_detection() && (entry.is_host() || !could_be_contact(entry)));
         let defangs_urls = count(|entry| entry.is_defanged && entry.type_name == "url") >= urls;
         let hosts = entries.clone().filter(|entry| urls > 0 && entry.is_host()).map(|entry| entry.value.clone());
         Self {
@@ -58,8 +59,8 @@ impl Survey {
     /// Why the value at this position is more likely context.
     pub(super) fn doubt(&self, position: usize, entry: &Entry) -> Option<Doubt> {
         let is_open = !entry.is_announced && !entry.is_defanged;
-        if let Some((local, _)) = entry.value.split_once('@').filter(|_| entry.type_name == "email-src") {
-            let is_contact = is_open && self.are_mailboxes_rare && has_any(&words(local), CONTACTS);
+        if entry.type_name == "email-src" {
+            let is_contact = is_open && self.are_mailboxes_rare && has_any(&words(&entry.value), CONTACTS);
             return is_contact.then_some(Doubt::ContactOrIndicator);
         }
         let (host, url) = plain_url(entry)?;

@@ -32,7 +32,7 @@ pub(crate) use workbook::is_workbook;
 use crate::extract::{Piece, Place, windows_1252};
 use crate::intake::IntakeError;
 use crate::labels::printable;
-use crate::signs;
+use crate::signs::{self, Signs};
 use labels::Labels;
 use reader::Reader;
 
@@ -115,7 +115,14 @@ fn read_workbook(file: &[u8], name: &str, reader: &mut Reader<'_>) -> Result<Str
         let (labels, place) = match place {
             // A sheet's name is read with that sheet.
             Place::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
-            Place::Margin => (Labels::from(signs::in_text(text)), "a page header or footer"),
+            // Microsoft Purview's sensitivity label.
+            Place::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
+                (Labels::from(signs::in_field("classification", text)).restrictions(), "its sensitivity label")
+            }
+            Place::Margin => {
+                let lines = text.split(['\n', '\t']).map(signs::in_cell);
+                (Labels::from(lines.fold(signs::in_text(text), Signs::and)), "a page header or footer")
+            }
             Place::Property(name) => (Labels::from(signs::in_field(name, text)).restrictions(), "a document property"),
             // Nothing says which cell a comment is about.
             _ => (Labels::from(signs::in_cell(text)).restrictions(), "a comment or text box"),

@@ -229,7 +229,13 @@ impl<'c> Reader<'c> {
         if let Some(cell) = unread {
             self.event.report.note(Note::Partial, line, "has a cell that is not understood and not shared", &cell);
         }
-        row.is_benign |= self.section.is_benign;
+        // "Legitimate apps that were modified" can head a table with the column "Malware hash".
+        let is_hostile = self.table.iter().flat_map(|table| &table.columns).any(|column| column.is_hostile);
+        row.is_benign |= self.section.is_benign && !is_hostile;
+        if record.cells.len() == 1 && self.table.as_ref().is_some_and(|table| table.columns.len() > 1) {
+            // It may be the address in a footer.
+            row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
+        }
         self.event.add(line, row)?;
         self.section.content();
         self.previous = Previous::Row;

@@ -53,11 +53,12 @@ impl Separator {
         }
     }
 
-    /// The cells of one line, or none if it has an open quotation mark.
+    /// The cells of one line. An open quotation mark counts as text.
     pub(super) fn split(self, line: &str) -> Vec<String> {
         let owned = |cell: &str| cell.trim().to_owned();
         match self {
-            Self::Character(separator) => quoted(&[line], separator).map(|record| record.cells).unwrap_or_default(),
+            Self::Character(separator) => quoted(&[line], separator)
+                .map_or_else(|_| line.splitn(COLUMNS_MAX, separator).map(owned).collect(), |record| record.cells),
             Self::Bars => {
                 let line = line.trim().replace("\\|", "¦");
                 let inner = line.strip_prefix(['|', '│']).unwrap_or(&line);

@@ -74,7 +74,7 @@ impl Section {
                 self.victims = None;
             }
         }
-        let names_victims = signs::names_victim(line);
+        let names_victims = signs::names_victim(line) || hint::names_others_machines(&words);
         if names_victims {
             self.victims = Some(Victims { depth, has_subheadings: None });
         }

@@ -54,7 +54,7 @@ fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec
     let lines = lines.iter().take(SAMPLED_LINES).filter(is_row);
     let rows = lines.take_while(move |line| separator != Separator::Bars || !line.starts_with(['=', '[']));
     rows.map(move |line| if separator.divides(line) { separator.split(line) } else { vec![(*line).to_owned()] })
-        .filter(|cells| cells.is_empty() || cells.iter().any(|cell| !cell.is_empty()))
+        .filter(|cells| cells.iter().any(|cell| !cell.is_empty()))
 }
 
 impl Header {

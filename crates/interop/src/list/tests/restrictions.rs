@@ -7,6 +7,7 @@ fn a_stray_quotation_mark_is_refused_with_its_line() {
     const SWALLOWS: &str = "invalid CSV: the quotation mark in line 2 makes the rows below it part of a cell";
     check(&[
         ("Indicator,Note,TLP\na.example,\"opens,GREEN\nb.example,secret,RED\nc.example,3\" pipe,GREEN\n", SWALLOWS),
+        ("a.example,fine,GREEN\nb.example,\"opens,GREEN\nc.example,secret,RED\nd.example,3\" pipe,GREEN\n", SWALLOWS),
         // Valid CSV, by accident.
         ("Indicator,Note,TLP\na.example,\"opens,GREEN\nb.example,secret,RED\nc.example,pipe 3\",GREEN\n", SWALLOWS),
         ("Indicator;TLP;Note\na.example;GREEN;\"opens\nb.example;RED;closes\"\n", SWALLOWS),
@@ -28,6 +29,7 @@ fn a_label_restricts_all_that_it_could_govern() {
         ("TLP:GREEN\na.example\n\nTLP:RED\nwww.team.example\n", "tlp:red; domain a.example; hostname www.team.example"),
         ("a.example\n# TLP:RED\nb.example\n", "tlp:red; domain a.example; domain b.example"),
         ("a.example\n\nHosts (TLP:RED):\nb.example\n", "domain a.example; domain b.example tlp:red"),
+        ("TLP:GREEN\na.example\n\nTLP:RED\ncert.example\n", "tlp:red; domain a.example; domain cert.example"),
         // A wide label is not extended upwards.
         ("a.example\n# TLP:CLEAR\nb.example\n", "domain a.example; domain b.example tlp:clear"),
         (
@@ -102,6 +104,9 @@ fn victims_stay_national() {
             "C2 servers:\n203.0.113.1\nVictims (do not share):\n198.51.100.1\n",
             "ip-dst 203.0.113.1; ~target-machine 198.51.100.1 tlp:unreadable",
         ),
+        ("C2:\n203.0.113.1\nInfected machines:\n198.51.100.1\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
+        ("Compromised websites:\na.example\n", "domain a.example"),
+        ("203.0.113.1 -> 198.51.100.1\n", "ip-dst 203.0.113.1"),
         ("sender,recipient\nx@a.example,y@b.example\n", "email-src x@a.example; ~target-email y@b.example"),
     ]);
 }

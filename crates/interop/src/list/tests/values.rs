@@ -95,6 +95,7 @@ fn context_is_not_an_indicator() {
             "~domain a.example (legitimate site); domain b.example (fake of a legitimate site)",
         ),
         ("Benign decoy\nMD5\n#md5\nC2\na.example\n", "~md5 #md5 (marked as harmless in the source); domain a.example"),
+        ("a.example (serves clean.bat)\n", "domain a.example (serves clean.bat)"),
         ("#md5  notes.one\n", "md5 #md5 (notes.one)"),
         ("a.example\nTrojan.Agent.BR\npayload.ocx\n", "domain a.example; ~text Trojan.Agent.BR; ~filename payload.ocx"),
         (
