@@ -257,3 +257,17 @@ async fn a_plan_is_forgotten_when_it_expires_or_a_data_subject_is_erased() {
     bench.hub.pass(8 * 3_600);
     assert_eq!(operator.get(&kept).await.status, StatusCode::NOT_FOUND);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_plan_of_a_list_shows_its_columns_and_lines() {
+    let bench = Bench::start().await;
+    let operator = bench.person(&[Publishes]).await;
+    let list = "# TLP:GREEN\nHost,Reason,Ticket,Victim\nlogin.bad.example,Phishing,4711,\n";
+    let plan = operator.submit("/release", &[("text", list), ("columns", "Reason=comment")]).await;
+    let page = operator.get(&plan).await.text();
+    for expected in ["How the list was read", "comment (as you said)", "unknown, not shared", "header, not shared"] {
+        assert!(page.contains(expected), "{expected}");
+    }
+    let refused = operator.post("/release", &[("text", list), ("columns", "Victim=indicator")]).await;
+    assert!(refused.text().contains("names victims"));
+}
