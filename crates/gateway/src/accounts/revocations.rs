@@ -101,7 +101,7 @@ impl Revocations {
 
     /// Writes nothing if the file is up to date: a hub must start on a full disk.
     fn write(&self, folder: &Folder, name: &str) -> Result<(), DataDirError> {
-        if Self::read(folder, name)? == *self {
+        if Self::read(folder, name).is_ok_and(|stored| stored == *self) {
             return Ok(());
         }
         data_dir::create_private(folder.directory())?;
@@ -119,9 +119,13 @@ impl Revoked {
 }
 
 impl RevocationFiles {
-    /// What either of them knows.
+    /// What either of them knows. A damaged local copy must not stop the hub, or keep an account from being disabled.
     pub(super) fn read(&self) -> Result<Revocations, DataDirError> {
-        Ok(Revocations::read(&self.accounts, FILE)?.merge(Revocations::read(&self.local, COPY)?))
+        let local = Revocations::read(&self.local, COPY).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the copy of the list of revoked accounts; after a restore, check the accounts");
+            Revocations::default()
+        });
+        Ok(Revocations::read(&self.accounts, FILE)?.merge(local))
     }
 
     /// A failure of the local copy does not keep an account from being disabled.
@@ -196,6 +200,17 @@ mod tests {
         assert_eq!(working_after_restore("new-machine"), [true; 4]);
         learn_revocations(&Folder::from(&newer), &Folder::from(&root.join("new-machine"))).unwrap();
         assert_eq!(working_after_restore("new-machine"), [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_damaged_local_copy_is_replaced() {
+        let root = tempfile::tempdir().unwrap();
+        let id = add(&open(root.path(), "fence"), "sensor").id;
+        let local = Folder::from(&root.path().join("fence"));
+        data_dir::create_private(local.directory()).unwrap();
+        local.write(COPY, b"damaged").unwrap();
+        open(root.path(), "fence").change(&id, |account| account.disabled = Some(NOW)).unwrap();
+        assert_eq!(Revocations::read(&local, COPY).unwrap().0[&id].disabled, Some(NOW));
     }
 
     #[test]
