@@ -268,7 +268,7 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
 
 /// The owner of the events that a connector publishes.
 fn organisation(connector: &Connector) -> ObjectUuid {
-    source_organisation(&format!("misp/{}", connector.config.name))
+    source_organisation(&format!("misp/{}", connector.config.id))
 }
 
 /// The lowest version under which an event that the connector withdrew is shared again: MISP publishes it with its old timestamp, and the
