@@ -104,6 +104,11 @@ impl Graph {
         })
     }
 
+    /// Whether an object may be restricted only because one of these, which is held for review, names it.
+    pub fn holds_back(&self, node: &Node) -> bool {
+        node.follows_others() && self.at(self.namers.get(&node.uuid)).any(Node::is_held)
+    }
+
     /// The ids that make up its content: not definitions and identities, which unrelated documents share.
     pub fn content_ids(&self) -> BTreeSet<ObjectUuid> {
         self.nodes().filter(|node| restate::is_content(&node.id)).map(|node| node.uuid).collect()

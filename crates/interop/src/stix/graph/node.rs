@@ -156,6 +156,11 @@ impl Node {
         is_observable(self.type_name())
     }
 
+    /// Whether it waits for a review of its marking.
+    pub fn is_held(&self) -> bool {
+        self.marking.held.is_some()
+    }
+
     /// Whether another version has the same marking.
     pub fn has_marking_of(&self, other: &Self) -> bool {
         self.marking == other.marking

@@ -70,7 +70,12 @@ const RESTRICTED: [(&str, Make); 8] = [
 ];
 
 /// Sets whose objects need each other, and may all be shared.
-const UNRESTRICTED: [(&str, Make); 3] = [
+const UNRESTRICTED: [(&str, Make); 4] = [
+    ("a labelled object that is named under a producer's own definition", |set, host| {
+        let (green, indicator) = (set.definition(1, "tlp", "green"), set.indicator(2, "", host));
+        let note = set.note(3, id_of(&green), &indicator, "Still active");
+        Sample { restricting: vec![green], others: vec![indicator, note], label: Some("green") }
+    }),
     ("the unmarked contents of a report", |set, host| {
         let (one, other) = (set.indicator(1, "", host), set.indicator(2, GREEN, "open.example.org"));
         let link = set.relationship(3, GREEN, &one, "related-to", &other);
