@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
-use cresset_interop::stix::graph::{Context, Graph, Link, Relation, Standing};
+use cresset_interop::stix::graph::{Context, Graph, Link, Node, Relation, Standing};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
@@ -27,6 +27,7 @@ type Found = BTreeMap<ObjectUuid, (Rc<Holder>, BTreeSet<Link>)>;
 struct Gathering<'a, 's, 'g> {
     lookup: &'a mut Lookup<'s>,
     uuid: ObjectUuid,
+    graph: &'g Graph,
     owner: Owner,
     since: Age,
     /// The document because of which this one is marked again. It counts however many others there are.
@@ -50,7 +51,7 @@ pub(super) fn context<'g>(
     let (owner, since) = lookup.standing(&uuid)?;
     let cause = cause.filter(|cause| *cause != uuid).map_or(Ok(None), |cause| lookup.holder(&cause))?;
     let definitions = graph.nodes().flat_map(|node| &node.definitions).copied().collect();
-    let mut gathering = Gathering { lookup, uuid, owner, since, cause, context, definitions };
+    let mut gathering = Gathering { lookup, uuid, graph, owner, since, cause, context, definitions };
 
     let (links, mut found) = (graph.dependencies(), Found::new());
     gathering.find(&links, &mut found)?;
@@ -137,7 +138,9 @@ impl Gathering<'_, '_, '_> {
             let is_trusted = holder.owner.may_change(self.owner);
             links.retain(|link| {
                 let (since, owner) = firsts.get(&link.id).copied().unwrap_or((self.since, self.owner));
-                is_trusted || if is_to_version(link) { holder.owner == owner } else { holder.since <= since }
+                let is_shared = self.graph.versions(&link.id).any(Node::is_shared);
+                is_trusted
+                    || (!is_shared && if is_to_version(link) { holder.owner == owner } else { holder.since <= since })
             });
             let Some(content) = (if links.is_empty() { None } else { self.lookup.open(&holder)? }) else { continue };
             let mut seen = BTreeSet::new();
