@@ -27,6 +27,7 @@ pub(super) struct Node<'n> {
     pub(super) stated: Rc<Stated>,
     pub(super) has_own_label: bool,
     pub(super) is_personal: bool,
+    pub(super) is_foreign: bool,
     /// A restriction that it has for any reason, which may be one of the objects that it depends on.
     pub(super) imposed: Option<Tlp>,
 }
@@ -65,6 +66,8 @@ struct Edge {
     restriction: Option<Tlp>,
     /// While it is not restricted, it shows that its target is known more widely.
     vouches: bool,
+    /// It is in somebody else's object, and never keeps its target open.
+    is_foreign: bool,
 }
 
 /// Objects and their references, by position.
@@ -101,7 +104,14 @@ impl Graph {
             // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
             let vouches =
                 link.relation == Relation::Creator || (node.has_own_label && link.relation != Relation::Member);
-            let edge = Edge { from: at, to, relation: link.relation, restriction: link.restriction, vouches };
+            let edge = Edge {
+                from: at,
+                to,
+                relation: link.relation,
+                restriction: link.restriction,
+                vouches,
+                is_foreign: node.is_foreign,
+            };
             if at != of_id {
                 self.replaced.push((of_id, Edge { vouches: false, ..edge }));
                 continue;
@@ -140,6 +150,7 @@ impl Graph {
         self.edges.retain(|edge| self.vertices.get(edge.to).is_some_and(|target| target.is_open));
         for (number, edge) in self.edges.iter_mut().enumerate() {
             edge.vouches |= self.vertices.get(edge.to).is_some_and(|target| target.is_threat);
+            edge.vouches &= !edge.is_foreign;
             self.vertices.get_mut(edge.from).into_iter().for_each(|from| from.outgoing.push(number));
         }
     }
@@ -239,7 +250,7 @@ impl<'g> Spread<'g> {
         for edge in &graph.edges {
             if let Some(target) = states.get_mut(edge.to) {
                 target.vouchers += usize::from(edge.vouches);
-                target.namers += usize::from(edge.relation != Relation::Member);
+                target.namers += usize::from(edge.relation != Relation::Member && !edge.is_foreign);
             }
         }
         let mut spread =
@@ -278,7 +289,7 @@ impl<'g> Spread<'g> {
         let is_member = edge.relation == Relation::Member;
         if self.is_closed.get_mut(number).is_some_and(|flag| !std::mem::replace(flag, true)) {
             target.vouchers -= usize::from(edge.vouches);
-            target.namers -= usize::from(!is_member);
+            target.namers -= usize::from(!is_member && !edge.is_foreign);
         }
         // The secret of a sighting is who saw an indicator, and not the indicator.
         target.is_named_by_restricted |= is_direct && !(vertex.is_threat && edge.relation == Relation::Sighted);

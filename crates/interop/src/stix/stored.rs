@@ -27,6 +27,8 @@ pub struct StoredObject {
     pub floor: Option<Marking>,
     /// Whether its TLP is the publisher's label, which a restricted object that names it overrides.
     pub has_publisher_label: bool,
+    /// Whether it belongs to somebody else than the document. It then only restricts.
+    pub is_foreign: bool,
 }
 
 /// The answers about marking definitions that corrections have written into normalised documents.
@@ -53,6 +55,7 @@ pub(super) struct OutsideObject<'a> {
     pub(super) value: Value<'a>,
     pub(super) floor: Option<&'a Marking>,
     pub(super) has_publisher_label: bool,
+    pub(super) is_foreign: bool,
     /// It came in the document's bundle, whose marking it has.
     pub(super) is_skipped: bool,
 }
@@ -60,7 +63,13 @@ pub(super) struct OutsideObject<'a> {
 impl<'a> Outside<'a> {
     /// What the header of a document holds.
     pub(super) fn of_header(document: &Document<'_, 'a>) -> Self {
-        let object = |value| OutsideObject { value, floor: None, has_publisher_label: false, is_skipped: true };
+        let object = |value| OutsideObject {
+            value,
+            floor: None,
+            has_publisher_label: false,
+            is_foreign: false,
+            is_skipped: true,
+        };
         Self {
             objects: skipped::objects(document).map(object).collect(),
             answers: document.answers(),
@@ -70,12 +79,13 @@ impl<'a> Outside<'a> {
 
     pub(super) fn of(document: &Document<'_, 'a>, stored: &'a Stored) -> Result<Self, ParseError> {
         let mut outside = Self::of_header(document);
-        for StoredObject { json, floor, has_publisher_label } in &stored.objects {
+        for StoredObject { json, floor, has_publisher_label, is_foreign } in &stored.objects {
             let (value, has_publisher_label) = (json::parse_large(json.as_bytes())?, *has_publisher_label);
             outside.objects.push(OutsideObject {
                 value,
                 floor: floor.as_ref(),
                 has_publisher_label,
+                is_foreign: *is_foreign,
                 is_skipped: false,
             });
         }

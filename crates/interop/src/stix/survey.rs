@@ -48,6 +48,8 @@ pub(super) struct Facts<'a> {
     pub(super) has_own_label: bool,
     /// The weakest label that it can be given, by its texts and by the objects that name it.
     pub(super) floor: Option<Tlp>,
+    /// Whether it belongs to somebody else, and so only restricts.
+    is_foreign: bool,
     modified: Option<Timestamp>,
     stated: Rc<Stated>,
     /// What it has at least, for reasons that are not in its text.
@@ -163,14 +165,14 @@ impl<'a> Survey<'a> {
         for object in document.objects() {
             let id = text(&object, "id").ok_or(not_stix("an object has no `id`"))?;
             split_id(&id).ok_or(not_stix("an object has an invalid `id`"))?;
-            reader.add(&object, &around, labelled.contains(&id), imposed.next())?;
+            reader.add(&object, &around, labelled.contains(&id), false, imposed.next())?;
         }
         let (own, unreadable) = (reader.objects.len(), reader.definitions.take_unreadable());
         let mut warnings = std::mem::take(&mut reader.warnings);
         let nothing = Stated::default();
         for object in &outside.objects {
             let around = if object.is_skipped { &around } else { &nothing };
-            reader.add(&object.value, around, object.has_publisher_label, object.floor)?;
+            reader.add(&object.value, around, object.has_publisher_label, object.is_foreign, object.floor)?;
         }
         // The cause of a hold may be in an object outside the document.
         warnings.extend(reader.warnings.into_iter().filter(|it| matches!(it, Warning::MissingDefinition { .. })));
@@ -212,7 +214,9 @@ impl<'a> Survey<'a> {
     }
 
     fn versions(&self) -> Versions {
-        let version = |at: &usize| self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label));
+        let version = |at: &usize| {
+            self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label && !facts.is_foreign))
+        };
         Versions::of(self.objects.len(), self.by_id.values().map(|all| all.iter().filter_map(version).collect()))
     }
 
@@ -223,7 +227,11 @@ impl<'a> Survey<'a> {
         for (at, facts) in self.objects.iter().enumerate().filter(|(_, facts)| !facts.is_definition()) {
             let description = Node {
                 type_name: facts.type_name(),
-                stated: facts.stated.clone(),
+                stated: match facts.is_foreign {
+                    true => markings.of(&restricting(&facts.stated))?.0,
+                    false => facts.stated.clone(),
+                },
+                is_foreign: facts.is_foreign,
                 has_own_label: facts.has_own_label,
                 is_personal: facts.is_personal,
                 imposed: facts.imposed.as_ref().and_then(restriction),
@@ -326,6 +334,7 @@ impl<'a> Reader<'a> {
         object: &Value<'a>,
         around: &Stated,
         has_publisher_label: bool,
+        is_foreign: bool,
         imposed: Option<&Marking>,
     ) -> Result<(), ParseError> {
         let (id, type_name) = (text(object, "id").unwrap_or_default(), text(object, "type").unwrap_or_default());
@@ -360,13 +369,14 @@ impl<'a> Reader<'a> {
             is_labelled,
             has_own_label: is_labelled && !has_publisher_label,
             floor: None,
+            is_foreign,
             modified: time(object, "modified"),
             stated,
             imposed: imposed.cloned(),
             restriction: None,
             links: links::of(object, &type_name, &parts),
             parts,
-            creator: text(object, "created_by_ref").filter(|_| !type_name.ends_with("-definition")),
+            creator: text(object, "created_by_ref").filter(|_| !is_foreign && !type_name.ends_with("-definition")),
             is_personal: is_personal && answer.is_none(),
             // A sector or a country identifies nobody.
             is_identifying: matches!(&*class, "individual" | "organization" | "system")
@@ -394,6 +404,10 @@ fn is_removable(type_name: &str, selector: &[Step]) -> bool {
 
 impl<'a> Mentions<'a> {
     fn add(&mut self, object: &Value<'a>, facts: &Facts<'a>, at: usize) {
+        let relation = text(object, "relationship_type").filter(|_| facts.type_name() == "relationship");
+        if relation.is_some_and(|it| VICTIM_RELATIONS.contains(&&*it)) {
+            self.targets.extend(text(object, "target_ref"));
+        }
         let extensions = properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
         // What a definition itself uses follows it only if it has a label of its own.
         if !facts.follows_users() {
@@ -404,12 +418,8 @@ impl<'a> Mentions<'a> {
             self.used
                 .extend(text(&entry, "marking_ref").map(|id| (id, at, Some(selected_limits(&facts.parts, &entry)))));
         }
-        match facts.type_name() {
-            "relationship" if text(object, "relationship_type").is_some_and(|it| VICTIM_RELATIONS.contains(&&*it)) => {
-                self.targets.extend(text(object, "target_ref"));
-            }
-            "email-message" => self.senders.extend(["from_ref", "sender_ref"].iter().filter_map(|it| text(object, it))),
-            _ => {}
+        if facts.type_name() == "email-message" && !facts.is_foreign {
+            self.senders.extend(["from_ref", "sender_ref"].iter().filter_map(|it| text(object, it)));
         }
     }
 }

@@ -63,6 +63,7 @@ fn check(objects: &[Value], label: Option<Tlp>, expected: &[u8]) {
         json: serde_json::from_slice::<Value>(native).unwrap()["stix"]["objects"][0].to_string(),
         floor: None,
         has_publisher_label: !publisher_labelled(native).is_empty(),
+        is_foreign: false,
     };
     let alone = |native: &Vec<u8>| {
         let objects = natives.iter().filter(|other| *other != native).map(as_stored).collect();
@@ -250,8 +251,25 @@ fn the_floor_of_a_stored_object_restricts_a_whole_document() {
         json: identity(2, GREEN).to_string(),
         floor: Some(Marking::new(Tlp::Red)),
         has_publisher_label: false,
+        is_foreign: false,
     };
     let stored = Stored { objects: vec![victim], ..Stored::default() };
     let object = StixFormat.parse_with(&taken_in(&[sighting(3, GREEN, 1, 2)], None), &stored).unwrap().remove(0).object;
     assert!(object.units.iter().map(|unit| unit.marking.tlp).chain([object.marking.tlp]).all(|tlp| tlp == Tlp::Red));
+}
+
+#[test]
+fn an_object_of_somebody_else_only_restricts() {
+    let beside = |own: &[Value], label, foreign: Value| {
+        let foreign =
+            StoredObject { json: foreign.to_string(), floor: None, has_publisher_label: false, is_foreign: true };
+        let stored = Stored { objects: vec![foreign], ..Stored::default() };
+        shared(&StixFormat.parse_with(&taken_in(own, label), &stored).unwrap()[0].object)
+    };
+    let listing = |tlp| report(9, tlp, &[id("indicator", 1)]);
+    assert!(beside(&[domain(1, None)], None, listing(GREEN)).is_empty());
+    assert!(beside(&[domain(1, None)], GREEN, listing(RED)).is_empty());
+    assert_eq!(beside(&[domain(1, None)], GREEN, listing(GREEN)), [1]);
+    let seen = [domain(1, None), identity(2, None), sighting(3, RED, 1, 2)];
+    assert_eq!(beside(&seen, GREEN, sighting(9, GREEN, 1, 2)), [1]);
 }

@@ -99,9 +99,12 @@ impl<'g> Context<'g> {
             Ok(())
         });
         match json.filter(|_| rebuilt.is_ok()) {
-            Some(json) => {
-                self.stored.objects.push(StoredObject { json, floor, has_publisher_label: node.has_publisher_label })
-            }
+            Some(json) => self.stored.objects.push(StoredObject {
+                json,
+                floor,
+                has_publisher_label: node.has_publisher_label,
+                is_foreign: standing == Standing::Foreign,
+            }),
             None => self.add_outline(node),
         }
     }
@@ -117,7 +120,12 @@ impl<'g> Context<'g> {
         if let (Some(members), Some(modified)) = (outline.as_object_mut(), node.modified) {
             members.insert("modified".to_owned(), modified.to_string().into());
         }
-        self.stored.objects.push(StoredObject { json: outline.to_string(), floor, has_publisher_label: false });
+        self.stored.objects.push(StoredObject {
+            json: outline.to_string(),
+            floor,
+            has_publisher_label: false,
+            is_foreign: false,
+        });
     }
 
     fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, standing: Standing) {
