@@ -32,10 +32,11 @@ pub enum Verdict {
     FalseAlarm,
 }
 
-/// The fingerprint of a unit. Positions and structure, such as labels and times of modification, do not count.
+/// The fingerprint of a unit. Positions, references and structure, such as labels and times of modification, do not count.
 pub fn fingerprint(schema: &dyn Schema, unit: &Unit) -> Fingerprint {
     let counts = |field: &&Attribute| {
-        !schema.roles(unit, field).has(FieldRoles::MODIFIED | FieldRoles::STRUCTURE) && field.coarser_of().is_none()
+        !schema.roles(unit, field).has(FieldRoles::MODIFIED | FieldRoles::STRUCTURE | FieldRoles::REFERENCE)
+            && field.coarser_of().is_none()
     };
     let mut digest = Sha256::new();
     for field in unit.attributes.iter().filter(counts) {
