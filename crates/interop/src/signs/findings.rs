@@ -158,11 +158,12 @@ impl<'f> Reader<'f> {
         if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
             signs = Signs { suspected: None, victim: false, ..signs };
         }
-        // In a report or an attachment with its own label, "this document" is that report. A custom field may be marked
-        // strictly only as a precaution.
+        // In a report or an attachment with its own label, "this document" is that report. A custom field or a held
+        // unit may be marked strictly only as a precaution.
         let is_document =
             roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);
-        let reaches_further = signs.is_about_document && (roles.is_empty() || signs.tlp.is_some() && !is_document);
+        let is_precaution = roles.is_empty() || unit.marking.held.is_some();
+        let reaches_further = signs.is_about_document && (is_precaution || signs.tlp.is_some() && !is_document);
         if reaches_further { signs } else { beyond(signs, &unit.marking) }
     }
 }
