@@ -20,9 +20,11 @@ const COPY: &str = "revoked-accounts.copy";
 const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// What was taken from each account.
-#[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
-#[cbor(transparent)]
-pub(super) struct Revocations(#[n(0)] BTreeMap<AccountId, Revoked>);
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Revocations(BTreeMap<AccountId, Revoked>);
+
+/// As it is stored: the maps of deterministic CBOR have numbers as keys.
+type Stored = Vec<(AccountId, Revoked)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
 #[cbor(map)]
@@ -94,7 +96,8 @@ impl Revocations {
     fn read(folder: &Folder, name: &str) -> Result<Self, DataDirError> {
         match folder.read(name, FILE_BYTES_MAX) {
             Err(DataDirError::Missing { .. }) => Ok(Self::default()),
-            bytes => codec::decode(&bytes?, FILE_BYTES_MAX)
+            bytes => codec::decode::<Stored>(&bytes?, FILE_BYTES_MAX)
+                .map(|stored| Self(stored.into_iter().collect()))
                 .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "a list of revoked accounts" }),
         }
     }
@@ -105,7 +108,7 @@ impl Revocations {
             return Ok(());
         }
         data_dir::create_private(folder.directory())?;
-        folder.write(name, &codec::encode(self))
+        folder.write(name, &codec::encode(&self.0.clone().into_iter().collect::<Stored>()))
     }
 }
 
