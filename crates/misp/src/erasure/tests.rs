@@ -277,7 +277,7 @@ async fn a_value_is_corrected_unless_that_would_release_more() {
     // Without its label, the attribute would be TLP:GREEN.
     let mut red = event(20);
     red["Attribute"][0]["Tag"] = json!([{ "name": "tlp:red" }]);
-    hub.hub.publish(MISP_MEDIA_TYPE, red.to_string()).await;
+    hub.hub.publish(MISP_MEDIA_TYPE, red.to_string().replace(CANARY, "nobody")).await;
     let (objects, items) = (vec![uuid(20)], Default::default());
     let request =
         EraseRequest { value: "tlp:red".into(), rest: Rest::Replace("x".into()), reason: "y".into(), objects, items };
