@@ -158,8 +158,7 @@ fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<Obj
     let known = known_objects(&mut lookup, record, &new, (owner, since))?;
     let mut sources = BTreeMap::<Link, Vec<&Node>>::new();
     for (node, known) in new.graph.nodes().zip(&known).filter(|(_, known)| !known.is_copy) {
-        let held_back = node.held_back().filter(|_| known.was_held && !node.is_held());
-        for link in node.dependents(known.has_same_marking == Some(true)).into_iter().chain(held_back) {
+        for link in node.dependents(known.has_same_marking == Some(true)) {
             sources.entry(link).or_default().push(node);
         }
     }
@@ -196,7 +195,6 @@ fn note(found: &mut Found, link: Link, holder: &Rc<Holder>) {
 #[derive(Clone, Copy, Default)]
 struct Known {
     is_copy: bool,
-    was_held: bool,
     /// `None` if the id is new.
     has_same_marking: Option<bool>,
 }
@@ -217,7 +215,6 @@ fn known_objects(
             let Some(known) = known.get_mut(*at) else { continue };
             for copy in old.graph.versions(id) {
                 known.is_copy |= node.is_copy_of(copy);
-                known.was_held |= copy.is_held();
                 known.has_same_marking = Some(known.has_same_marking != Some(false) && node.has_marking_of(copy));
             }
         }

@@ -14,7 +14,6 @@ use cresset_provenance::StoreError;
 use super::lookup::{Age, Holder, Lookup, Visit, open};
 use super::rows;
 use crate::catalog::ownership::Owner;
-use crate::publish::Publisher;
 
 /// Documents that are opened for one id in one class. Their copies have passed their markings on to each other.
 const COPIES_MAX: usize = 4;
@@ -45,8 +44,14 @@ pub(super) fn context<'g>(
     cause: Option<ObjectUuid>,
 ) -> Result<Context<'g>, StoreError> {
     let (service, mut context) = (lookup.service, Context::new(graph));
-    if let Some(cause) = cause {
-        add_previous(service, &mut context, &uuid, &cause)?;
+    if cause.is_some()
+        && let Some(record) = service.catalog.current(&uuid)?.live()
+        && let Some(previous) = open(service, &record)?
+    {
+        // What an open question has restricted goes with that question.
+        for node in previous.graph.nodes().filter(|node| !previous.graph.holds_back(node)) {
+            context.add(node, &previous.units, Standing::Previous);
+        }
     }
     let (owner, since) = lookup.standing(&uuid)?;
     let cause = cause.filter(|cause| *cause != uuid).map_or(Ok(None), |cause| lookup.holder(&cause))?;
@@ -72,25 +77,6 @@ pub(super) fn context<'g>(
         }
     }
     Ok(gathering.context)
-}
-
-/// Keeps the restrictions of the stored version, but for those that an open question has caused.
-fn add_previous(
-    service: &Publisher,
-    context: &mut Context<'_>,
-    uuid: &ObjectUuid,
-    cause: &ObjectUuid,
-) -> Result<(), StoreError> {
-    let Some(record) = service.catalog.current(uuid)?.live() else { return Ok(()) };
-    let Some(previous) = open(service, &record)? else { return Ok(()) };
-    let mut of_cause = service.catalog.versions(cause)?.into_iter().rev().skip(1);
-    let cause_before = of_cause.next().map_or(Ok(None), |record| open(service, &record))?;
-    for node in previous.graph.nodes() {
-        if !cause_before.iter().chain([&previous]).any(|content| content.graph.holds_back(node)) {
-            context.add(node, &previous.units, Standing::Previous);
-        }
-    }
-    Ok(())
 }
 
 impl Gathering<'_, '_, '_> {

@@ -174,11 +174,6 @@ impl Node {
         links
     }
 
-    /// The links to the objects that it may have restricted while it was held.
-    pub fn held_back(&self) -> impl Iterator<Item = Link> {
-        self.names.keys().map(|id| Link { id: *id, relation: Relation::Has(Class::Plain(Tlp::Red)) })
-    }
-
     /// Whether this object may change the marking or the values of one that [`Node::dependents`] found.
     pub fn may_change(&self, other: &Self) -> bool {
         let is_open = |marking: &Marking| Class::of(marking) == Class::Open;
@@ -197,6 +192,6 @@ impl Node {
         let is_new_victim =
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
         let follows = self.names.contains_key(&other.uuid) && other.follows_others();
-        is_named || is_new_victim || (follows && (self.marking != other.marking || is_open(&other.marking)))
+        is_named || is_new_victim || (follows && (differs(&self.marking, &other.marking) || is_open(&other.marking)))
     }
 }

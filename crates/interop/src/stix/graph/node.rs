@@ -157,7 +157,7 @@ impl Node {
     }
 
     /// Whether it waits for a review of its marking.
-    pub fn is_held(&self) -> bool {
+    pub(super) fn is_held(&self) -> bool {
         self.marking.held.is_some()
     }
 

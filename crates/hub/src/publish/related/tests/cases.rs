@@ -119,6 +119,17 @@ async fn a_definition_is_remembered_across_a_restart_and_takes_a_label() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_definition_releases_what_its_held_users_have_restricted() {
+    let mut hubs = Hubs::start().await;
+    let (green, indicator) = (SET.definition(1, "tlp", "green"), SET.indicator(2, "", "open.example.org"));
+    let note = SET.note(3, id_of(&green), &indicator, "Still active");
+    hubs.publish(&[indicator.clone(), note.clone()], Some("green")).await;
+    hubs.assert_serves(SET, &[]);
+    hubs.publish(&[green], None).await;
+    hubs.assert_serves(SET, &[&indicator, &note]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_answer_settles_a_marking_for_what_waits_and_what_comes_later() {
     let mut hubs = Hubs::start().await;
     let marked = |number| SET.indicator(number, &SET.id("marking-definition", 9), &format!("host{number}.example.org"));

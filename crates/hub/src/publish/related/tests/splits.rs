@@ -70,12 +70,7 @@ const RESTRICTED: [(&str, Make); 8] = [
 ];
 
 /// Sets whose objects need each other, and may all be shared.
-const UNRESTRICTED: [(&str, Make); 4] = [
-    ("a labelled object that is named under a producer's own definition", |set, host| {
-        let (green, indicator) = (set.definition(1, "tlp", "green"), set.indicator(2, "", host));
-        let note = set.note(3, id_of(&green), &indicator, "Still active");
-        Sample { restricting: vec![green], others: vec![indicator, note], label: Some("green") }
-    }),
+const UNRESTRICTED: [(&str, Make); 3] = [
     ("the unmarked contents of a report", |set, host| {
         let (one, other) = (set.indicator(1, "", host), set.indicator(2, GREEN, "open.example.org"));
         let link = set.relationship(3, GREEN, &one, "related-to", &other);
@@ -129,8 +124,9 @@ fn canary(set: Set) -> String {
 
 /// What the other hub serves of a set, without what differs between sets.
 fn outcome(hubs: &Hubs, set: Set) -> String {
-    let served = serde_json::to_string_pretty(&Vec::from_iter(hubs.served(set).into_values())).unwrap();
-    served.replace(&set.prefix(), "--").replace(&canary(set), "CANARY")
+    let mut served = Value::from_iter(hubs.served(set).into_values());
+    served.sort_all_objects();
+    served.to_string().replace(&set.prefix(), "--").replace(&canary(set), "CANARY")
 }
 
 /// Publishes each sample whole and in several splits. With the first seeds the restricting objects come first.
