@@ -119,14 +119,18 @@ async fn a_definition_is_remembered_across_a_restart_and_takes_a_label() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_definition_releases_what_its_held_users_have_restricted() {
+async fn a_definition_lifts_what_its_held_users_have_restricted() {
     let mut hubs = Hubs::start().await;
     let (green, indicator) = (SET.definition(1, "tlp", "green"), SET.indicator(2, "", "open.example.org"));
     let note = SET.note(3, id_of(&green), &indicator, "Still active");
-    hubs.publish(&[indicator.clone(), note.clone()], Some("green")).await;
-    hubs.assert_serves(SET, &[]);
+    let uuid = uuid_of(&hubs.publish(&[indicator, note], None).await);
+    let has_red = |hubs: &Hubs| {
+        let (_, view) = hubs.origin.services.publisher.local_version(&uuid).unwrap().unwrap();
+        view.unwrap().units().markings().any(|marking| marking.tlp == Tlp::Red)
+    };
+    assert!(has_red(&hubs));
     hubs.publish(&[green], None).await;
-    hubs.assert_serves(SET, &[&indicator, &note]);
+    assert!(!has_red(&hubs));
 }
 
 #[tokio::test(flavor = "multi_thread")]
