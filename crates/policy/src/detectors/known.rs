@@ -22,7 +22,7 @@ impl Known {
         for unit in units.iter() {
             let role = unit.marking.identifier_role.unwrap_or_default();
             let Some(value) = identifier(schema, &unit).and_then(text) else { continue };
-            for part in value.split('|').filter(|part| part.len() <= IDENTIFIER_BYTES_MAX) {
+            for part in value.split('|').map(str::trim).filter(|part| part.len() <= IDENTIFIER_BYTES_MAX) {
                 for spelling in spellings(&part.to_lowercase()) {
                     let known = roles.entry(spelling).or_insert(role);
                     *known = stated(role, *known);

@@ -107,6 +107,7 @@ fn the_role_decides_and_not_that_something_looks_personal() {
         examined(units).get(2).map(|unit| unit.marking.identifier_role.unwrap())
     };
     assert_eq!(comment("from boss@evil.example", "boss@evil.example"), None);
+    assert_eq!(comment("from boss@evil.example", "boss@evil.example "), None);
     assert_eq!(comment("questions to cert@cert.example", "boss@evil.example"), None);
     assert_eq!(comment("sent to joe@firm.example", "boss@evil.example"), Some(IdentifierRole::Unknown));
     assert_eq!(comment("paid to AT61 1904 3002 3457 3201", "boss@evil.example"), Some(IdentifierRole::Unknown));
