@@ -213,14 +213,14 @@ impl Hint {
         let small = text.trim().to_lowercase();
         Some(match known_type(&small) {
             Some("link") => Self::Reference,
-            Some("domain" | "hostname" | "url" | "filename" | "md5" | "sha1" | "sha256" | "sha512") | None => {
-                match words.concat().as_str() {
-                    "description" | "information" | "info" | "source" | "report" | "blog" => Self::Reference,
-                    "malware" | "threat" | "ja4" | "service" | "process" => Self::Name,
-                    "as" => Self::Type("AS"),
-                    _ => Self::named(&words)?,
-                }
-            }
+            // A list's `email` is the attacker's, which MISP's type of that name leaves open.
+            Some("domain" | "hostname" | "url" | "email" | "filename" | "md5" | "sha1" | "sha256" | "sha512")
+            | None => match words.concat().as_str() {
+                "description" | "information" | "info" | "source" | "report" | "blog" => Self::Reference,
+                "malware" | "threat" | "ja4" | "service" | "process" => Self::Name,
+                "as" => Self::Type("AS"),
+                _ => Self::named(&words)?,
+            },
             Some(name) => Self::Type(name),
         })
     }

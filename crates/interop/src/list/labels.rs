@@ -70,7 +70,7 @@ impl Labels {
         let name = |tlp: Tlp| tlp.label().to_lowercase();
         let names = [
             label.filter(|tlp| Some(*tlp) > around.label()).map(name),
-            floor.map(|tlp| format!("cresset:at-least=\"{}\"", name(tlp))),
+            floor.map(|tlp| format!("source:{}\"", name(tlp).replace(':', "=\""))),
             self.signs.pap.map(|pap| pap.label().to_owned()),
             self.signs.chatham_house.then(|| "tlp:ex:chr".to_owned()),
             self.holds(around).then(|| HELD.to_owned()),

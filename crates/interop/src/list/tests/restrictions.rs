@@ -1,6 +1,9 @@
 //! Nothing restricted leaves: labels, victims, and what the reader does not know.
 
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+
 use super::*;
+use crate::intake::Context;
 
 #[test]
 fn a_stray_quotation_mark_is_refused_with_its_line() {
@@ -65,7 +68,7 @@ fn labels_are_read_in_any_column_and_language() {
         ("Indicateur;Niveau TLP\na.example;\nb.example;rouge\n", "domain a.example; domain b.example tlp:red"),
         (
             "indicator,Sharing\na.example,Green\nb.example,Amber (members only)\nc.example,Red - named recipients\n",
-            "domain a.example cresset:at-least=\"tlp:green\"; domain b.example tlp:amber; domain c.example tlp:red",
+            "domain a.example source:tlp=\"green\"; domain b.example tlp:amber; domain c.example tlp:red",
         ),
         (
             "type,value,to_ids,attribute_tag,event_distribution\ndomain,a.example,1,,3\ndomain,b.example,1,\"tlp:red,osint\",3\n\
@@ -135,4 +138,16 @@ fn a_choice_of_column_overrides_no_sign() {
     for choice in ["Victim=indicator", "3=comment"] {
         assert!(import(list, &[choice]).unwrap_err().cause.contains("names victims"), "{choice}");
     }
+}
+
+#[test]
+fn the_tags_of_a_list_hold_nothing_that_is_clear() {
+    let list = b"# TLP:CLEAR\ntype,value,Sharing\ndomain,a.example,Green\nemail,x@b.example,\n";
+    let formats = Formats::default();
+    let imported = formats.import(list.to_vec(), About::default(), 1 << 20).unwrap();
+    let event = imported.format.normalise(imported.document, &Context { secret: &[0; 32], groups: &[] }).unwrap();
+    let object = imported.format.parse(&event.document).unwrap();
+    let marking = |name: &str| object.units.iter().find(|unit| unit.type_name == name).unwrap().marking.clone();
+    assert_eq!((marking("domain").tlp, marking("domain").held), (Tlp::Green, None));
+    assert!(marking("email-src").identifier_role <= Some(IdentifierRole::Attacker));
 }
