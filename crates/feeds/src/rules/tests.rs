@@ -21,7 +21,8 @@ async fn start() -> TestGateway {
 /// Publishes a file as the control API does, and gives its UUID.
 async fn publish(hub: &TestGateway, file: &[u8], format: Option<&str>, label: &str) -> String {
     let (format, label) = (format.map(str::to_owned), Some(label.to_owned()));
-    let query = PublishQuery { format, label, to: Some("LU".to_owned()), hold_s: Some(0), ..PublishQuery::default() };
+    let (not_inspected, to) = (format.as_deref() == Some("file"), Some("LU".to_owned()));
+    let query = PublishQuery { format, not_inspected, label, to, hold_s: Some(0), ..PublishQuery::default() };
     hub.context.publisher.publish_file(None, file.to_vec(), query).await.unwrap().objects.remove(0).uuid
 }
 
