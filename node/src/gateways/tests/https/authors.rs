@@ -23,10 +23,10 @@ async fn an_author_sees_untags_and_deletes_what_they_labelled_beyond_their_clear
     let [author, colleague] = [0; 2].map(|_| bench.account(AccountKind::Person, &["publishes"]));
     bench.done(&author, "/events/add", draft()).await;
     let view = format!("/attributes/view/{}", uuid(0));
-    for label in ["tlp:red", "tlp:purple"] {
+    for (label, title) in [("tlp:red", "First edit"), ("tlp:purple", "Second edit")] {
         let tagging = json!({ "uuid": uuid(0), "tag": label });
         bench.done(&author, "/tags/attachTagToObject", tagging.clone()).await;
-        bench.done(&colleague, &format!("/events/edit/{LAYERED}"), json!({ "info": label })).await;
+        bench.done(&colleague, &format!("/events/edit/{LAYERED}"), json!({ "info": title })).await;
         assert!(seen(&bench, &colleague).await.is_empty() && bench.get(&colleague, &view).await.is_none());
         let refused = bench.call(&colleague, "POST", "/tags/removeTagFromObject", tagging.clone()).await;
         assert_eq!(refused.0, StatusCode::NOT_FOUND);
