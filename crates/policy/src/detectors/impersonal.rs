@@ -66,6 +66,21 @@ pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
     FREE.iter().any(|prefix| digits.starts_with(prefix)) || DESKS.iter().any(|desk| context.contains(desk))
 }
 
+/// Whether the source text of a detection rule, up to a mailbox, gives that as its author's. Licences require that it is kept.
+pub(super) fn is_authors_mailbox(before: &str) -> bool {
+    const CONTEXT_BYTES: usize = 200;
+    let start = before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES));
+    let context = before.get(start..).unwrap_or_default().to_ascii_lowercase();
+    let line = context.rsplit('\n').next().unwrap_or_default();
+    let open_field = line.rsplit_once('=').filter(|(_, value)| value.matches('"').count() == 1);
+    match open_field.and_then(|(key, _)| key.split_whitespace().next_back()) {
+        Some("author" | "authors" | "contact" | "copyright" | "maintainer") => true,
+        Some("email") => context.contains("author"),
+        Some(_) => false,
+        None => line.starts_with("author:") || line.contains("contact us"),
+    }
+}
+
 /// Whether a field was written for the public: any field of MITRE's catalogues, and the prose and credits of what is TLP:CLEAR.
 /// A title, an indicator and its comment are an analyst's working notes, whatever their label.
 pub(super) fn is_published(marking: &Marking, field: impl FnOnce() -> (UnitRole, FieldRoles)) -> bool {
@@ -84,6 +99,20 @@ pub(super) fn is_published(marking: &Marking, field: impl FnOnce() -> (UnitRole,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rule_may_give_its_authors_mailbox_and_no_other() {
+        let credits = [
+            "rule a { meta: author = \"Jane Doe <",
+            "  Contact = \"",
+            "author = \"Jane\"\n  email  = \"",
+            "// For questions contact us at: ",
+            "title: T\nauthor: Jane Doe, ",
+        ];
+        let others =
+            ["author = \"Jane\" // sent to ", "$author = \"", "email = \"", "note = \"contact us: ", "\n    Author: "];
+        assert_eq!((credits.map(is_authors_mailbox), others.map(is_authors_mailbox)), ([true; 5], [false; 5]));
+    }
 
     #[test]
     fn desks_lists_and_algorithms_are_told_from_people() {

@@ -6,7 +6,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 use super::field::text;
 use super::findings::class_of_type;
-use super::impersonal::{is_desk_phone, is_impersonal_mailbox, is_published};
+use super::impersonal::{is_authors_mailbox, is_desk_phone, is_impersonal_mailbox, is_published};
 use super::internal::{Internal, is_private, is_range_bound};
 use super::known::Known;
 use super::text::{Found, any_identifier, readings};
@@ -36,14 +36,26 @@ impl Look<'_> {
         }
         let is_published =
             is_published(&unit.marking, || (self.schema.unit_role(unit), self.schema.roles(unit, attribute)));
-        let seen =
-            readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version, is_published)).max();
+        // The source text of a detection rule, which names its author.
+        let has_credits = || {
+            let roles = self.schema.roles(unit, attribute);
+            roles.has(FieldRoles::BODY) && roles.has(FieldRoles::ATTRIBUTION) && !roles.has(FieldRoles::PROSE)
+        };
+        let role_in = |text: &str| self.in_text(text, judged_by_type, is_version, is_published, &has_credits);
+        let seen = readings(&text).iter().map(|text| role_in(text.as_ref())).max();
         seen.filter(|role| *role > IdentifierRole::Attacker && !is_public()).unwrap_or_default()
     }
 
     /// Only what the operator configured or the document states makes a victim. Any guess is [`IdentifierRole::Unknown`], which a
     /// person can answer in review. In published text only payment data is worth a guess.
-    fn in_text(&self, text: &str, judged_by_type: bool, is_version: bool, is_published: bool) -> IdentifierRole {
+    fn in_text(
+        &self,
+        text: &str,
+        judged_by_type: bool,
+        is_version: bool,
+        is_published: bool,
+        has_credits: &dyn Fn() -> bool,
+    ) -> IdentifierRole {
         let guess = if is_published { IdentifierRole::Attacker } else { IdentifierRole::Unknown };
         let before = |part: &str| text.get(..part.as_ptr().addr() - text.as_ptr().addr()).unwrap_or_default();
         // First of all: an attacker who used the own side's names did not make them his.
@@ -63,6 +75,9 @@ impl Look<'_> {
                 Found::Address(..) => IdentifierRole::Attacker,
                 _ if judged_by_type => IdentifierRole::Attacker,
                 Found::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => IdentifierRole::Attacker,
+                Found::Mailbox(mailbox) if has_credits() && is_authors_mailbox(before(mailbox)) => {
+                    self.known.role_of(mailbox).unwrap_or(IdentifierRole::Attacker)
+                }
                 Found::Phone(phone) if is_desk_phone(phone, before(phone)) => {
                     self.known.role_of(phone).unwrap_or(IdentifierRole::Attacker)
                 }
