@@ -73,7 +73,7 @@ impl Fingerprint {
 }
 
 /// The fingerprints of a unit. Its object's title has none, because a file is still the same under another name.
-pub fn of_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
+pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     if CATALOGUE_TYPES.contains(&unit.type_name.as_str()) && unit.kind != UnitKind::Attribute {
         return Vec::new();
     }
@@ -193,7 +193,7 @@ mod tests {
             "Attribute": [{ "uuid": element, "timestamp": "1780000000", "type": "email-src", "value": "Ann@Lure.example", "to_ids": true }],
         }});
         let all = |format: &dyn Format, object: &CtiObject| {
-            let found = object.units.iter().flat_map(|unit| of_unit(format.schema(), &unit));
+            let found = object.units.iter().flat_map(|unit| in_unit(format.schema(), &unit));
             found.map(|fingerprint| fingerprint.to_bytes()).collect::<BTreeSet<_>>()
         };
         let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();

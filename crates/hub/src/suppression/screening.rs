@@ -211,7 +211,7 @@ impl Screening<'_> {
             look_up(digest, Hit { source: None, tlp: object.marking.tlp });
         }
         for (position, unit) in object.units.iter().enumerate() {
-            for fingerprint in fingerprint::of_unit(schema, &unit) {
+            for fingerprint in fingerprint::in_unit(schema, &unit) {
                 let digest = key.of_fingerprint(&fingerprint);
                 look_up(digest, Hit { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
             }
@@ -288,7 +288,7 @@ impl Screening<'_> {
         };
         key.of_exact(schema, view.units()).into_iter().chain([key.of_object(uuid)]).for_each(|it| add(it, Tlp::Clear));
         for unit in view.units().iter() {
-            let fingerprints = fingerprint::of_unit(schema, &unit).into_iter().map(|it| key.of_fingerprint(&it));
+            let fingerprints = fingerprint::in_unit(schema, &unit).into_iter().map(|it| key.of_fingerprint(&it));
             let details = key.of_details(schema, &unit).into_iter().map(|(digest, _)| digest);
             fingerprints.chain(details).for_each(|digest| add(digest, unit.marking.tlp));
         }

@@ -118,7 +118,7 @@ impl Withdrawn {
         // A platform that pushes an element back may have changed its time. Its owner may correct it, and so may the source of an error.
         let in_any_version = !self.is_own && self.class.0 != WithdrawReason::Error;
         for unit in units.iter() {
-            for fingerprint in fingerprint::of_unit(schema, &unit) {
+            for fingerprint in fingerprint::in_unit(schema, &unit) {
                 let (is_identity, is_content) = match fingerprint {
                     Fingerprint::Version { .. } => (true, false),
                     Fingerprint::Element { is_versioned, .. } | Fingerprint::Observation { is_versioned, .. } => {
