@@ -44,7 +44,20 @@ pub(super) struct Progress {
     done: HashMap<ObjectRef, BTreeSet<ObjectUuid>>,
     /// Versions that were given to the log and may not be stored yet.
     issued: HashMap<ObjectUuid, ObjectVersion>,
+    /// For each document, the size of the log when it was last marked.
+    marked_at: HashMap<ObjectUuid, u64>,
 }
+
+impl Progress {
+    /// Whether a document was marked after the version at this index was stored. Otherwise each file of a request would have every
+    /// related one marked again.
+    fn has_seen(&self, document: &ObjectUuid, index: u64) -> bool {
+        self.marked_at.get(document).is_some_and(|size| *size > index)
+    }
+}
+
+/// A document to mark again, the cause, and the index at which that is stored.
+type Task = (ObjectUuid, ObjectUuid, u64);
 
 /// Follows the change feed for as long as the node runs.
 pub(crate) async fn run(service: Arc<Publisher>) {
@@ -66,10 +79,17 @@ pub(crate) async fn run(service: Arc<Publisher>) {
 /// Does it for the documents of a request, and tells the publisher. `before` is the end of the change feed before they were planned.
 pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, answer: &mut PublishAnswer) {
     // Documents that were planned at the same time have not seen each other.
-    let is_alone = service
-        .catalog
-        .changes(before, CONCURRENT_MAX)
-        .is_ok_and(|page| !page.more && page.items.iter().filter(|change| is_own_stix(&change.record)).count() <= 1);
+    let own: BTreeSet<String> = answer.objects.iter().map(|object| object.uuid.clone()).collect();
+    let page = service.catalog.changes(before, CONCURRENT_MAX + own.len()).ok().filter(|page| !page.more);
+    let stored: Option<Vec<ObjectRef>> = page.map(|page| {
+        page.items.iter().filter(|change| is_own_stix(&change.record)).map(|change| change.record.object).collect()
+    });
+    let stored = stored.filter(|stored| stored.iter().all(|object| own.contains(&object.uuid.hyphenated())));
+    let is_alone = stored.is_some();
+    // Each of the request's documents has seen those before it.
+    for object in stored.into_iter().flatten() {
+        service.related.progress.lock().marked_at.entry(object.uuid).or_insert(object.index.0);
+    }
     for object in answer.objects.iter_mut().filter(|object| object.release.is_some()) {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
         let record = service.catalog.current(&uuid).map_err(ServiceError::from);
@@ -93,7 +113,7 @@ pub(super) fn after_answer(
         waiting.insert(holder.uuid);
         Visit::Next
     })?;
-    let queue = waiting.into_iter().map(|document| (document, definition)).collect();
+    let queue = waiting.into_iter().map(|document| (document, definition, u64::MAX)).collect();
     work_off(service, &mut service.related.progress.lock(), queue).map(drop)
 }
 
@@ -114,11 +134,12 @@ fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Resul
     if let Some(changed) = progress.done.get(&new.object) {
         return Ok(changed.clone());
     }
-    let uuid = new.object.uuid;
-    let documents = checks_itself.then_some(uuid).into_iter().chain(dependents(service, new)?);
-    let changed = work_off(service, &mut progress, documents.map(|document| (document, uuid)).collect())?;
+    let (uuid, index) = (new.object.uuid, new.object.index.0);
+    let documents = checks_itself.then_some(uuid).into_iter().chain(dependents(service, &progress, new)?);
+    let changed = work_off(service, &mut progress, documents.map(|document| (document, uuid, index)).collect())?;
     if progress.done.len() >= DONE_MAX {
         progress.done.clear();
+        progress.marked_at.clear();
     }
     progress.done.insert(new.object, changed.clone());
     Ok(changed)
@@ -128,15 +149,25 @@ fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Resul
 fn work_off(
     service: &Publisher,
     progress: &mut Progress,
-    mut queue: VecDeque<(ObjectUuid, ObjectUuid)>,
+    mut queue: VecDeque<Task>,
 ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let (mut changed, mut failure) = (BTreeSet::<ObjectRef>::new(), None::<ServiceError>);
-    while let Some((document, cause)) = queue.pop_front() {
-        match mark_again(service, progress, &document, &cause) {
+    while let Some((document, cause, index)) = queue.pop_front() {
+        if progress.has_seen(&document, index) {
+            continue;
+        }
+        let size = service.store.log_size(&service.log.id)?.0;
+        let outcome = mark_again(service, progress, &document, &cause);
+        progress.marked_at.extend(outcome.is_ok().then_some((document, size)));
+        match outcome {
             Ok(None) => {}
             Ok(Some(record)) => {
                 changed.insert(record.object);
-                queue.extend(dependents(service, &record)?.into_iter().map(|next| (next, document)));
+                queue.extend(
+                    dependents(service, progress, &record)?
+                        .into_iter()
+                        .map(|next| (next, document, record.object.index.0)),
+                );
             }
             Err(error) if matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity) => {
                 let object = document.hyphenated();
@@ -151,7 +182,11 @@ fn work_off(
 }
 
 /// The live own documents whose markings or values a stored version may change.
-fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+fn dependents(
+    service: &Publisher,
+    progress: &Progress,
+    record: &ObjectRecord,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let (uuid, mut lookup) = (record.object.uuid, Lookup::new(service)?);
     let Some(new) = open(service, record)? else { return Ok(BTreeSet::new()) };
     let (owner, since) = lookup.standing(&uuid)?;
@@ -173,7 +208,9 @@ fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<Obj
         if counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX) { Visit::Stop } else { Visit::Next }
     })?;
     let mut affected = BTreeSet::new();
-    for (holder, links) in found.into_values() {
+    for (holder, links) in
+        found.into_values().filter(|(holder, _)| !progress.has_seen(&holder.uuid, record.object.index.0))
+    {
         let Some(old) = lookup.open(&holder)? else { continue };
         let may_change = |link: &Link| {
             let nodes = sources.get(link).map_or(&[][..], Vec::as_slice);
