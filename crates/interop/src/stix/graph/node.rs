@@ -143,7 +143,8 @@ impl Node {
     /// Whether other documents can depend on it. Well-known definitions and unmarked extensions are in most of them, and say nothing.
     pub(super) fn is_linked(&self) -> bool {
         let is_plain_extension = self.id.starts_with(EXTENSION) && !self.has_colour;
-        !self.id.is_empty() && !is_plain_extension && !(self.is_definition() && is_well_known(&self.id))
+        let is_standard = self.is_definition() && is_well_known(&self.id);
+        !self.id.is_empty() && !is_plain_extension && !is_standard
     }
 
     /// Whether it is a marking definition.
