@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use cresset_protocol::ids::Country;
+use cresset_protocol::object::marking::Tlp;
 
 use super::harmonization::{FEED, FieldType, OBJECT, Source};
 use super::labels::{is_event, is_routable};
@@ -33,12 +34,32 @@ pub struct Event {
 /// Calls `visit` with the line on which each event begins, and with the event or the reason why it is invalid.
 ///
 /// # Errors
-/// Invalid JSON, unless the text has one event per line.
+/// Invalid JSON, unless the text has one event per line; an invalid event that restricts the whole text.
 pub fn read_events(text: &[u8], mut visit: impl FnMut(usize, Result<Event, String>)) -> Result<(), IntakeError> {
+    let mut restricting = None;
+    read_raw_events(text, |line, raw, event| {
+        if let (Err(cause), None) = (&event, &restricting)
+            && restricts_document(raw)
+        {
+            restricting = Some(format!("the event in line {line} restricts the whole file, and is invalid: {cause}"));
+        }
+        visit(line, event);
+    })?;
+    restricting
+        .map_or(Ok(()), |cause| Err(IntakeError::new(cause, "correct that event, so that its restriction applies")))
+}
+
+/// Skipping such an event would drop what it says about the others.
+fn restricts_document(raw: &[u8]) -> bool {
+    let signs = crate::signs::in_text(&String::from_utf8_lossy(raw));
+    signs.is_about_document && (signs.suspected.is_some() || signs.tlp > Some(Tlp::Clear))
+}
+
+fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event, String>)) -> Result<(), IntakeError> {
     if has_lines(text) {
         for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
-            if let Err(error) = each_value(line, |value| visit(number, Event::read(value))) {
-                visit(number, Err(format!("invalid JSON: {}", error.fault)));
+            if let Err(error) = each_value(line, |value| visit(number, value.raw.as_bytes(), Event::read(value))) {
+                visit(number, line, Err(format!("invalid JSON: {}", error.fault)));
             }
         }
         return Ok(());
@@ -48,7 +69,7 @@ pub fn read_events(text: &[u8], mut visit: impl FnMut(usize, Result<Event, Strin
         let offset = value.raw.as_ptr().addr().saturating_sub(text.as_ptr().addr());
         line += text.get(counted..offset).unwrap_or_default().iter().filter(|byte| **byte == b'\n').count();
         counted = offset;
-        visit(line, Event::read(value));
+        visit(line, value.raw.as_bytes(), Event::read(value));
     });
     read.map_err(|error| invalid_json(text, error))
 }

@@ -66,6 +66,19 @@ fn lines_an_array_and_an_export_give_the_same_events() {
 }
 
 #[test]
+fn an_invalid_event_fails_alone_unless_it_restricts_the_file() {
+    let with = |comment: &str| {
+        let invalid = json!({ "source.ip": "no address", "comment": comment });
+        document(&format!("{}\n{invalid}\n", SAMPLE.trim_end()), Some(Tlp::Green))
+    };
+    assert!(with("seen twice").is_ok());
+    for comment in ["This document is TLP:RED.", "Do not forward this report."] {
+        let error = with(comment).unwrap_err().to_string();
+        assert!(error.contains("restricts the whole file"), "{comment}: {error}");
+    }
+}
+
+#[test]
 fn the_events_of_the_corpus_come_out_equal() {
     let Some(folder) = cresset_test_support::data("corpus/intelmq/tests/bots") else { return };
     for file in ["parsers/json/data.json", "parsers/json/data2.json", "experts/aggregate/testdata/events.txt"] {
