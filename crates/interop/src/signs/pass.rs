@@ -178,7 +178,8 @@ impl<'v> Pass<'v> {
                 self.answered.insert(id);
                 match verdict {
                     Verdict::Label(tlp) => limit.tlp = limit.tlp.max(*tlp),
-                    Verdict::FalseAlarm if finding.is_label => {}
+                    // A colour that would bind without a question is not what the reviewer was asked about.
+                    Verdict::FalseAlarm if !contradicts => {}
                     Verdict::FalseAlarm => limit.tlp = Tlp::Clear,
                 }
             }
@@ -225,6 +226,7 @@ impl<'v> Pass<'v> {
 fn describe(signs: Signs) -> String {
     match (signs.tlp, signs.pap) {
         _ if signs.holds(None) => "has words that may restrict sharing".to_owned(),
+        (Some(tlp), _) if signs.victim && tlp > Tlp::Clear => format!("says {tlp} and seems to name a victim"),
         _ if signs.victim => "seems to name a victim".to_owned(),
         (Some(tlp), _) if tlp > Tlp::Clear => format!("says {tlp}"),
         (_, Some(pap)) => format!("says {pap}"),
