@@ -48,6 +48,8 @@ impl Ledger {
         let mut pending = self.pending.lock();
         let mut all = read(&self.folder, FILE)?;
         if !all.insert(object) {
+            // An earlier erasure may have left the rest of it, which a legal hold can keep from being erased now.
+            pending.insert(object);
             return Ok(());
         }
         let bytes = codec::encode(&all);
