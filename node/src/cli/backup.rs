@@ -88,9 +88,10 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         (Err(DataDirError::Missing { .. }), None) => return Err(CommandError::ConsortiumUnknown),
         (known, _) => known?,
     };
+    // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
+    let staged = Staged::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     let lease = prepare_target(&config.hub)?;
     let mut warnings = Vec::new();
-    let staged = Staged::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
         if !home.software_keys().has_place_for(&keys) {
             warnings.push("the backup has wrapped keys for which the configuration names no `software_keys`; they are not restored".into());
