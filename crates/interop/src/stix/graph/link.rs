@@ -66,8 +66,10 @@ pub enum Relation {
     Has(Class),
     /// It names the object in a unit of this class.
     Names(Class),
-    /// It contains the object, or calls it a victim.
-    Governs,
+    /// It contains the object or calls it a victim, in an object of this class.
+    Governs(Class),
+    /// It calls the object a victim. This has its own key, so that the reports that contain the object cannot hide it.
+    Targets,
     /// It is another hub's document, and has a restricted version of the object.
     Received,
 }
@@ -76,10 +78,11 @@ impl Relation {
     /// Its number in the index. These are stored.
     pub fn number(self) -> u8 {
         match self {
-            Self::Governs => 0,
+            Self::Targets => 0,
             Self::Received => 1,
             Self::Has(class) => 16 + class.number(),
             Self::Names(class) => 32 + class.number(),
+            Self::Governs(class) => 48 + class.number(),
         }
     }
 }
@@ -119,7 +122,10 @@ impl Graph {
                 add(id, Relation::Names(node.class()));
             }
             for id in &node.governs {
-                add(id, Relation::Governs);
+                add(id, Relation::Governs(node.class()));
+            }
+            if let Some(id) = &node.victim {
+                add(id, Relation::Targets);
             }
         }
         links
@@ -139,7 +145,8 @@ impl Graph {
             if node.is_definition() {
                 continue;
             }
-            links.insert(Link { id: node.uuid, relation: Relation::Governs });
+            let governors = Class::all().map(Relation::Governs).chain([Relation::Targets]);
+            links.extend(governors.map(|relation| Link { id: node.uuid, relation }));
             links.extend(Link::to_namers(node.uuid).filter(|_| node.follows_others()));
             for (id, marking) in node.names.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
                 let stricter = Class::all().filter(|class| class.may_tighten(Class::of(marking))).map(Relation::Has);

@@ -99,8 +99,13 @@ impl Graph {
         let by_id =
             if matches!(link.relation, Relation::Has(_) | Relation::Received) { &self.versions } else { &self.namers };
         self.at(by_id.get(&link.id)).filter(move |node| match link.relation {
-            Relation::Governs => node.governs.contains(&link.id),
-            _ => true,
+            Relation::Names(class) => {
+                node.names.get(&link.id).is_some_and(|marking| Class::of(marking) == class)
+                    || (node.class() == class && node.definitions.contains(&link.id))
+            }
+            Relation::Governs(class) => node.class() == class && node.governs.contains(&link.id),
+            Relation::Targets => node.victim == Some(link.id),
+            Relation::Has(_) | Relation::Received => true,
         })
     }
 

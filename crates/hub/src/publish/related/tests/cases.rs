@@ -161,6 +161,30 @@ async fn one_answer_settles_a_marking_for_what_waits_and_what_comes_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn many_green_reports_do_not_hide_a_restricting_neighbour() {
+    let source = SET.indicator(1, GREEN, "open.example.org");
+    let [unlabelled, green] = ["", GREEN].map(|marking| SET.organisation(2, marking, "Canary Clinic"));
+    let cases = [
+        (SET.report(30, RED, &[&unlabelled]), unlabelled, Some("green")),
+        (SET.relationship(30, GREEN, &source, "targets", &green), green, None),
+    ];
+    for (restricting, named, label) in cases {
+        let mut stored = vec![source.clone()];
+        stored.extend((10..30).map(|number| SET.report(number, GREEN, &[&source, &named])));
+        stored.push(restricting);
+        let together = [stored.clone(), vec![named.clone()]].concat();
+        for requests in [vec![together], vec![stored, vec![named]]] {
+            let mut hubs = Hubs::start().await;
+            for objects in &requests {
+                hubs.publish(objects, label).await;
+            }
+            let seen = (hubs.has_text("open.example.org", false), hubs.has_text("Canary Clinic", true));
+            assert_eq!(seen, (true, false), "{label:?} in {} requests", requests.len());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reused_bundle_id_replaces_only_a_version_of_the_same_bundle() {
     let mut hubs = Hubs::start().await;
     let [one, two, three, four] =
