@@ -309,19 +309,25 @@ fn mark_again(
             Request { native: native.clone(), terms: Terms::Order(order), publisher: None, hold_s, keep_at_home: true };
         submit::release(service, &request)
     };
+    let recall_whole = |cause: &dyn std::fmt::Display| {
+        tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is recalled whole; publish it again");
+        let addressing = Addressing { only: true, ..Addressing::default() };
+        release(PublishOrder { addressing, ..order.clone() }, Some(0))
+    };
+    // A reviewer has decided to keep its held parts at this hub. That also holds for the version that is made here.
+    let is_kept = review::is_settled(&service.review, uuid, current)?;
+    if is_kept && change >= Change::Stricter {
+        review::settle(&service.review, uuid, version)?;
+    }
     let answer = match change {
         Change::None => return Ok(None),
-        // A reviewer has decided to keep it at this hub.
-        Change::Wider if review::is_settled(&service.review, uuid, current)? => return Ok(None),
-        Change::Wider => release(order, None)?,
-        Change::Stricter => match release(order.clone(), Some(0)) {
+        Change::Wider if is_kept => return Ok(None),
+        Change::Wider => release(order.clone(), None)?,
+        Change::Mixed if is_kept => recall_whole(&"restricting it would also release what a reviewer has kept")?,
+        Change::Stricter | Change::Mixed => match release(order.clone(), Some(0)) {
             // Nobody is there to approve it. The restriction must not wait, so the rest of the document does.
             Err(error) if error.kind == ErrorKind::Invalid || service.membership.snapshot().stopped.is_some() => {
-                tracing::warn!(object = %uuid.hyphenated(), %error, "a STIX document is recalled whole; publish it again");
-                release(
-                    PublishOrder { addressing: Addressing { only: true, ..Addressing::default() }, ..order },
-                    Some(0),
-                )?
+                recall_whole(&error)?
             }
             answer => answer?,
         },

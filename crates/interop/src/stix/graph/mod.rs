@@ -40,8 +40,10 @@ pub enum Change {
     None,
     /// Something may go further, and nothing less far.
     Wider,
-    /// Something is restricted, or an indicator has lost its values.
+    /// Something is restricted, or an indicator has lost its values, and nothing may go further.
     Stricter,
+    /// Something is restricted, and something else may go further.
+    Mixed,
 }
 
 impl Graph {
@@ -139,7 +141,11 @@ pub fn compare(before: &Units, after: &Units) -> Change {
         }
         _ => Change::Stricter,
     };
-    before.iter().map(of_field).max().unwrap_or(Change::None)
+    let changes = BTreeSet::from_iter(before.iter().map(of_field));
+    if changes.contains(&Change::Wider) && changes.contains(&Change::Stricter) {
+        return Change::Mixed;
+    }
+    changes.last().copied().unwrap_or(Change::None)
 }
 
 /// By the digests of object and field. The title and the container's creator follow from these, and are left out.

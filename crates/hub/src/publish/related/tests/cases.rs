@@ -185,6 +185,26 @@ async fn many_green_reports_do_not_hide_a_restricting_neighbour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_reviewer_has_kept_stays_when_another_object_is_recalled() {
+    let kept = SET.indicator(1, &SET.id("marking-definition", 9), "kept.example.org");
+    let shared = SET.indicator(2, GREEN, "shared.example.org");
+    let (red, green) = (later(&shared, RED), SET.definition(9, "tlp", "green"));
+    for requests in [vec![vec![red.clone(), green.clone()]], vec![vec![red], vec![green]]] {
+        let mut hubs = Hubs::start().await;
+        let uuid = uuid_of(&hubs.publish(&[kept.clone(), shared.clone()], None).await);
+        assert!(hubs.has_text("shared.example.org", false));
+        let services = &hubs.origin.services;
+        let version = services.catalog.current(&uuid).unwrap().live().unwrap().object.version;
+        review::settle(&services.review, &uuid, version).unwrap();
+        for objects in &requests {
+            hubs.publish(objects, None).await;
+        }
+        assert!(!hubs.has_text("shared.example.org", false), "{}", requests.len());
+        assert!(!hubs.has_text("kept.example.org", true), "{}", requests.len());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reused_bundle_id_replaces_only_a_version_of_the_same_bundle() {
     let mut hubs = Hubs::start().await;
     let [one, two, three, four] =
