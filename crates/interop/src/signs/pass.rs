@@ -26,7 +26,7 @@ pub type Fingerprint = [u8; 16];
 /// A reviewer's answer about the signs in a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// They mean this label. A colour that they state clearly counts as well.
+    /// They mean this label. A colour that they state clearly counts as well, and a victim that they name stays a victim.
     Label(Tlp),
     /// They restrict nothing.
     FalseAlarm,
@@ -46,6 +46,17 @@ pub fn fingerprint(schema: &dyn Schema, unit: &Unit) -> Fingerprint {
         }
     }
     digest.finalize().first_chunk().copied().unwrap_or_default()
+}
+
+/// Identifies a sign together with the element that it governs: the same tag on another attribute needs its own answer.
+fn sign_id(of_unit: Fingerprint, element: &[PathStep], text: &str) -> Fingerprint {
+    let mut digest = Sha256::new_with_prefix(of_unit);
+    for step in element {
+        if let PathStep::Uuid(uuid) = step {
+            digest.update(uuid);
+        }
+    }
+    digest.chain_update(text).finalize().first_chunk().copied().unwrap_or_default()
 }
 
 /// Applies the signs in an object, and says what they did in its warnings. It never widens a marking.
@@ -68,12 +79,7 @@ pub fn restrict(
         for mut finding in findings {
             finding.signs.victim &= !is_known_victim;
             let text = unit.attributes.get(finding.field).map_or("", |field| field.value.as_str());
-            let id = Sha256::new_with_prefix(of_unit)
-                .chain_update(text)
-                .finalize()
-                .first_chunk()
-                .copied()
-                .unwrap_or_default();
+            let id = sign_id(of_unit, &finding.element, text);
             let place = format!("`{}` of a unit of type `{}`", printable(&finding.key), printable(&unit.type_name));
             pass.governing.entry(std::mem::take(&mut finding.element)).or_default().findings.push((finding, id, place));
         }
@@ -177,7 +183,11 @@ impl<'v> Pass<'v> {
             Some(verdict) => {
                 self.answered.insert(id);
                 match verdict {
-                    Verdict::Label(tlp) => limit.tlp = limit.tlp.max(*tlp),
+                    Verdict::Label(tlp) => {
+                        limit.tlp = limit.tlp.max(*tlp);
+                        // A label does not say that nobody is a victim.
+                        limit.identifier_role = signs.victim.then_some(IdentifierRole::Victim);
+                    }
                     // A colour that would bind without a question is not what the reviewer was asked about.
                     Verdict::FalseAlarm if !contradicts => {}
                     Verdict::FalseAlarm => limit.tlp = Tlp::Clear,
@@ -188,7 +198,9 @@ impl<'v> Pass<'v> {
                 (limit.tlp, limit.held) = (Tlp::Red, Some(HeldReason::UnknownLabel));
             }
         }
-        let is_new_condition = limit.held.is_some() || limit.strip_attribution && !stated.strip_attribution;
+        let is_new_condition = limit.held.is_some()
+            || limit.identifier_role.is_some()
+            || limit.strip_attribution && !stated.strip_attribution;
         (limit.tlp > stated.tlp || limit.pap > stated.pap || is_new_condition).then_some(limit)
     }
 

@@ -146,6 +146,32 @@ fn an_answer_holds_until_the_text_changes() {
     assert_eq!([tlp(with("do not share")), tlp(with("do not forward"))], [Tlp::Green, Tlp::Red]);
 }
 
+/// A document as it is marked when the one question of `asked` has this answer.
+fn answered(asked: &Value, verdict: Verdict, document: &Value) -> Parsed {
+    let Some(Warning::OpenSigns(open)) = one(asked).warnings.pop() else { panic!("no question") };
+    read(document.to_string().as_bytes(), &BTreeMap::from([(open[0], verdict)])).unwrap().remove(0)
+}
+
+#[test]
+fn an_answer_does_not_cover_the_same_tag_on_another_attribute() {
+    let tagged = |number: u8| {
+        let uuid = format!("0b1c2d3e-0000-4000-8000-00000000001{number}");
+        event(json!({ "uuid": uuid, "type": "domain", "value": "canary.example", "Tag": [{ "name": "do not share" }] }))
+    };
+    let tlp = |number| marking_of(&answered(&tagged(1), Verdict::FalseAlarm, &tagged(number)), "canary.example").tlp;
+    assert_eq!([tlp(1), tlp(2)], [Tlp::Green, Tlp::Red]);
+}
+
+#[test]
+fn only_a_false_alarm_says_that_a_text_names_no_victim() {
+    use cresset_protocol::object::marking::IdentifierRole::Victim;
+    let document = event(json!({ "type": "domain", "value": "canary.example", "comment": "Victim: Example Clinic" }));
+    let is_victim = |verdict| {
+        marking_of(&answered(&document, verdict, &document), "Example Clinic").identifier_role == Some(Victim)
+    };
+    assert_eq!([Verdict::Label(Tlp::Green), Verdict::FalseAlarm].map(is_victim), [true, false]);
+}
+
 #[test]
 fn public_files_have_no_sign() {
     let Some(corpus) = data("corpus") else { return };
