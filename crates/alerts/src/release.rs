@@ -60,7 +60,7 @@ impl Alerts {
     ) -> Result<Release, ServiceError> {
         let document = serde_json::to_vec(document).map_err(|error| ServiceError::internal(error.to_string()))?;
         let planned = self.publisher.plan_above(&document, floor, &order)?;
-        // There is no review here, so the author decides at once.
+        // Alerts have no review queue, so the author gets an error and can correct the text.
         let mut warnings = planned.parsed.warnings.iter().filter(|_| planned.plan.releases_nothing());
         if let Some(Warning::Sign { place, sign, .. }) = warnings.find(|it| matches!(it, Warning::Sign { .. })) {
             return Err(ServiceError::usage(format!("nothing was sent: {place} {sign}"))
