@@ -238,7 +238,7 @@ impl PkiError {
     pub(crate) fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Token(KeyStoreError::PinRefused) => {
-                Some("check the PIN; it is not tried again, so that the token does not lock")
+                Some("run the command again with the right PIN; this counted as one failed login")
             }
             Self::Token(KeyStoreError::NotFound { .. }) => {
                 Some("the key store has no such key; is this the right token?")

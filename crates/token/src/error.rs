@@ -73,7 +73,7 @@ pub enum KeyStoreError {
         len: usize,
     },
     /// The token refused the PIN. It will not be tried again by this store.
-    #[error("the token refused the PIN, which will not be tried again")]
+    #[error("the token refused the PIN; it is probably mistyped")]
     PinRefused,
     /// The token is locked, or the next wrong PIN would lock it.
     #[error("the token's PIN is locked or one try away from it; log in by hand first")]
@@ -98,7 +98,7 @@ pub enum KeyStoreError {
     /// No token matches.
     #[error("no token matches {selector}")]
     NoToken {
-        /// What was looked for.
+        /// What was looked for, and which tokens there are.
         selector: String,
     },
     /// Several tokens carry the label.

@@ -306,7 +306,7 @@ impl CommandError {
             Self::Document(_) => "it reads MISP, STIX 2, CSAF, IntelMQ and IEP 2.0 as JSON",
             Self::Socket(error) => error.hint(),
             Self::KeyStore(KeyStoreError::PinRefused) => {
-                "check the PIN; it is not tried again, so that the token does not lock"
+                "run the command again with the right PIN; this counted as one failed login"
             }
             Self::KeyStore(KeyStoreError::LoginUnanswered) => {
                 "check the PIN and the token's count of failed logins before you start the hub again"

@@ -154,20 +154,33 @@ fn judge(result: Result<(), Error>) -> Answer {
 
 /// The slot of the selected token.
 pub(crate) fn find_token(entered: &Entered<'_>, selector: &TokenSelector) -> Result<Slot, Fault> {
-    let missing = || Fault::NoToken(KeyStoreError::NoToken { selector: selector.to_string() });
     let slots = entered.pkcs11().get_slots_with_token()?;
+    let missing = || {
+        let selector = format!("{selector}; the module has {}", tokens_present(entered, &slots));
+        Fault::NoToken(KeyStoreError::NoToken { selector })
+    };
     let label = match selector {
-        TokenSelector::Slot(id) => return slots.into_iter().find(|slot| slot.id() == *id).ok_or_else(missing),
+        TokenSelector::Slot(id) => return slots.iter().copied().find(|slot| slot.id() == *id).ok_or_else(missing),
         TokenSelector::Label(label) => label,
     };
     // A slot that does not answer is not ours; the others must stay usable.
     let labelled = |slot: &Slot| entered.pkcs11().get_token_info(*slot).is_ok_and(|token| token.label() == label);
-    let mut found = slots.into_iter().filter(labelled);
+    let mut found = slots.iter().copied().filter(labelled);
     let slot = found.next().ok_or_else(missing)?;
     match found.next() {
         Some(_) => Err(Fault::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
         None => Ok(slot),
     }
+}
+
+/// The initialised tokens that an operator can choose from, for an error message.
+fn tokens_present(entered: &Entered<'_>, slots: &[Slot]) -> String {
+    let describe = |slot: &Slot| {
+        let token = entered.pkcs11().get_token_info(*slot).ok()?;
+        token.token_initialized().then(|| format!("`{}` in slot {}", token.label().escape_debug(), slot.id()))
+    };
+    let tokens: Vec<String> = slots.iter().filter_map(describe).collect();
+    if tokens.is_empty() { "no initialised token that this user can see".to_owned() } else { tokens.join(", ") }
 }
 
 #[cfg(test)]

@@ -179,7 +179,9 @@ fn tokens_are_found_exactly() {
     let Some(module) = softtoken() else { return };
     module.token("hub");
     let with = |token| Pkcs11KeyStore::open(&Pkcs11Config { token, ..module.config("hub") }, pin(USER_PIN)).map(drop);
-    assert!(matches!(with(TokenSelector::Label("other".into())), Err(KeyStoreError::NoToken { .. })));
+    let missing = with(TokenSelector::Label("other".into())).unwrap_err();
+    assert!(matches!(missing, KeyStoreError::NoToken { .. }));
+    assert_eq!(missing.to_string(), "no token matches label `other`; the module has `hub` in slot 1");
     assert!(matches!(with(TokenSelector::Slot(99)), Err(KeyStoreError::NoToken { .. })));
     assert!(with(TokenSelector::Slot(1)).is_ok());
     let unknown = Pkcs11Config { profile: Some("nonesuch".into()), ..module.config("hub") };

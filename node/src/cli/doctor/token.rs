@@ -194,7 +194,7 @@ fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Findi
 
 fn remedy(error: &KeyStoreError) -> &'static str {
     match error {
-        KeyStoreError::PinRefused => "check the PIN; it was tried once and is not tried again",
+        KeyStoreError::PinRefused => "run the command again with the right PIN; this counted as one failed login",
         KeyStoreError::PinLocked => "unlock the PIN with the token's own tools first",
         KeyStoreError::LoginUnanswered => "log in to the token once by hand before anything else does",
         KeyStoreError::Pin(_) => "[keys] pin says where the PIN comes from; is it there and private to this user?",

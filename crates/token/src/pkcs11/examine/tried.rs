@@ -183,7 +183,7 @@ fn per_second(sign: impl Fn() -> Result<(), KeyStoreError>) -> Result<f64, KeySt
 
 fn remedy(error: &KeyStoreError) -> &'static str {
     match error {
-        KeyStoreError::PinRefused => "it was tried once and is not tried again; check it before you do",
+        KeyStoreError::PinRefused => "run the command again with the right PIN; this counted as one failed login",
         KeyStoreError::PinLocked => "log in once by hand with the right PIN, or let the security officer unlock it",
         KeyStoreError::Unprotected { .. } => {
             "the token lets private keys out: choose its mode for keys that never leave it"
