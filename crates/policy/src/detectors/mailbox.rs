@@ -16,7 +16,10 @@ pub(super) fn mailboxes(text: &str) -> impl Iterator<Item = &str> {
             start_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
         let domain = domain_in(domain).filter(|domain| !is_file_name(domain))?;
         let start = at - name.len();
-        (!name.is_empty() && !is_login(text.get(..start)?)).then(|| text.get(start..=at + domain.len())).flatten()
+        let before = text.get(..start)?;
+        // `https://host/@name@home` is a link to a Fediverse account.
+        let is_mailbox = !name.is_empty() && !is_login(before) && !before.ends_with("/@");
+        is_mailbox.then(|| text.get(start..=at + domain.len())).flatten()
     })
 }
 
@@ -69,6 +72,8 @@ mod tests {
         check("jane@agency.example.5", &["jane@agency.example"]);
         check("jane@agency.example...", &["jane@agency.example"]);
         check("https://x.example/?jane@agency.example", &["jane@agency.example"]);
+        check("https://social.example/@analyst@home.example/1111 by jane@agency.example", &["jane@agency.example"]);
+        check("https://social.example/@jane.doe/1111", &[]);
         for none in ["left-pad@1.3.0", "@author", "jane@", "jane@localhost", "https://user:secret@evil.example/", "@@@"]
         {
             check(none, &[]);
