@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use cresset_policy::decision::Outcome as Decided;
 use cresset_policy::plan::approval::Approval;
-use cresset_policy::{Overrides, ReleaseAudit};
+use cresset_policy::{Interventions, ReleaseAudit};
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::ReleaseShare;
@@ -60,7 +60,7 @@ pub(crate) struct Reasons {
     /// Whether every decision came out as logged.
     pub(crate) is_confirmed: bool,
     pub(crate) approval: Option<Approval>,
-    pub(crate) overrides: Option<Overrides>,
+    pub(crate) overrides: Option<Interventions>,
     /// For every hub that was decided on, the rules that withheld something from it.
     pub(crate) withheld: BTreeMap<HubId, BTreeSet<String>>,
 }
@@ -192,7 +192,7 @@ impl Reasons {
         Self {
             is_confirmed: table.is_confirmed,
             approval: audit.approval.clone(),
-            overrides: Overrides::of_record(table.bytes),
+            overrides: Interventions::of_record(table.bytes),
             withheld: audit.recipients.iter().enumerate().map(|(at, recipient)| (recipient.hub, rules(at))).collect(),
         }
     }

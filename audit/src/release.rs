@@ -2,7 +2,7 @@
 
 use cresset_policy::release::ReleaseError;
 use cresset_policy::replay::{Replayed, replay};
-use cresset_policy::{BundleSet, HubPrincipal, Lane, Overrides, ReleaseAudit};
+use cresset_policy::{BundleSet, HubPrincipal, Interventions, Lane, ReleaseAudit};
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::ReleaseShare;
@@ -110,7 +110,7 @@ pub(crate) fn judge(
         table.classes.len(),
         table.recipients.len(),
         approved_by(&table),
-        Overrides::of_record(bytes).map(|overrides| format!("; {overrides}")).unwrap_or_default()
+        Interventions::of_record(bytes).map(|overrides| format!("; {overrides}")).unwrap_or_default()
     );
     let roster = chain.and_then(|chain| chain.by_digest(&share.roster_digest));
     let is_left_out = |recipient: &&HubPrincipal| {

@@ -55,13 +55,14 @@ pub struct Imported<'f> {
     pub notes: Vec<String>,
     /// The whole text of a list or a signed file. What of it is in no unit can carry a classification mark too.
     pub list_text: Option<String>,
-    /// What became of each column and line of a list.
-    pub layout: Option<Layout>,
 }
+
+/// A document, and for a list what became of each column and line.
+pub type WithLayout<'f> = (Imported<'f>, Option<Layout>);
 
 impl<'f> Imported<'f> {
     fn of(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
-        Self { format, name: format.name(), document, notes: Vec::new(), list_text: None, layout: None }
+        Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
     }
 
     /// The media type that a request to publish it states: none for MISP.
@@ -76,7 +77,7 @@ impl Formats {
     /// # Errors
     /// An unknown format, a file of no known format with what it is instead, and a title for a document that has its own.
     pub fn import(&self, file: Vec<u8>, about: About<'_>, bytes_max: usize) -> Result<Imported<'_>, IntakeError> {
-        self.import_with_columns(file, about, &[], bytes_max)
+        self.import_with_columns(file, about, &[], bytes_max).map(|(imported, _)| imported)
     }
 
     /// As [`Formats::import`], with what the publisher says about the columns of a list.
@@ -89,7 +90,7 @@ impl Formats {
         about: About<'_>,
         columns: &[ColumnChoice],
         bytes_max: usize,
-    ) -> Result<Imported<'_>, IntakeError> {
+    ) -> Result<WithLayout<'_>, IntakeError> {
         let title = about.title.or(about.file_name).unwrap_or("Untitled");
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
             return Err(IntakeError::new(format!("a title has 1 to {TITLE_CHARS_MAX} characters"), "change `--title`"));
@@ -119,7 +120,7 @@ impl Formats {
                 match self.recognise(&text).filter(|_| !is_markdown(&text)) {
                     // It is wrapped already.
                     Some(format) if format.media_type() == FileKind::File.media_type() => {
-                        return Ok(Imported::of(format, text));
+                        return Ok((Imported::of(format, text), None));
                     }
                     Some(format) => (format, text),
                     None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
@@ -145,7 +146,7 @@ impl Formats {
                 let cause = format!("a document of the format `{}` has its own title", format.name());
                 Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"))
             }
-            (document, _) => Ok(Imported { list_text, ..Imported::of(format, document) }),
+            (document, _) => Ok((Imported { list_text, ..Imported::of(format, document) }, None)),
         }
     }
 
@@ -198,7 +199,7 @@ impl Formats {
 }
 
 /// Text is a list if at least half of its lines are indicators, or if it is evidently a report that has some.
-fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Result<Imported<'static>, IntakeError> {
+fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Result<WithLayout<'static>, IntakeError> {
     refuse_known_binaries(text)?;
     if text.contains(&0) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
@@ -212,21 +213,14 @@ fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Resu
     of_list(list, NO_LIST)
 }
 
-fn of_list(list: List, if_empty: &str) -> Result<Imported<'static>, IntakeError> {
+fn of_list(list: List, if_empty: &str) -> Result<WithLayout<'static>, IntakeError> {
     if list.understood == 0 {
         let hint =
             "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
         return Err(IntakeError::new(if_empty, hint));
     }
     let List { event, notes, layout, text, .. } = list;
-    Ok(Imported {
-        format: &MispFormat,
-        name: LIST,
-        document: event,
-        notes,
-        list_text: Some(text),
-        layout: Some(layout),
-    })
+    Ok((Imported { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) }, Some(layout)))
 }
 
 /// Whether a text begins with a heading of Markdown or AsciiDoc and has a block of code.

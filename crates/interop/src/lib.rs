@@ -41,7 +41,7 @@ pub mod stix;
 
 pub use correction::{CorrectError, Corrected, Correction};
 pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, short_name};
-pub use import::{About, Imported};
+pub use import::{About, Imported, WithLayout};
 pub use list::{ColumnChoice, ColumnUse, Layout, LineOutcome, LineRun};
 pub use misp::warninglist;
 pub use registry::{Formats, check, rebuild};

@@ -45,7 +45,7 @@ pub use input::{
     Principal, Question, Situation, Surface,
 };
 pub use obligation::Obligation;
-pub use overrides::Overrides;
+pub use overrides::{Interventions, Overrides};
 pub use plan::{Addressing, Carriage, Recipient, ReleasePlan, plan_release, plan_release_in};
 pub use release::ReleaseAudit;
 pub use replay::{BundleSet, Replayed, replay};

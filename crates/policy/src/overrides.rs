@@ -22,28 +22,71 @@ pub struct Overrides {
     /// Unix user who published, if the kernel tells.
     #[n(3)]
     pub user: Option<u32>,
-    /// The number of signs of restriction that a reviewer answered, with `label` or as a false alarm.
-    #[n(4)]
-    pub answered_signs: Option<u64>,
 }
 
 impl Overrides {
+    /// What an encoded release record says was overridden.
+    pub fn of_record(record: &[u8]) -> Option<Self> {
+        Some(Interventions::of_record(record)?.overrides()).filter(|overrides| *overrides != Self::default())
+    }
+}
+
+impl fmt::Display for Overrides {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Interventions::from(*self).fmt(f)
+    }
+}
+
+/// All that a release record says people did: the [`Overrides`], and a reviewer's answers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Interventions {
+    #[n(0)]
+    label: Option<Tlp>,
+    #[n(1)]
+    distribution: Option<(u8, u8)>,
+    #[n(2)]
+    stated_version: Option<ObjectVersion>,
+    #[n(3)]
+    user: Option<u32>,
+    #[n(4)]
+    answered_signs: Option<u64>,
+}
+
+impl Interventions {
     /// Their key in a release record.
     pub(crate) const KEY: u32 = 1000;
 
-    /// What an encoded release record says was overridden.
+    /// `answered_signs` counts the signs of restriction that a reviewer answered. `None` if there is nothing to record.
+    pub fn new(overrides: Option<Overrides>, answered_signs: Option<u64>) -> Option<Self> {
+        let is_empty = overrides.is_none() && answered_signs.is_none();
+        (!is_empty).then(|| Self { answered_signs, ..overrides.unwrap_or_default().into() })
+    }
+
+    /// What an encoded release record says.
     pub fn of_record(record: &[u8]) -> Option<Self> {
         #[derive(Decode)]
         #[cbor(map)]
         struct Extensions {
             #[n(1000)]
-            overrides: Option<Overrides>,
+            interventions: Option<Interventions>,
         }
-        minicbor::decode::<Extensions>(record).ok()?.overrides
+        minicbor::decode::<Extensions>(record).ok()?.interventions
+    }
+
+    fn overrides(self) -> Overrides {
+        let Self { label, distribution, stated_version, user, .. } = self;
+        Overrides { label, distribution, stated_version, user }
     }
 }
 
-impl fmt::Display for Overrides {
+impl From<Overrides> for Interventions {
+    fn from(Overrides { label, distribution, stated_version, user }: Overrides) -> Self {
+        Self { label, distribution, stated_version, user, answered_signs: None }
+    }
+}
+
+impl fmt::Display for Interventions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let label = self.label.map(|label| format!("labelled it {label}"));
         let distribution =

@@ -12,7 +12,7 @@ use crate::decision::Outcome;
 use crate::engine::ENGINE_VERSION;
 use crate::input::{CarrierScope, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts, Situation};
 use crate::obligation::Obligation;
-use crate::overrides::Overrides;
+use crate::overrides::{Interventions, Overrides};
 use crate::plan::approval::Approval;
 
 /// The whole decision table of one publish call.
@@ -117,11 +117,19 @@ impl ReleaseAudit {
     /// # Errors
     /// As [`ReleaseAudit::to_bytes`].
     pub fn to_bytes_with(&self, overrides: Option<Overrides>) -> Result<Vec<u8>, ReleaseError> {
+        self.to_record(overrides.map(Interventions::from))
+    }
+
+    /// As [`ReleaseAudit::to_bytes_with`], with a reviewer's answers too.
+    ///
+    /// # Errors
+    /// As [`ReleaseAudit::to_bytes`].
+    pub fn to_record(&self, interventions: Option<Interventions>) -> Result<Vec<u8>, ReleaseError> {
         let mut bytes = codec::encode(self);
-        if let (Some(overrides), Some(head)) = (overrides, bytes.first_mut()) {
+        if let (Some(interventions), Some(head)) = (interventions, bytes.first_mut()) {
             // The map has fewer than 24 entries, so its first byte holds their number; the extension's key sorts last.
             *head += 1;
-            bytes.extend([codec::encode(&Overrides::KEY), codec::encode(&overrides)].concat());
+            bytes.extend([codec::encode(&Interventions::KEY), codec::encode(&interventions)].concat());
         }
         if bytes.len() > RELEASE_AUDIT_BYTES_MAX {
             return Err(ReleaseError::TooLarge { len: bytes.len() });

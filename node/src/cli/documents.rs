@@ -8,7 +8,7 @@ use cresset_hub::publish::file::import_with_columns;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
-use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout, intake, misp};
+use cresset_interop::{About, ColumnChoice, Formats, Layout, WithLayout, intake, misp};
 
 use super::{CommandError, files, folder};
 
@@ -87,7 +87,7 @@ impl Documents {
         for path in files {
             let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
             let checked = all.import(file, &path).and_then(|imported| {
-                *if imported.name == "misp" { &mut has_misp } else { &mut has_other } = true;
+                *if imported.0.name == "misp" { &mut has_misp } else { &mut has_other } = true;
                 checked(&path, imported)
             });
             match checked {
@@ -112,13 +112,13 @@ impl Documents {
         Ok(all)
     }
 
-    fn import(&self, file: Vec<u8>, path: &Path) -> Result<Imported<'_>, IntakeError> {
+    fn import(&self, file: Vec<u8>, path: &Path) -> Result<WithLayout<'_>, IntakeError> {
         let columns = self.options.columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
-        let mut imported = import_with_columns(&self.formats, file, about(&self.options, path), &columns)?;
+        let (mut imported, layout) = import_with_columns(&self.formats, file, about(&self.options, path), &columns)?;
         if self.options.not_inspected {
             imported.document = accept_uninspected(&imported.document)?;
         }
-        Ok(imported)
+        Ok((imported, layout))
     }
 
     /// All files as the one request that a plan covers.
@@ -174,7 +174,7 @@ impl Documents {
                 Some(text) => body.extend(text),
                 None => {
                     let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
-                    body.extend(imported.map_err(|error| refused(path, &error))?.document);
+                    body.extend(imported.map_err(|error| refused(path, &error))?.0.document);
                 }
             }
         }
@@ -201,7 +201,7 @@ fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
 }
 
 /// Passes a document through its format's intake, as the hub will.
-fn checked(path: &Path, imported: Imported<'_>) -> Result<Document, IntakeError> {
+fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, IntakeError> {
     let (media_type, format) = (imported.stated_media_type(), imported.format);
     let objects = match media_type {
         None => misp::intake::check(&imported.document)?,
@@ -216,7 +216,7 @@ fn checked(path: &Path, imported: Imported<'_>) -> Result<Document, IntakeError>
         media_type,
         objects,
         notes: imported.notes,
-        layout: imported.layout,
+        layout,
         takes_sequence: format.takes_sequence(),
         bytes: imported.document.len(),
         text: Some(imported.document),

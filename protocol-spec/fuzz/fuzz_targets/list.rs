@@ -10,8 +10,8 @@ fuzz_target!(|data: &[u8]| {
     let choice = std::str::from_utf8(first).ok().and_then(|text| text.parse::<ColumnChoice>().ok());
     let file = if choice.is_some() { &data[first.len()..] } else { data };
     let (formats, about) = (Formats::default(), About { format: Some("list"), ..About::default() });
-    if let Ok(list) = formats.import_with_columns(file.to_vec(), about, choice.as_slice(), 1 << 24) {
-        let layout = list.layout.expect("a list has a layout");
+    if let Ok((list, layout)) = formats.import_with_columns(file.to_vec(), about, choice.as_slice(), 1 << 24) {
+        let layout = layout.expect("a list has a layout");
         assert!(!layout.line_rows().is_empty() && layout.column_rows().len() == layout.columns.len());
         assert!(layout.lines.iter().all(|run| run.first <= run.last));
         let event = list.format.normalise(list.document, &Context { secret: &[0; 32], groups: &[] });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::IntakeError;
-use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout};
+use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout, WithLayout};
 use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
@@ -18,7 +18,7 @@ use crate::error::ServiceError;
 
 /// [`Formats::import`], which also refuses a list with a classification mark in a line that does not become part of its event.
 pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
-    import_with_columns(formats, file, about, &[])
+    import_with_columns(formats, file, about, &[]).map(|(imported, _)| imported)
 }
 
 /// As [`import`], with what the publisher says about the columns of a list.
@@ -27,8 +27,8 @@ pub fn import_with_columns<'f>(
     file: Vec<u8>,
     about: About<'_>,
     columns: &[ColumnChoice],
-) -> Result<Imported<'f>, IntakeError> {
-    let mut imported = formats.import_with_columns(file, about, columns, DOCUMENT_BYTES_MAX)?;
+) -> Result<WithLayout<'f>, IntakeError> {
+    let (mut imported, layout) = formats.import_with_columns(file, about, columns, DOCUMENT_BYTES_MAX)?;
     if let Some(text) = imported.list_text.take() {
         let field =
             Attribute { path: vec![PathStep::Key("text".into())], value: serde_json::Value::from(text).to_string() };
@@ -37,7 +37,7 @@ pub fn import_with_columns<'f>(
         refuse_classified(&vec![unit].into())
             .map_err(|error| IntakeError::new(error.to_string(), "use a network that is approved for it"))?;
     }
-    Ok(imported)
+    Ok((imported, layout))
 }
 
 impl Publisher {
@@ -105,8 +105,9 @@ impl Publisher {
             let columns = columns.iter().flat_map(|all| all.split([';', '\n'])).filter(|one| !one.trim().is_empty());
             let columns: Vec<ColumnChoice> =
                 columns.map(str::parse).collect::<Result<_, _>>().map_err(PublishError::Intake)?;
-            let imported = import_with_columns(&formats, file, about, &columns).map_err(PublishError::Intake)?;
-            Ok::<_, ServiceError>((imported.stated_media_type(), imported.document, imported.notes, imported.layout))
+            let (imported, layout) =
+                import_with_columns(&formats, file, about, &columns).map_err(PublishError::Intake)?;
+            Ok::<_, ServiceError>((imported.stated_media_type(), imported.document, imported.notes, layout))
         });
         let (media_type, document, notes, layout) =
             imported.await.map_err(|_| ServiceError::internal("publishing stopped"))??;

@@ -223,7 +223,7 @@ fn direct_view(
 
 fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -> Result<NewLeaf, PublishError> {
     let plan = &planned.plan;
-    let audit = plan.audit.to_bytes_with(planned.overrides)?;
+    let audit = plan.audit.to_record(planned.interventions())?;
     let share = ReleaseShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

@@ -35,7 +35,7 @@ use std::sync::Arc;
 use cresset_interop::{Format, ParseError, Parsed, Warning};
 use cresset_policy::detectors::Detectors;
 use cresset_policy::plan::Origin;
-use cresset_policy::{Engine, Lane, Overrides, Recipient, ReleasePlan, plan_release_in};
+use cresset_policy::{Engine, Interventions, Lane, Overrides, Recipient, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
@@ -161,6 +161,17 @@ pub struct Planned {
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
     pub earlier: Vec<Holders>,
+}
+
+impl Planned {
+    /// What people did to the object, for its release record.
+    fn interventions(&self) -> Option<Interventions> {
+        let answered_signs = self.parsed.warnings.iter().find_map(|warning| match warning {
+            Warning::AnsweredSigns(signs) => Some(*signs as u64),
+            _ => None,
+        });
+        Interventions::new(self.overrides, answered_signs)
+    }
 }
 
 /// Hubs whose newest version of an object is an earlier one.
@@ -329,12 +340,7 @@ fn plan_under(
         let plan = plan_release_in(schema, engine, &parsed.object, &recipients, &order.addressing, &origin)?;
         let amended = order.amendments.get(&(plan.object, plan.version));
         parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
-        let mut overrides = amended.and_then(|amended| amended.overrides);
-        for warning in &parsed.warnings {
-            if let Warning::AnsweredSigns(signs) = warning {
-                overrides.get_or_insert_default().answered_signs = Some(*signs as u64);
-            }
-        }
+        let overrides = amended.and_then(|amended| amended.overrides);
         Ok(Planned {
             roster: snapshot.roster.digest(),
             parsed,

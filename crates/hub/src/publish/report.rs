@@ -81,7 +81,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
             .collect(),
         quality: planned.quality.clone(),
         warnings: planned.parsed.warnings.iter().map(ToString::to_string).collect(),
-        overridden: planned.overrides.map(|overrides| overrides.to_string()),
+        overridden: planned.interventions().map(|interventions| interventions.to_string()),
         not_released,
         earlier: earlier.collect(),
     }

@@ -99,7 +99,7 @@ fn with_overrides(
     if label.is_some() || distribution.is_some() || request.false_alarm {
         let stated_version = Some(before.stated_version.unwrap_or(case.version)).filter(|stated| *stated != version);
         let user = if options == Options::default() && !request.false_alarm { before.user } else { Some(user) };
-        amended.overrides = Some(Overrides { label, distribution, stated_version, user, answered_signs: None });
+        amended.overrides = Some(Overrides { label, distribution, stated_version, user });
     }
     Ok(order)
 }

@@ -22,7 +22,7 @@ struct Listed {
 fn import(file: &[u8], columns: &[&str]) -> Result<Listed, IntakeError> {
     let columns = columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
     let formats = Formats::default();
-    let imported = formats.import_with_columns(file.to_vec(), About::default(), &columns, 1 << 20)?;
+    let (imported, layout) = formats.import_with_columns(file.to_vec(), About::default(), &columns, 1 << 20)?;
     let event = &serde_json::from_slice::<Value>(&imported.document).unwrap()["Event"];
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let tags =
@@ -40,7 +40,7 @@ fn import(file: &[u8], columns: &[&str]) -> Result<Listed, IntakeError> {
             .collect::<Vec<_>>()
             .join(" ")
     });
-    let (notes, layout) = (imported.notes, imported.layout.unwrap());
+    let (notes, layout) = (imported.notes, layout.unwrap());
     Ok(Listed { tags: tags(event).join(" "), attributes: attributes.collect(), notes, layout })
 }
 
