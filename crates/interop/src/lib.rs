@@ -38,6 +38,7 @@ pub mod sightings;
 pub mod signs;
 pub mod spreadsheet;
 pub mod stix;
+mod warning;
 
 pub use correction::{CorrectError, Corrected, Correction};
 pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, short_name};

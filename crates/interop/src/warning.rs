@@ -1,0 +1,278 @@
+//! What a publisher should look at in a parsed document.
+
+use cresset_protocol::object::marking::Tlp;
+use thiserror::Error;
+
+use crate::extract::Unread;
+use crate::signs::Fingerprint;
+
+/// Something that was read in the safest way, and that a person should put right.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum Warning {
+    /// Two labels of one scheme on one element.
+    #[error("several {scheme} labels on one {place}: the strictest counts")]
+    SeveralLabels {
+        /// `TLP` or `PAP`.
+        scheme: &'static str,
+        /// What carries them.
+        place: String,
+    },
+    /// A label that cannot be trusted; the unit is held for review.
+    #[error("label `{label}` of {place} is not written as its standard demands: held for review as TLP:RED")]
+    HeldLabel {
+        /// The label, control characters escaped.
+        label: String,
+        /// What carries it.
+        place: String,
+    },
+    /// A PAP label that does not exist.
+    #[error("label `{label}` on this {place} is no PAP label: read as PAP:RED")]
+    UnknownPap {
+        /// The label, control characters escaped.
+        label: String,
+        /// What carries it.
+        place: String,
+    },
+    /// A sharing group that only its own server can name.
+    #[error("sharing group of this {place} has no UUID: limited to the own organisation")]
+    SharingGroupWithoutUuid {
+        /// What is limited.
+        place: String,
+    },
+    /// A distribution level that does not exist.
+    #[error("unknown distribution of this {place}: limited to the own organisation")]
+    UnknownDistribution {
+        /// What is limited.
+        place: String,
+    },
+    /// A distribution that allows less than the label.
+    #[error("distribution of this {place} allows less than its {label}: read as {floor}")]
+    NarrowedByDistribution {
+        /// What is limited.
+        place: String,
+        /// Its label.
+        label: Tlp,
+        /// What the distribution leaves of it.
+        floor: Tlp,
+    },
+    /// A distribution that limits an element without any label.
+    #[error("this {place} has no TLP label and is for its own community alone: read as TLP:AMBER+STRICT")]
+    DistributionAlone {
+        /// What is limited.
+        place: String,
+    },
+    /// A sharing group beside a distribution that does not use it.
+    #[error(
+        "this {place} names a sharing group that its distribution does not use: limited to that group all the same"
+    )]
+    UnusedSharingGroup {
+        /// What is limited.
+        place: String,
+    },
+    /// A marking definition that the document refers to and does not hold.
+    #[error("marking definition `{id}` is not in the document: what refers to it is held for review as TLP:RED")]
+    MissingDefinition {
+        /// Its id, control characters escaped.
+        id: String,
+    },
+    /// A marking definition of a kind that nobody here can read.
+    #[error("marking definition `{id}` is of an unknown kind: what refers to it is held for review as TLP:RED")]
+    UnknownDefinition {
+        /// Its id, control characters escaped.
+        id: String,
+    },
+    /// Objects outside the document restrict it. They are not named, because the publisher may not see them.
+    #[error("some of it is restricted by STIX objects that this hub has stored")]
+    RestrictedByStored,
+    /// A granular marking of something that is not there.
+    #[error("a granular marking of {place} points at nothing (`{selector}`): it counts for the whole object")]
+    SelectorWithoutTarget {
+        /// The selector, control characters escaped.
+        selector: String,
+        /// The object.
+        place: String,
+    },
+    /// Labels that are not shaped as the format demands.
+    #[error("`{field}` of {place} is not what the format demands: held for review as TLP:RED")]
+    MalformedLabels {
+        /// The field.
+        field: &'static str,
+        /// What carries it.
+        place: String,
+    },
+    /// Something in the place of an element that is none.
+    #[error("this {place} is not shaped as the format demands: held for review as TLP:RED")]
+    NoElement {
+        /// What should stand there.
+        place: String,
+    },
+    /// A colour of TLP inside a tag that is not a TLP label.
+    #[error("tag `{label}` of this {place} names a TLP colour: read as at least {floor}")]
+    ColourInTag {
+        /// The tag, control characters escaped.
+        label: String,
+        /// What carries it.
+        place: String,
+        /// The colour.
+        floor: Tlp,
+    },
+    /// A field that the format does not have, or not in this shape.
+    #[error("`{field}` in the {place} is not a field of a MISP event: it stays at this hub")]
+    UnknownField {
+        /// Its key, control characters escaped.
+        field: String,
+        /// What has it.
+        place: &'static str,
+    },
+    /// More unknown fields than are listed.
+    #[error("further unknown fields stay at this hub")]
+    MoreUnknownFields,
+    /// Elements that were merged in from other events.
+    #[error(
+        "elements of other events stay at this hub, because their marking is unknown; export each event by itself, not as an extended view"
+    )]
+    OfOtherEvent,
+    /// Attributes outside their object, or proposals outside their attribute.
+    #[error(
+        "attributes listed outside their object (`object_id`) and proposals outside their attribute (`old_id`) stay at this hub, because their marking is unknown; export the event without flattening"
+    )]
+    Detached,
+    /// A sign of restriction outside the format's label fields.
+    #[error(
+        "{place} {sign}: {} is {}",
+        if *is_whole { "the whole object" } else { "its element" },
+        if *is_held { "held for review" } else { "restricted accordingly" }
+    )]
+    Sign {
+        /// Its field and unit.
+        place: String,
+        /// What it says, without its text.
+        sign: String,
+        /// Whether it governs the whole object.
+        is_whole: bool,
+        /// Whether a person has to decide.
+        is_held: bool,
+    },
+    /// The signs that wait for an answer.
+    #[error("`cresset review answer` with `--label` or `--false-alarm` settles {} sign(s) of restriction", .0.len())]
+    OpenSigns(Vec<Fingerprint>),
+    /// The number of signs that a reviewer has answered.
+    #[error("a reviewer has answered {0} sign(s) of restriction")]
+    AnsweredSigns(usize),
+    /// A field that left its unit.
+    #[error("`{field}` {}", if *is_victim { "names a victim: it stays national" } else { "is not a field of this format: it stays at this hub" })]
+    FieldStaysHome {
+        /// Its key, control characters escaped.
+        field: String,
+        /// Whether the key names a victim; otherwise the format does not know it.
+        is_victim: bool,
+    },
+    /// A unit that repeats a value of a more restricted one.
+    #[error(
+        "unit #{unit} ({type_name}) repeats a value of unit #{source_unit} ({restriction}) and is restricted with it"
+    )]
+    Repeats {
+        /// Its position.
+        unit: u32,
+        /// Its type.
+        type_name: String,
+        /// The position of the unit that has the value.
+        source_unit: u32,
+        /// How that one is restricted.
+        restriction: String,
+    },
+    /// More such units than are listed.
+    #[error("{0} further units repeat a restricted value and are restricted with it")]
+    MoreRepeats(usize),
+    /// The publisher's label was not applied, because the event has one.
+    #[error("the event says {stated}, so it was not labelled {asked}; change its label at the source")]
+    LabelNotApplied {
+        /// The publisher's.
+        asked: Tlp,
+        /// The event's.
+        stated: Tlp,
+    },
+    /// An invalid event in a file of several.
+    #[error("the event in line {line} is not published: {cause}")]
+    InvalidEvent {
+        /// Where it begins.
+        line: usize,
+        /// What is wrong, control characters escaped.
+        cause: String,
+    },
+    /// An invalid STIX object beside valid ones.
+    #[error("not published: {0}")]
+    InvalidObject(String),
+    /// More such objects than are listed.
+    #[error("{0} further invalid objects are not published")]
+    MoreInvalidObjects(usize),
+    /// A list of the organisations or users who may see an object on the platform that it comes from.
+    #[error("`{field}` limits {place} to some organisations or users: it stays with the own organisation")]
+    LimitedAtSource {
+        /// The property, control characters escaped.
+        field: String,
+        /// The object.
+        place: String,
+    },
+    /// An object without a label of its own that only restricted objects name.
+    #[error(
+        "{place} has no TLP of its own, and a {floor} object contains it or alone names it: restricted with that object"
+    )]
+    NamedByRestricted {
+        /// The object.
+        place: String,
+        /// The TLP of those that name it.
+        floor: Tlp,
+    },
+    /// A YARA rule that a plain scanner cannot compile.
+    #[error("rule `{rule}` needs the external variable `{name}`: rule sets have it only with `externals=true`")]
+    ExternalVariable {
+        /// The rule.
+        rule: String,
+        /// A name that is neither a module nor an earlier rule of the file.
+        name: String,
+    },
+    /// A rule that its tools would not load, in a file that has valid ones.
+    #[error("rule `{rule}` stays at this hub: {fault}; {}", fault.hint)]
+    InvalidRule {
+        /// Its name or title, control characters escaped.
+        rule: String,
+        /// What is wrong, and where.
+        fault: IntakeError,
+    },
+    /// More such rules than are listed.
+    #[error("{0} further invalid rules stay at this hub")]
+    MoreInvalidRules(usize),
+    /// A Sigma filter that would change what the rules of others detect.
+    #[error("filter `{rule}` applies to rules of other files: it is shared, but left out of rule sets")]
+    FilterOfOtherFiles {
+        /// Its title, control characters escaped.
+        rule: String,
+    },
+    /// A Sigma rule that only older tools can convert.
+    #[error(
+        "rule `{rule}` needs `|` in a condition, which pySigma cannot convert: it is shared, but left out of rule sets; write it as a correlation rule"
+    )]
+    SigmaAggregation {
+        /// Its title, control characters escaped.
+        rule: String,
+    },
+    /// A sign that only the structure of a signed file shows.
+    #[error("a column or property of the file may restrict it or name victims: held for review")]
+    UnclearSignInFile,
+    /// A signed file that could not be read for labels.
+    #[error("the file was not inspected for labels, because {reason}: {}", match is_accepted {
+        true => "it is shared as its publisher labelled it",
+        false => "it is held until you have read it yourself and pass `--not-inspected`",
+    })]
+    NotInspected {
+        /// Why not.
+        reason: Unread,
+        /// Whether the publisher has accepted that.
+        is_accepted: bool,
+    },
+    /// No usable version.
+    #[error("event has no usable `timestamp`: version 0")]
+    NoVersion,
+}
