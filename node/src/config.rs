@@ -421,7 +421,7 @@ mod tests {
         std::fs::write(&path, &text).unwrap();
         let config = Config::load(&path).unwrap();
         let (server, feed) = (&config.misp[0], &config.feed[0]);
-        assert_eq!((server.every, server.networks.len(), server.pull, feed.every), (300, 1, true, 3_600));
+        assert_eq!((server.every, server.networks.0.len(), server.pull, feed.every), (300, 1, true, 3_600));
         assert_eq!((config.taxii[0].every, config.taxii[0].label.map(|tlp| tlp.label())), (900, Some("TLP:GREEN")));
         std::fs::write(&path, text.replace("open-feed", "national")).unwrap();
         assert!(matches!(Config::load(&path), Err(ConfigError::SameName { name, .. }) if name == "national"));

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use ipnet::IpNet;
+use cresset_gateway::outbound_section;
 use jiff::civil::Date;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -24,39 +24,33 @@ pub struct ProviderConfig {
     pub contact: Option<Url>,
 }
 
-/// `[[csaf]]`: a provider whose advisories this hub publishes.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SourceConfig {
-    /// Its name in the log, under which its state is stored.
-    pub name: String,
-    /// The URL of its `provider-metadata.json`, or of a server that has it under `/.well-known/csaf/`.
-    #[serde(deserialize_with = "https_url")]
-    pub url: Url,
-    /// The only OpenPGP keys that may sign; by default all that its metadata lists.
-    #[serde(default)]
-    pub fingerprints: Vec<String>,
-    /// Also take advisories without a signature or hash. One that is there must still be right.
-    #[serde(default)]
-    pub allow_unsigned: bool,
-    /// Skip advisories that were last changed before this day.
-    #[serde(default, deserialize_with = "some_date")]
-    pub since: Option<Date>,
-    /// File with the value of the `Authorization` header.
-    #[serde(default)]
-    pub key_file: Option<PathBuf>,
-    /// Its certificate or authority in PEM; the system's authorities if absent.
-    #[serde(default)]
-    pub ca: Option<PathBuf>,
-    /// Non-public networks that it may be in.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
-    pub networks: Vec<IpNet>,
-    /// HTTP proxy to use.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Seconds between runs; 0 for never.
-    #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
-    pub every: u64,
+outbound_section! {
+    /// `[[csaf]]`: a provider whose advisories this hub publishes.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct SourceConfig {
+        /// Its name in the log, under which its state is stored.
+        pub name: String,
+        /// The URL of its `provider-metadata.json`, or of a server that has it under `/.well-known/csaf/`.
+        #[serde(deserialize_with = "https_url")]
+        pub url: Url,
+        /// The only OpenPGP keys that may sign; by default all that its metadata lists.
+        #[serde(default)]
+        pub fingerprints: Vec<String>,
+        /// Also take advisories without a signature or hash. One that is there must still be right.
+        #[serde(default)]
+        pub allow_unsigned: bool,
+        /// Skip advisories that were last changed before this day.
+        #[serde(default, deserialize_with = "some_date")]
+        pub since: Option<Date>,
+        /// File with the value of the `Authorization` header.
+        #[serde(default)]
+        pub key_file: Option<PathBuf>,
+        /// Seconds between runs; 0 for never.
+        #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
+        pub every: u64,
+    }
+    paths: key_file
 }
 
 const fn hourly() -> u64 {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use cresset_gateway::outbound::{Egress, IpNet};
+use cresset_gateway::outbound_section;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
@@ -15,39 +15,35 @@ const EVERY_S: u64 = 30;
 /// Self-hosted servers accept this region unless they are configured otherwise.
 const REGION: &str = "us-east-1";
 
-/// A place that the hub keeps up to date.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct LakeConfig {
-    /// Its name in status and metrics.
-    pub name: String,
-    /// What it holds.
-    #[serde(default)]
-    pub content: Content,
-    /// Name or id of the account whose view the tables hold.
-    pub account: Option<String>,
-    /// A directory, in place of `url`.
-    pub directory: Option<PathBuf>,
-    /// The URL of an S3 bucket.
-    pub url: Option<String>,
-    /// A folder in the bucket.
-    pub prefix: Option<String>,
-    /// The bucket's region.
-    pub region: Option<String>,
-    /// The id of the S3 access key.
-    pub access_key: Option<String>,
-    /// File with the secret of that key.
-    pub key_file: Option<PathBuf>,
-    /// The server's certificate or authority in PEM; the system's authorities if absent.
-    pub ca: Option<PathBuf>,
-    /// Non-public networks that the server may be in.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
-    pub networks: Vec<IpNet>,
-    /// HTTP proxy to use.
-    pub proxy: Option<String>,
-    /// Seconds between updates.
-    #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
-    pub every: u64,
+outbound_section! {
+    /// A place that the hub keeps up to date.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct LakeConfig {
+        /// Its name in status and metrics.
+        pub name: String,
+        /// What it holds.
+        #[serde(default)]
+        pub content: Content,
+        /// Name or id of the account whose view the tables hold.
+        pub account: Option<String>,
+        /// A directory, in place of `url`.
+        pub directory: Option<PathBuf>,
+        /// The URL of an S3 bucket.
+        pub url: Option<String>,
+        /// A folder in the bucket.
+        pub prefix: Option<String>,
+        /// The bucket's region.
+        pub region: Option<String>,
+        /// The id of the S3 access key.
+        pub access_key: Option<String>,
+        /// File with the secret of that key.
+        pub key_file: Option<PathBuf>,
+        /// Seconds between updates.
+        #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
+        pub every: u64,
+    }
+    paths: directory, key_file
 }
 
 /// What a lake holds.
@@ -98,7 +94,8 @@ impl LakeConfig {
         let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         let is_folder = |name: &str| is_plain(name) && !["", ".", ".."].contains(&name);
         let s3_keys = [&self.url, &self.prefix, &self.region, &self.access_key, &self.proxy];
-        let has_s3_keys = s3_keys.iter().any(|key| key.is_some()) || self.key_file.is_some() || self.ca.is_some();
+        let s3_files = [&self.key_file, &self.ca, &self.certificate, &self.key];
+        let has_s3_keys = s3_keys.iter().any(|key| key.is_some()) || s3_files.iter().any(|file| file.is_some());
         let problems = [
             (self.name.is_empty() || !is_plain(&self.name), "`name` takes letters, digits, `.`, `_` and `-`"),
             (others.iter().any(|other| other.name == self.name), "another [[lake]] has this name"),
@@ -127,7 +124,7 @@ impl LakeConfig {
         match (&self.directory, &self.url, &self.access_key, &self.key_file) {
             (Some(directory), ..) => Ok(Target::Directory(Directory::new(directory))),
             (None, Some(url), Some(access_key), Some(key_file)) => {
-                let egress = Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref());
+                let egress = self.egress();
                 let region = self.region.as_deref().unwrap_or(REGION);
                 let bucket = Bucket::new(url, self.prefix(), region, (access_key, key_file), &egress, stop)?;
                 Ok(Target::Bucket(Box::new(bucket)))

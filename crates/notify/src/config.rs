@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use cresset_alerts::{Alert, SECTORS, Severity};
-use cresset_gateway::outbound::{Egress, IpNet};
+use cresset_gateway::outbound_section;
 use cresset_protocol::object::marking::Tlp;
 use lettre::message::Mailbox;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -17,45 +17,41 @@ const NAME_BYTES_MAX: usize = 64;
 const RECIPIENTS_MAX: usize = 100;
 const WATCHED_VALUES_MAX: usize = 5_000;
 
-/// One channel: a webhook if it has `url`, mail if it has `smtp`.
-#[derive(Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ChannelConfig {
-    /// Its name in commands, and under which its state is stored.
-    pub name: String,
-    /// What it reports.
-    #[serde(default = "default_topics")]
-    pub(crate) subscribe: BTreeSet<Topic>,
-    /// The strictest content that it carries.
-    #[serde(default = "default_ceiling", deserialize_with = "tlp")]
-    pub(crate) ceiling: Tlp,
-    /// The lowest severity of alerts.
-    pub(crate) severity: Option<Severity>,
-    /// Alerts that name sectors must name one of these, unless it is empty.
-    #[serde(default)]
-    pub(crate) sectors: Vec<String>,
-    /// Values to look for in arriving objects.
-    #[serde(default)]
-    pub(crate) watch: Vec<String>,
-    /// The webhook. Its path is often a secret, and is never shown.
-    pub(crate) url: Option<String>,
-    /// Host and port of the mail server.
-    pub(crate) smtp: Option<String>,
-    pub(crate) tls: Option<Security>,
-    pub(crate) from: Option<String>,
-    #[serde(default)]
-    pub(crate) to: Vec<String>,
-    /// The user at the mail server.
-    pub(crate) user: Option<String>,
-    /// File with the user's password, or with the webhook's signing key.
-    pub key_file: Option<PathBuf>,
-    /// The server's authority in PEM; the system's authorities if absent.
-    pub ca: Option<PathBuf>,
-    /// Non-public networks that the server may be in.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
-    networks: Vec<IpNet>,
-    /// HTTP proxy for a webhook.
-    proxy: Option<String>,
+outbound_section! {
+    /// One channel: a webhook if it has `url`, mail if it has `smtp`.
+    #[derive(Clone, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct ChannelConfig {
+        /// Its name in commands, and under which its state is stored.
+        pub name: String,
+        /// What it reports.
+        #[serde(default = "default_topics")]
+        pub(crate) subscribe: BTreeSet<Topic>,
+        /// The strictest content that it carries.
+        #[serde(default = "default_ceiling", deserialize_with = "tlp")]
+        pub(crate) ceiling: Tlp,
+        /// The lowest severity of alerts.
+        pub(crate) severity: Option<Severity>,
+        /// Alerts that name sectors must name one of these, unless it is empty.
+        #[serde(default)]
+        pub(crate) sectors: Vec<String>,
+        /// Values to look for in arriving objects.
+        #[serde(default)]
+        pub(crate) watch: Vec<String>,
+        /// The webhook. Its path is often a secret, and is never shown.
+        pub(crate) url: Option<String>,
+        /// Host and port of the mail server.
+        pub(crate) smtp: Option<String>,
+        pub(crate) tls: Option<Security>,
+        pub(crate) from: Option<String>,
+        #[serde(default)]
+        pub(crate) to: Vec<String>,
+        /// The user at the mail server.
+        pub(crate) user: Option<String>,
+        /// File with the user's password, or with the webhook's signing key.
+        pub key_file: Option<PathBuf>,
+    }
+    paths: key_file
 }
 
 /// What a channel can subscribe to.
@@ -141,10 +137,6 @@ impl ChannelConfig {
         let shares_sector = alert.sectors.iter().any(|sector| self.sectors.contains(sector));
         self.severity.is_none_or(|lowest| alert.severity >= lowest)
             && (shares_sector || self.sectors.is_empty() || alert.sectors.is_empty())
-    }
-
-    pub(crate) fn egress(&self) -> Egress {
-        Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref())
     }
 
     pub(crate) fn destination(&self) -> Result<Destination, ConfigError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use cresset_gateway::outbound::{Egress, IpNet};
+use cresset_gateway::outbound_section;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Deserializer};
 
@@ -12,46 +12,34 @@ use crate::error::SiemError;
 const DEFAULT_INDEX: &str = "cresset-indicators";
 const NAME_BYTES_MAX: usize = 64;
 
-/// A search engine or syslog server that gets indicators.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SiemConfig {
-    /// Its name in the status, and under which its progress is stored.
-    pub name: String,
-    /// Name or id of the account whose indicators it gets.
-    pub account: String,
-    /// `https://` for OpenSearch or Elasticsearch, `tls://HOST:PORT` for syslog.
-    pub url: String,
-    /// The strictest label that is sent.
-    #[serde(default = "strictest_exported", deserialize_with = "label")]
-    pub(crate) tlp: Tlp,
-    /// The index of a search engine.
-    #[serde(default)]
-    pub(crate) index: Option<String>,
-    /// User name for HTTP Basic authentication.
-    #[serde(default)]
-    pub(crate) user: Option<String>,
-    /// File with that user's password; without a user, with an API key or the whole `Authorization` value.
-    #[serde(default)]
-    pub key_file: Option<PathBuf>,
-    /// How syslog messages are written.
-    #[serde(default)]
-    pub(crate) format: Option<MessageFormat>,
-    /// Client certificate for a syslog server, in PEM.
-    #[serde(default)]
-    pub certificate: Option<PathBuf>,
-    /// Its key, in PEM.
-    #[serde(default)]
-    pub key: Option<PathBuf>,
-    /// The server's certificate or authority in PEM; the system's authorities if absent.
-    #[serde(default)]
-    pub ca: Option<PathBuf>,
-    /// Non-public networks that it may be in.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
-    pub(crate) networks: Vec<IpNet>,
-    /// HTTP proxy to use for a search engine.
-    #[serde(default)]
-    pub(crate) proxy: Option<String>,
+outbound_section! {
+    /// A search engine or syslog server that gets indicators.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct SiemConfig {
+        /// Its name in the status, and under which its progress is stored.
+        pub name: String,
+        /// Name or id of the account whose indicators it gets.
+        pub account: String,
+        /// `https://` for OpenSearch or Elasticsearch, `tls://HOST:PORT` for syslog.
+        pub url: String,
+        /// The strictest label that is sent.
+        #[serde(default = "strictest_exported", deserialize_with = "label")]
+        pub(crate) tlp: Tlp,
+        /// The index of a search engine.
+        #[serde(default)]
+        pub(crate) index: Option<String>,
+        /// User name for HTTP Basic authentication.
+        #[serde(default)]
+        pub(crate) user: Option<String>,
+        /// File with that user's password; without a user, with an API key or the whole `Authorization` value.
+        #[serde(default)]
+        pub key_file: Option<PathBuf>,
+        /// How syslog messages are written.
+        #[serde(default)]
+        pub(crate) format: Option<MessageFormat>,
+    }
+    paths: key_file
 }
 
 /// The body of a syslog message.
@@ -66,10 +54,6 @@ pub(crate) enum MessageFormat {
 }
 
 impl SiemConfig {
-    pub(crate) fn egress(&self) -> Egress {
-        Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref())
-    }
-
     pub(crate) fn index(&self) -> &str {
         self.index.as_deref().unwrap_or(DEFAULT_INDEX)
     }

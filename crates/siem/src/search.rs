@@ -68,10 +68,8 @@ struct Outcome {
 impl SearchEngine {
     /// Validates the settings and reads the key. Nothing is sent yet.
     pub(crate) fn new(config: &SiemConfig) -> Result<Self, SiemError> {
-        if config.format.is_some() || config.certificate.is_some() || config.key.is_some() {
-            return Err(SiemError::Setting(
-                "`format`, `certificate` and `key` are for syslog, whose `url` begins with tls://",
-            ));
+        if config.format.is_some() {
+            return Err(SiemError::Setting("`format` is for syslog, whose `url` begins with tls://"));
         }
         let index = config.index();
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();

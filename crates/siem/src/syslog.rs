@@ -45,13 +45,7 @@ impl Syslog {
         let url = Url::parse(&config.url).ok().filter(is_bare);
         let address = url.as_ref().and_then(|url| Some((url.host_str()?, url.port().unwrap_or(DEFAULT_PORT))));
         let (host, port) = address.ok_or(SiemError::Setting("`url` must be like tls://syslog.example:6514"))?;
-        let endpoint = match (&config.certificate, &config.key) {
-            (None, None) => TlsEndpoint::new(host, port, &config.egress())?,
-            (Some(certificate), Some(key)) => {
-                TlsEndpoint::with_identity(host, port, &config.egress(), certificate, key)?
-            }
-            _ => return Err(SiemError::Setting("`certificate` and `key` need each other")),
-        };
+        let endpoint = TlsEndpoint::new(host, port, &config.egress())?;
         Ok(Self {
             endpoint,
             format: config.format.unwrap_or_default(),

@@ -63,22 +63,14 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     let databases = hub.storage.database.iter_mut().chain(&mut hub.storage.key_database);
     optional.extend(databases.flat_map(|database| [&mut database.password_file, &mut database.ca_file]));
     optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
-    optional.extend(config.feed.iter_mut().flat_map(|feed| [&mut feed.key_file, &mut feed.ca]));
-    optional.extend(config.notify.iter_mut().flat_map(|channel| [&mut channel.key_file, &mut channel.ca]));
-    optional.extend(config.timestamps.iter_mut().map(|authority| &mut authority.ca));
-    optional.extend(config.csaf.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
-    optional.extend(config.taxii.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
-    optional.extend(
-        config
-            .siem
-            .iter_mut()
-            .flat_map(|siem| [&mut siem.key_file, &mut siem.ca, &mut siem.certificate, &mut siem.key]),
-    );
-    optional.extend(config.lake.iter_mut().flat_map(|lake| [&mut lake.directory, &mut lake.key_file, &mut lake.ca]));
-    for server in &mut config.misp {
-        paths.push(&mut server.key_file);
-        optional.push(&mut server.ca);
-    }
+    paths.extend(config.misp.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.feed.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.taxii.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.csaf.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.siem.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.lake.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.notify.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));
     paths.extend(optional.into_iter().flatten());
     paths
 }

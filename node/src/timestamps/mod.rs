@@ -2,45 +2,37 @@
 //!
 //! Nothing waits for the authority. While it is away the hub retries, and the auditor later sees a gap.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use cresset_gateway::outbound::{Egress, OutboundError, Remote};
+use cresset_gateway::outbound::{OutboundError, Remote};
+use cresset_gateway::outbound_section;
 use cresset_hub::log::LocalLog;
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_provenance::export::UnfinishedBundle;
 use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::{DIRECTORY, RESPONSE_BYTES_MAX, TimestampError, Token};
-use ipnet::IpNet;
 use serde::Deserialize;
 use thiserror::Error;
 
 /// Pause after a failure, unless the interval is shorter.
 const RETRY_SECONDS: u64 = 60;
 
-/// `[timestamps]`
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TimestampConfig {
-    /// The authority's URL, HTTP or HTTPS.
-    url: String,
-    /// Seconds between time stamps.
-    #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
-    every: u64,
-    /// The authority of its HTTPS certificate; the system's if absent.
-    #[serde(default)]
-    pub(crate) ca: Option<PathBuf>,
-    /// Non-public networks that it may be in.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
-    networks: Vec<IpNet>,
-    /// HTTP proxy to use.
-    #[serde(default)]
-    proxy: Option<String>,
+outbound_section! {
+    /// `[timestamps]`
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub(crate) struct TimestampConfig {
+        /// The authority's URL, HTTP or HTTPS.
+        url: String,
+        /// Seconds between time stamps.
+        #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
+        every: u64,
+    }
 }
 
 const fn hourly() -> u64 {
@@ -50,7 +42,7 @@ const fn hourly() -> u64 {
 impl TimestampConfig {
     /// Validates the settings. Nothing is sent yet.
     pub(crate) fn authority(&self) -> Result<Authority, OutboundError> {
-        let egress = Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref());
+        let egress = self.egress();
         Ok(Authority { remote: Remote::for_signed_responses(&self.url, &egress)?, every: self.every.max(1) })
     }
 }

@@ -60,7 +60,7 @@ impl Provider {
     /// Checks the settings. The provider is asked at the first sign-in, so that a hub starts without it.
     pub(crate) fn open(settings: &SignOnConfig) -> Result<Self, OpenError> {
         let SignOnConfig { ca, networks, proxy, client_secret_file, .. } = settings.clone();
-        let egress = Egress { ca, allow_list: AllowList(networks), proxy };
+        let egress = Egress { ca, allow_list: AllowList(networks), proxy, ..Egress::default() };
         Ok(Self {
             client_secret: client_secret_file.as_deref().map(read_secret).transpose()?,
             issuer: Remote::new(&settings.issuer, &egress)?,

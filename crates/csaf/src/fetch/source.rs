@@ -163,11 +163,7 @@ impl<'a> Source<'a> {
             return Err(Invalid(format!("the provider refers to more than {SERVERS_MAX} servers")));
         }
         let proxy = self.config.proxy.as_deref();
-        let egress = if origin == self.url.origin() {
-            Egress::new(self.config.ca.as_deref(), &self.config.networks, proxy)
-        } else {
-            Egress::new(None, &[], proxy)
-        };
+        let egress = if origin == self.url.origin() { self.config.egress() } else { Egress::new(None, &[], proxy) };
         let server = Remote::new(&origin.ascii_serialization(), &egress)?;
         Ok(servers.entry(origin).or_insert(server).clone())
     }

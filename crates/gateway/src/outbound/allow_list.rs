@@ -48,6 +48,12 @@ const fn v6(a: u16, b: u16, prefix_len: u8) -> Ipv6Net {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowList(pub Vec<IpNet>);
 
+impl<'de> Deserialize<'de> for AllowList {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        networks(deserializer).map(Self)
+    }
+}
+
 impl AllowList {
     /// Whether a request may go to an address.
     pub(super) fn allows(&self, address: IpAddr) -> bool {

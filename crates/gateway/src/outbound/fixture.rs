@@ -50,7 +50,7 @@ impl TestServer {
     /// Settings that pin its certificate and allow loopback.
     pub fn egress(&self) -> Egress {
         let allow_list = AllowList(vec!["127.0.0.0/8".parse().unwrap()]);
-        Egress { ca: Some(self.certificate.clone()), allow_list, proxy: None }
+        Egress { ca: Some(self.certificate.clone()), allow_list, ..Egress::default() }
     }
 }
 

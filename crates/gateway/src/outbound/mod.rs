@@ -6,6 +6,7 @@
 
 mod allow_list;
 mod secret;
+mod section;
 mod stream;
 mod tls;
 
@@ -44,6 +45,10 @@ const QUOTE_CHARS_MAX: usize = 200;
 pub struct Egress {
     /// Its certificate or authority in PEM; the system's authorities if absent.
     pub ca: Option<PathBuf>,
+    /// Client certificate in PEM, followed by any intermediates.
+    pub certificate: Option<PathBuf>,
+    /// The client certificate's key in PEM.
+    pub key: Option<PathBuf>,
     /// Non-public networks that it may be in.
     pub allow_list: AllowList,
     /// HTTP proxy to use.
@@ -51,15 +56,19 @@ pub struct Egress {
 }
 
 impl Egress {
-    /// From the keys `ca`, `networks` (read with [`networks`]) and `proxy` of a configuration section. Each section declares them itself:
-    /// serde's `flatten` would let unknown keys pass.
+    /// Without a client certificate. A connector gets its settings from [`outbound_section!`](crate::outbound_section).
     pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
-        Self { ca: ca.map(Path::to_owned), allow_list: AllowList(networks.to_vec()), proxy: proxy.map(str::to_owned) }
+        Self {
+            ca: ca.map(Path::to_owned),
+            allow_list: AllowList(networks.to_vec()),
+            proxy: proxy.map(str::to_owned),
+            ..Self::default()
+        }
     }
 
     /// The TLS settings, for a client library that makes its own connections to addresses from [`AllowList::resolve`].
     pub fn tls_config(&self) -> Result<rustls::ClientConfig, OutboundError> {
-        tls::config(self.ca.as_deref())
+        tls::config(self)
     }
 }
 
@@ -121,7 +130,7 @@ impl Remote {
         let proxy = egress.proxy.as_deref().map(proxy).transpose()?;
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
         let mut http = Client::builder()
-            .use_preconfigured_tls(tls::config(egress.ca.as_deref())?)
+            .use_preconfigured_tls(tls::config(egress)?)
             .https_only(base.scheme() == "https")
             .http1_only()
             .redirect(Policy::none())
@@ -216,6 +225,9 @@ pub enum OutboundError {
     /// The client certificate or its key is unusable.
     #[error("`{}` and `{}` must hold a client certificate and its key in PEM", .0.display(), .1.display())]
     Identity(PathBuf, PathBuf),
+    /// Only one of the client certificate and its key is configured.
+    #[error("`certificate` and `key` need each other")]
+    IncompleteIdentity,
     /// The address is not on the allow-list.
     #[error(
         "`{0}` is not on the public internet\nhint: if that is right, name its network in `networks` of this connection"

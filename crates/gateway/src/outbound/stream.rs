@@ -1,7 +1,6 @@
 //! Connections for protocols other than HTTP, under the same allow-list and server authentication.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
@@ -27,21 +26,7 @@ pub struct TlsEndpoint {
 impl TlsEndpoint {
     /// Validates the host (a name or an IP address) and the settings. Nothing is sent yet.
     pub fn new(host: &str, port: u16, egress: &Egress) -> Result<Self, OutboundError> {
-        Self::with_config(host, port, egress, tls::config(egress.ca.as_deref())?)
-    }
-
-    /// As [`TlsEndpoint::new`], for a server that asks for a client certificate. Both files are PEM.
-    pub fn with_identity(
-        host: &str,
-        port: u16,
-        egress: &Egress,
-        certificate: &Path,
-        key: &Path,
-    ) -> Result<Self, OutboundError> {
-        Self::with_config(host, port, egress, tls::config_with_identity(egress.ca.as_deref(), certificate, key)?)
-    }
-
-    fn with_config(host: &str, port: u16, egress: &Egress, tls: ClientConfig) -> Result<Self, OutboundError> {
+        let tls = tls::config(egress)?;
         if egress.proxy.is_some() {
             return Err(OutboundError::ProxyUnsupported);
         }

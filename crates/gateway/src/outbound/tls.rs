@@ -1,4 +1,4 @@
-//! Server authentication for outbound requests.
+//! Server authentication and client certificates for outbound requests.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,18 +11,19 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use super::{OutboundError, system_authorities};
+use super::{Egress, OutboundError, system_authorities};
 
-pub(super) fn config(ca: Option<&Path>) -> Result<ClientConfig, OutboundError> {
-    Ok(builder(ca)?.with_no_client_auth())
+pub(super) fn config(egress: &Egress) -> Result<ClientConfig, OutboundError> {
+    let ca = egress.ca.as_deref();
+    match (&egress.certificate, &egress.key) {
+        (None, None) => Ok(builder(ca)?.with_no_client_auth()),
+        (Some(certificate), Some(key)) => config_with_identity(ca, certificate, key),
+        _ => Err(OutboundError::IncompleteIdentity),
+    }
 }
 
 /// With a client certificate.
-pub(super) fn config_with_identity(
-    ca: Option<&Path>,
-    certificate: &Path,
-    key: &Path,
-) -> Result<ClientConfig, OutboundError> {
+fn config_with_identity(ca: Option<&Path>, certificate: &Path, key: &Path) -> Result<ClientConfig, OutboundError> {
     let unusable = || OutboundError::Identity(certificate.to_owned(), key.to_owned());
     let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect).map_err(|_| unusable())?;
     let key = PrivateKeyDer::from_pem_file(key).map_err(|_| unusable())?;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::outbound::Egress;
+use cresset_gateway::outbound_section;
 use cresset_protocol::ids::ObjectUuid;
-use ipnet::IpNet;
 use serde::{Deserialize, Deserializer};
 
 /// Default seconds between runs.
@@ -13,74 +13,62 @@ const EVERY_S: u64 = 300;
 /// A feed changes a few times a day.
 const FEED_EVERY_S: u64 = 3_600;
 
-/// One MISP server.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ServerConfig {
-    /// Its name in commands.
-    pub name: String,
-    /// The name under which its sync state is stored; set it to the old name after renaming.
-    #[serde(default)]
-    pub id: Option<String>,
-    /// Its URL.
-    pub url: String,
-    /// File with the API key of a sync user there.
-    pub key_file: PathBuf,
-    /// Its certificate or authority in PEM; the system's authorities if absent.
-    #[serde(default)]
-    pub ca: Option<PathBuf>,
-    /// Non-public networks that it may be in.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
-    pub networks: Vec<IpNet>,
-    /// HTTP proxy to use.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Publish the events of its local organisations.
-    #[serde(default = "on")]
-    pub pull: bool,
-    /// Push what this hub's own organisation may see.
-    #[serde(default = "on")]
-    pub push: bool,
-    /// Withdraw the events that are deleted or unpublished there.
-    #[serde(default = "on")]
-    pub withdraw: bool,
-    /// Seconds between runs; 0 for by command only.
-    #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
-    pub every: u64,
-    /// UUIDs of further organisations whose events this hub publishes: those that synchronise with the server and with no other hub.
-    #[serde(default, deserialize_with = "uuids")]
-    pub organisations: Vec<ObjectUuid>,
-    /// Other formats that it gets as events.
-    #[serde(default)]
-    pub formats: Vec<EventFormat>,
+outbound_section! {
+    /// One MISP server.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct ServerConfig {
+        /// Its name in commands.
+        pub name: String,
+        /// The name under which its sync state is stored; set it to the old name after renaming.
+        #[serde(default)]
+        pub id: Option<String>,
+        /// Its URL.
+        pub url: String,
+        /// File with the API key of a sync user there.
+        pub key_file: PathBuf,
+        /// Publish the events of its local organisations.
+        #[serde(default = "on")]
+        pub pull: bool,
+        /// Push what this hub's own organisation may see.
+        #[serde(default = "on")]
+        pub push: bool,
+        /// Withdraw the events that are deleted or unpublished there.
+        #[serde(default = "on")]
+        pub withdraw: bool,
+        /// Seconds between runs; 0 for by command only.
+        #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
+        pub every: u64,
+        /// UUIDs of further organisations whose events this hub publishes: those that synchronise with the server and with no other hub.
+        #[serde(default, deserialize_with = "uuids")]
+        pub organisations: Vec<ObjectUuid>,
+        /// Other formats that it gets as events.
+        #[serde(default)]
+        pub formats: Vec<EventFormat>,
+    }
+    paths: key_file
 }
 
-/// One feed in MISP's format.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct FeedConfig {
-    /// Its name in commands.
-    pub name: String,
-    /// The name under which its sync state is stored; set it to the old name after renaming.
-    #[serde(default)]
-    pub id: Option<String>,
-    /// The URL of the directory with its `manifest.json`.
-    pub url: String,
-    /// File with the value of the `Authorization` header.
-    #[serde(default)]
-    pub key_file: Option<PathBuf>,
-    /// As for a server.
-    #[serde(default)]
-    pub ca: Option<PathBuf>,
-    /// As for a server.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
-    pub networks: Vec<IpNet>,
-    /// As for a server.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Seconds between runs.
-    #[serde(default = "feed_every", deserialize_with = "cresset_hub::duration::deserialize")]
-    pub every: u64,
+outbound_section! {
+    /// One feed in MISP's format.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct FeedConfig {
+        /// Its name in commands.
+        pub name: String,
+        /// The name under which its sync state is stored; set it to the old name after renaming.
+        #[serde(default)]
+        pub id: Option<String>,
+        /// The URL of the directory with its `manifest.json`.
+        pub url: String,
+        /// File with the value of the `Authorization` header.
+        #[serde(default)]
+        pub key_file: Option<PathBuf>,
+        /// Seconds between runs.
+        #[serde(default = "feed_every", deserialize_with = "cresset_hub::duration::deserialize")]
+        pub every: u64,
+    }
+    paths: key_file
 }
 
 /// What a connector talks to.
@@ -123,23 +111,9 @@ pub struct ConnectorConfig {
 
 impl From<&ServerConfig> for ConnectorConfig {
     fn from(server: &ServerConfig) -> Self {
-        let ServerConfig {
-            name,
-            id,
-            url,
-            key_file,
-            ca,
-            networks,
-            proxy,
-            pull,
-            push,
-            withdraw,
-            every,
-            organisations,
-            formats,
-        } = server.clone();
-        let (egress, id) =
-            (Egress::new(ca.as_deref(), &networks, proxy.as_deref()), id.unwrap_or_else(|| name.clone()));
+        let ServerConfig { name, id, url, key_file, pull, push, withdraw, every, organisations, formats, .. } =
+            server.clone();
+        let (egress, id) = (server.egress(), id.unwrap_or_else(|| name.clone()));
         Self {
             kind: Kind::Server,
             name,
@@ -159,9 +133,8 @@ impl From<&ServerConfig> for ConnectorConfig {
 
 impl From<&FeedConfig> for ConnectorConfig {
     fn from(feed: &FeedConfig) -> Self {
-        let FeedConfig { name, id, url, key_file, ca, networks, proxy, every } = feed.clone();
-        let (egress, id) =
-            (Egress::new(ca.as_deref(), &networks, proxy.as_deref()), id.unwrap_or_else(|| name.clone()));
+        let FeedConfig { name, id, url, key_file, every, .. } = feed.clone();
+        let (egress, id) = (feed.egress(), id.unwrap_or_else(|| name.clone()));
         Self {
             kind: Kind::Feed,
             name,

@@ -2,7 +2,7 @@
 
 use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::{HeaderValue, Method, StatusCode};
-use cresset_gateway::outbound::{Egress, Remote, Response};
+use cresset_gateway::outbound::{Remote, Response};
 use data_encoding::BASE64;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -34,7 +34,7 @@ impl RemoteCollection {
     /// Reads the key. Nothing is sent yet.
     pub(super) fn new(config: &SourceConfig) -> Result<Self, String> {
         let url = config.url.trim_end_matches('/').trim_end_matches("/objects");
-        let remote = Remote::new(url, &Egress::new(config.ca.as_deref(), &config.networks, config.proxy.as_deref()));
+        let remote = Remote::new(url, &config.egress());
         Ok(Self { remote: remote.map_err(|error| error.to_string())?, authorization: authorization(config)? })
     }
 

@@ -23,7 +23,9 @@ fn source(server: &TestServer, path: &str) -> SourceConfig {
         key_file: None,
         label: None,
         ca: egress.ca,
-        networks: egress.allow_list.0,
+        certificate: None,
+        key: None,
+        networks: egress.allow_list,
         proxy: None,
         every: 0,
     }
@@ -117,7 +119,7 @@ async fn a_poll_ends_with_the_cause_if_the_server_misbehaves() {
         let state = poll(&bench, &source, false).await;
         assert!(state.error.as_ref().unwrap().contains(cause) && state.added_after.is_none(), "{state:?}");
     }
-    let unlisted = SourceConfig { networks: Vec::new(), ..source };
+    let unlisted = SourceConfig { networks: Default::default(), ..source };
     assert!(poll(&bench, &unlisted, false).await.error.unwrap().contains("not on the public internet"));
     assert_eq!(asked.lock().len(), 4);
 }
