@@ -37,6 +37,10 @@ impl HubInfo {
         (self.clock)()
     }
 
+    pub(crate) fn clock(&self) -> Clock {
+        self.clock.clone()
+    }
+
     /// The roster and the sharing groups.
     pub fn membership(&self) -> Arc<Snapshot> {
         self.membership.snapshot()

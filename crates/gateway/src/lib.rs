@@ -1,8 +1,8 @@
 //! The HTTPS side of a hub, for its own organisation and its constituents. Hubs never talk to each other over it, and a caller is
 //! anonymous only on the routes that a gateway declares public.
 //!
-//! This crate has what every protocol needs: the [`listener`], [`accounts`], authentication, [`limits`], the OpenAPI description and
-//! [`outbound`] HTTP. A protocol is a [`Gateway`] in a crate of its own, built from [`GatewayContext`].
+//! This crate has what every protocol needs: the [`listener`], [`accounts`], authentication, [`limits`], the OpenAPI description,
+//! [`outbound`] HTTP and the [`connector`] runner. A protocol is a [`Gateway`] in a crate of its own, built from [`GatewayContext`].
 //!
 //! The crate is internal to the node: its API may change in any release.
 
@@ -14,6 +14,7 @@ mod auth;
 pub mod body;
 mod caller;
 pub mod config;
+pub mod connector;
 mod error;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::panic)]
@@ -41,4 +42,4 @@ pub use reading::{read_as, read_as_public};
 pub use router::{describe, router};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
 pub use services::{Gateway, GatewayContext};
-pub use targets::TargetStatus;
+pub use targets::{Direction, TargetStatus};

@@ -41,7 +41,7 @@ pub trait Gateway: Send + Sync {
         Ok(true)
     }
 
-    /// The outside systems that it delivers to. It does not block.
+    /// The health of its [connectors](crate::connector). It does not block.
     fn targets(&self) -> Vec<TargetStatus> {
         Vec::new()
     }

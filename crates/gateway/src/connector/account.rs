@@ -1,0 +1,52 @@
+//! The account whose view a connector delivers.
+
+use std::sync::Arc;
+
+use thiserror::Error;
+
+use crate::accounts::{Account, AccountIndex};
+
+/// The account that an `account` setting chose. The connector stores it with its position.
+///
+/// Names are not unique, and constituents choose some. So an account stays in use when another gets its name, and one that was removed
+/// is not replaced until the setting changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AccountPin {
+    /// The setting at the time of the choice.
+    pub setting: String,
+    /// The id of the chosen account.
+    pub id: Option<String>,
+}
+
+/// Why an `account` setting selects no account.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum PinError {
+    /// Nothing matches.
+    #[error("no enabled account has the name or id `{0}`\nhint: `cresset account list` shows the accounts")]
+    Unknown(String),
+    /// Several accounts match, and none of them is in use.
+    #[error("several accounts are named `{0}`\nhint: use the id that `cresset account list` shows")]
+    Ambiguous(String),
+    /// The pinned account no longer exists.
+    #[error("the account that `{0}` named was removed\nhint: set `account` to an id from `cresset account list`")]
+    Removed(String),
+}
+
+impl AccountPin {
+    /// The account for `setting`, a name or an id, which is pinned from then on. The caller checks whether it is enabled.
+    pub fn resolve(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, PinError> {
+        let pinned = accounts.all().find(|account| self.id == Some(account.id.to_string()));
+        if self.id.is_some() && self.setting == setting {
+            return pinned.cloned().ok_or_else(|| PinError::Removed(setting.to_owned()));
+        }
+        let is_named = |account: &Account| account.name == setting || account.id.to_string() == setting;
+        let named: Vec<&Arc<Account>> = accounts.all().filter(|account| is_named(account)).collect();
+        let account = match (pinned.filter(|account| is_named(account)), named.as_slice()) {
+            (Some(account), _) | (None, &[account]) => Arc::clone(account),
+            (None, []) => return Err(PinError::Unknown(setting.to_owned())),
+            (None, _) => return Err(PinError::Ambiguous(setting.to_owned())),
+        };
+        *self = Self { setting: setting.to_owned(), id: Some(account.id.to_string()) };
+        Ok(account)
+    }
+}

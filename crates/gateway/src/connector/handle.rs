@@ -1,0 +1,154 @@
+//! What a connector, the runner, commands and the status share.
+
+use std::sync::Arc;
+
+use cresset_network::transport::Clock;
+use parking_lot::Mutex;
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Notify};
+use tokio::time::Instant;
+
+use super::failure::Failure;
+use super::schedule::{Progress, Schedule, Timer, Trigger};
+use crate::hub_info::HubInfo;
+use crate::targets::{Direction, TargetStatus};
+
+/// The health and the controls of one connector. Clones share them.
+#[derive(Clone)]
+pub struct Handle(Arc<Shared>);
+
+struct Shared {
+    clock: Clock,
+    is_manual: bool,
+    state: Mutex<State>,
+    /// Held during a step or a command.
+    turn: AsyncMutex<()>,
+    /// Notified when the next step may have become due earlier.
+    rescheduled: Notify,
+}
+
+struct State {
+    timer: Timer,
+    /// Its error is that of the last step or command.
+    status: TargetStatus,
+    problem: Option<String>,
+}
+
+impl Handle {
+    /// `kind` is the connector's section of the configuration, and `name` its name there.
+    pub fn new(hub: &HubInfo, kind: &str, name: &str, direction: Direction, schedule: Schedule) -> Self {
+        let status =
+            TargetStatus { kind: kind.to_owned(), name: name.to_owned(), direction, ..TargetStatus::default() };
+        Self::with_clock(hub.clock(), status, schedule)
+    }
+
+    pub(super) fn with_clock(clock: Clock, status: TargetStatus, schedule: Schedule) -> Self {
+        Self(Arc::new(Shared {
+            clock,
+            is_manual: schedule.is_manual(),
+            state: Mutex::new(State { timer: Timer::new(schedule, Instant::now()), status, problem: None }),
+            turn: AsyncMutex::new(()),
+            rescheduled: Notify::new(),
+        }))
+    }
+
+    /// Its health. The error is that of the last attempt, or else the problem.
+    pub fn status(&self) -> TargetStatus {
+        let state = self.0.state.lock();
+        TargetStatus { error: state.status.error.clone().or_else(|| state.problem.clone()), ..state.status.clone() }
+    }
+
+    /// Why the last step or command failed.
+    pub fn failure(&self) -> Option<String> {
+        self.0.state.lock().status.error.clone()
+    }
+
+    /// Sets the number of items that wait.
+    pub fn set_backlog(&self, backlog: u64) {
+        self.0.state.lock().status.backlog = backlog;
+    }
+
+    /// Sets or clears a fault of single items. It is reported like a failure, but causes no back-off, and a success does not clear it.
+    pub fn set_problem(&self, problem: Option<String>) {
+        self.0.state.lock().problem = problem;
+    }
+
+    /// Sets the time of the last success, in POSIX seconds, for a connector that stores it across restarts.
+    pub fn set_last_success(&self, time: Option<u64>) {
+        self.0.state.lock().status.last_success = time;
+    }
+
+    /// Asks for a step now, or after the one that is running. It ends a back-off, but not the peer's `Retry-After`.
+    pub fn wake(&self) {
+        self.0.state.lock().timer.wake();
+        self.0.rescheduled.notify_one();
+    }
+
+    /// Runs an operator's command between two steps, whatever the schedule says, and records its outcome in the health. It also works
+    /// without [`run`](super::run). A step must not call it.
+    pub async fn run_now<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        let _turn = self.turn().await;
+        let outcome = work.await;
+        let mut state = self.0.state.lock();
+        match &outcome {
+            Ok(_) => state.timer.command_succeeded(Instant::now()),
+            Err(failure) => state.timer.command_failed(failure.retry_after, Instant::now()),
+        }
+        state.record(outcome.as_ref().err(), (self.0.clock)().0);
+        self.0.rescheduled.notify_one();
+        outcome
+    }
+
+    pub(super) fn is_manual(&self) -> bool {
+        self.0.is_manual
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.0.state.lock().status.error.is_some()
+    }
+
+    pub(super) async fn turn(&self) -> MutexGuard<'_, ()> {
+        self.0.turn.lock().await
+    }
+
+    pub(super) fn take_trigger(&self) -> Option<Trigger> {
+        self.0.state.lock().timer.take(Instant::now())
+    }
+
+    /// Returns when a step may be due.
+    pub(super) async fn wait(&self) {
+        let next = self.0.state.lock().timer.next();
+        let _ = tokio::time::timeout_at(next, self.0.rescheduled.notified()).await;
+    }
+
+    pub(super) fn record_step(&self, trigger: Trigger, outcome: Result<Progress, Failure>) {
+        let mut state = self.0.state.lock();
+        match &outcome {
+            Ok(progress) => state.timer.step_ended(trigger, *progress, Instant::now()),
+            Err(failure) => state.timer.step_failed(failure.retry_after, Instant::now()),
+        }
+        if !matches!(outcome, Ok(Progress::Postponed(_))) {
+            state.record(outcome.as_ref().err(), (self.0.clock)().0);
+        }
+    }
+}
+
+impl State {
+    /// Logs changes only, so that an outage is one line.
+    fn record(&mut self, failure: Option<&Failure>, now: u64) {
+        let status = &mut self.status;
+        let error = failure.map(|failure| failure.message.clone());
+        if error != status.error {
+            let (kind, connector) = (status.kind.as_str(), status.name.as_str());
+            match error.as_deref() {
+                Some(error) => tracing::warn!(kind, connector, error, "a connector fails"),
+                None => tracing::info!(kind, connector, "a connector works again"),
+            }
+        }
+        if error.is_some() {
+            status.failing_since = status.failing_since.or(Some(now));
+        } else {
+            (status.last_success, status.failing_since) = (Some(now), None);
+        }
+        status.error = error;
+    }
+}

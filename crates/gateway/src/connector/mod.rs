@@ -1,0 +1,74 @@
+//! Runs the connectors: the background work that pulls from or delivers to a system outside the consortium.
+//!
+//! A [`Connector`] implements one step. The runner decides when to take it, and keeps the health that status, console and metrics show.
+//! A gateway creates a [`Handle`] for each connector, reports [`Handle::status`] in [`Gateway::targets`](crate::Gateway::targets), and
+//! calls [`run`].
+
+mod account;
+mod failure;
+mod handle;
+mod schedule;
+#[cfg(test)]
+mod tests;
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+pub use account::{AccountPin, PinError};
+pub use failure::{Failure, RETRY_AFTER_MAX, retry_after};
+pub use handle::Handle;
+pub use schedule::{Progress, Schedule, Trigger};
+
+/// How often the backlog of a failing connector is counted.
+const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The work with one outside system.
+pub trait Connector: Send + 'static {
+    /// Does one bounded piece of work, and stores its position after the work is durable. The future may be dropped at any `await`.
+    ///
+    /// A fault of one item is not a [`Failure`]: go on with the others, and report it with [`Handle::set_problem`].
+    fn step(&mut self, trigger: Trigger) -> impl Future<Output = Result<Progress, Failure>> + Send;
+
+    /// Called every second during a back-off, for a connector whose backlog grows meanwhile. It must not contact the peer.
+    fn refresh_backlog(&mut self) {}
+}
+
+/// Runs each connector on a task of its own until `stop` is cancelled, and returns when all have ended.
+///
+/// A step that blocks in `block_in_place` is waited for, so a long one has to watch `stop` itself.
+pub async fn run<C: Connector>(connectors: Vec<(Handle, C)>, stop: CancellationToken) {
+    let mut tasks = JoinSet::new();
+    for (handle, connector) in connectors {
+        if !handle.is_manual() {
+            tasks.spawn(drive(handle, connector));
+        }
+    }
+    stop.cancelled().await;
+    tasks.shutdown().await;
+}
+
+async fn drive<C: Connector>(handle: Handle, mut connector: C) {
+    loop {
+        let turn = handle.turn().await;
+        if let Some(trigger) = handle.take_trigger() {
+            // A panic on one peer's data must neither stop the hub nor end this connector unnoticed.
+            let outcome = AssertUnwindSafe(connector.step(trigger)).catch_unwind().await;
+            handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(Failure::panic())));
+            drop(turn);
+            // A step that never waits could not be stopped otherwise.
+            tokio::task::yield_now().await;
+            continue;
+        }
+        drop(turn);
+        if handle.is_failing() {
+            connector.refresh_backlog();
+            let _ = tokio::time::timeout(BACKLOG_INTERVAL, handle.wait()).await;
+        } else {
+            handle.wait().await;
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! When a connector takes its next step. Nothing here reads a clock.
+
+use std::time::Duration;
+
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use tokio::time::Instant;
+
+use super::failure::RETRY_AFTER_MAX;
+
+/// The first pause after a failure. A wake-up does not shorten it.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+/// The longest pause after a failure, unless the schedule sets another.
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// Longer pauses are cut to this, so that adding one to an instant cannot overflow.
+const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
+
+/// How often a connector runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Schedule {
+    every: Duration,
+    retry_max: Duration,
+}
+
+/// Why a step is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trigger {
+    /// The hub has started, or the interval or a back-off is over.
+    Schedule,
+    /// [`Handle::wake`](super::Handle::wake) was called. The step does not postpone the next scheduled one.
+    Wake,
+}
+
+/// What a step achieved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// It succeeded, and the next one follows at once.
+    More,
+    /// It succeeded, and nothing is left to do.
+    Idle,
+    /// It says nothing about the peer, so the health stays as it is. The next one follows within this time.
+    Postponed(Duration),
+}
+
+impl Schedule {
+    /// At the start, and then this many seconds after each run; with 0, only on command. After a failure, the pause doubles from one
+    /// second up to a minute, or up to the interval if that is shorter.
+    pub fn every(seconds: u64) -> Self {
+        let every = Duration::from_secs(seconds).min(PAUSE_MAX);
+        Self { every, retry_max: every.clamp(RETRY_MIN, RETRY_MAX) }
+    }
+
+    /// With another longest pause after a failure.
+    #[must_use]
+    pub fn with_retry_max(self, seconds: u64) -> Self {
+        Self { retry_max: Duration::from_secs(seconds).clamp(RETRY_MIN, PAUSE_MAX), ..self }
+    }
+
+    pub(super) fn is_manual(&self) -> bool {
+        self.every.is_zero()
+    }
+}
+
+/// The state of one connector's schedule.
+pub(super) struct Timer {
+    schedule: Schedule,
+    due: Instant,
+    /// No step begins earlier, whatever triggers it.
+    not_before: Instant,
+    is_woken: bool,
+    /// The pauses to come, while steps fail.
+    backoff: Option<ExponentialBackoff>,
+}
+
+impl Timer {
+    pub(super) fn new(schedule: Schedule, now: Instant) -> Self {
+        Self { schedule, due: now, not_before: now, is_woken: false, backoff: None }
+    }
+
+    pub(super) fn wake(&mut self) {
+        self.is_woken = true;
+    }
+
+    /// When the next step may begin.
+    pub(super) fn next(&self) -> Instant {
+        if self.is_woken { self.not_before } else { self.due.max(self.not_before) }
+    }
+
+    /// The trigger of the step that begins now, if one does.
+    pub(super) fn take(&mut self, now: Instant) -> Option<Trigger> {
+        if now < self.next() {
+            return None;
+        }
+        self.is_woken = false;
+        Some(if now < self.due { Trigger::Wake } else { Trigger::Schedule })
+    }
+
+    pub(super) fn step_ended(&mut self, trigger: Trigger, progress: Progress, now: Instant) {
+        match (progress, trigger) {
+            (Progress::More, Trigger::Schedule) => self.due = now,
+            (Progress::More, Trigger::Wake) => self.is_woken = true,
+            (Progress::Idle, Trigger::Schedule) => self.due = now + self.schedule.every,
+            (Progress::Idle, Trigger::Wake) => {}
+            (Progress::Postponed(pause), Trigger::Schedule) => self.due = now + pause.min(PAUSE_MAX),
+            (Progress::Postponed(pause), Trigger::Wake) => self.due = self.due.min(now + pause.min(PAUSE_MAX)),
+        }
+        if !matches!(progress, Progress::Postponed(_)) {
+            self.backoff = None;
+        }
+    }
+
+    pub(super) fn step_failed(&mut self, retry_after: Option<Duration>, now: Instant) {
+        let retry_max = self.schedule.retry_max;
+        let pauses = ExponentialBuilder::default().with_min_delay(RETRY_MIN).with_max_delay(retry_max);
+        let backoff = self.backoff.get_or_insert_with(|| pauses.without_max_times().build());
+        self.due = now + backoff.next().unwrap_or(retry_max);
+        self.hold(retry_after, now);
+    }
+
+    /// The peer answers, so it need not be left alone any longer.
+    pub(super) fn command_succeeded(&mut self, now: Instant) {
+        (self.backoff, self.not_before) = (None, now);
+    }
+
+    /// The failure is not left standing for a whole interval.
+    pub(super) fn command_failed(&mut self, retry_after: Option<Duration>, now: Instant) {
+        self.due = self.due.min(now + self.schedule.retry_max);
+        self.hold(retry_after, now);
+    }
+
+    fn hold(&mut self, retry_after: Option<Duration>, now: Instant) {
+        let pause = retry_after.unwrap_or_default().clamp(RETRY_MIN, RETRY_AFTER_MAX);
+        self.not_before = self.not_before.max(now + pause);
+    }
+}

@@ -1,0 +1,139 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::UnixSeconds;
+use reqwest::header::{DATE, HeaderMap, HeaderValue, RETRY_AFTER};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::schedule::Timer;
+use super::{Connector, Failure, Handle, Progress, RETRY_AFTER_MAX, Schedule, Trigger, retry_after, run};
+use crate::TargetStatus;
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+/// The pauses after `count` failures in a row, in seconds.
+fn pauses(timer: &mut Timer, now: &mut Instant, count: usize) -> Vec<u64> {
+    let mut pauses = Vec::new();
+    for _ in 0..count {
+        assert_eq!(timer.take(*now), Some(Trigger::Schedule));
+        timer.step_failed(None, *now);
+        pauses.push((timer.next() - *now).as_secs());
+        *now = timer.next();
+    }
+    pauses
+}
+
+#[test]
+fn the_pause_doubles_up_to_its_limit_and_a_success_resets_it() {
+    let mut now = Instant::now();
+    let mut timer = Timer::new(Schedule::every(3_600), now);
+    assert_eq!(pauses(&mut timer, &mut now, 8), [1, 2, 4, 8, 16, 32, 60, 60]);
+    timer.step_ended(Trigger::Schedule, Progress::Idle, now);
+    assert_eq!(timer.take(now + seconds(3_599)), None);
+    now += seconds(3_600);
+    assert_eq!(pauses(&mut timer, &mut now, 2), [1, 2]);
+    assert_eq!(pauses(&mut Timer::new(Schedule::every(3), now), &mut now, 4), [1, 2, 3, 3]);
+    assert_eq!(pauses(&mut Timer::new(Schedule::every(1).with_retry_max(5), now), &mut now, 4), [1, 2, 4, 5]);
+}
+
+#[test]
+fn a_wake_up_ends_a_back_off_but_not_retry_after() {
+    let mut now = Instant::now();
+    let mut timer = Timer::new(Schedule::every(3_600), now);
+    pauses(&mut timer, &mut now, 6);
+    timer.step_failed(None, now);
+    timer.wake();
+    assert_eq!((timer.take(now), timer.take(now + seconds(1))), (None, Some(Trigger::Wake)));
+    timer.step_failed(Some(seconds(7_200)), now);
+    timer.wake();
+    assert_eq!(timer.next(), now + seconds(7_200));
+    timer.command_succeeded(now);
+    assert_eq!(timer.take(now), Some(Trigger::Wake));
+}
+
+#[test]
+fn wake_ups_do_not_postpone_the_schedule() {
+    let now = Instant::now();
+    let mut timer = Timer::new(Schedule::every(60), now);
+    timer.step_ended(Trigger::Schedule, Progress::Idle, now);
+    timer.wake();
+    let later = now + seconds(59);
+    assert_eq!(timer.take(later), Some(Trigger::Wake));
+    timer.step_ended(Trigger::Wake, Progress::More, later);
+    assert_eq!(timer.take(later), Some(Trigger::Wake));
+    timer.step_ended(Trigger::Wake, Progress::Postponed(Duration::MAX), later);
+    timer.step_ended(Trigger::Wake, Progress::Idle, later);
+    assert_eq!((timer.take(later), timer.take(now + seconds(60))), (None, Some(Trigger::Schedule)));
+}
+
+#[test]
+fn retry_after_is_read_as_seconds_or_date_and_limited() {
+    let read = |value: &'static str| {
+        let date = HeaderValue::from_static("Sun, 06 Nov 1994 08:49:37 GMT");
+        retry_after(&HeaderMap::from_iter([(RETRY_AFTER, HeaderValue::from_static(value)), (DATE, date)]))
+    };
+    assert_eq!(read("120"), Some(seconds(120)));
+    assert_eq!(read("Sun, 06 Nov 1994 08:51:07 GMT"), Some(seconds(90)));
+    assert_eq!(read("Sun, 06 Nov 1994 08:00:00 GMT"), Some(Duration::ZERO));
+    assert_eq!(read("99999999999999999999999"), Some(RETRY_AFTER_MAX));
+    assert_eq!([read(""), read("-1"), read("soon"), retry_after(&HeaderMap::new())], [None; 4]);
+}
+
+fn handle(every: u64) -> Handle {
+    Handle::with_clock(Arc::new(|| UnixSeconds(1_000)), TargetStatus::default(), Schedule::every(every))
+}
+
+/// Reports the health at the start of each step, and panics where the script has `None`.
+struct Scripted {
+    handle: Handle,
+    script: std::vec::IntoIter<Option<Result<Progress, Failure>>>,
+    seen: mpsc::UnboundedSender<TargetStatus>,
+}
+
+impl Connector for Scripted {
+    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+        self.seen.send(self.handle.status()).unwrap();
+        match self.script.next() {
+            Some(outcome) => outcome.expect("a scripted panic"),
+            None => std::future::pending().await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn failures_and_panics_show_in_the_health_until_a_success() {
+    let (seen, mut reports) = mpsc::unbounded_channel();
+    let postponed = Some(Ok(Progress::Postponed(Duration::ZERO)));
+    let script = vec![Some(Err(Failure::new("refused"))), postponed, None, Some(Ok(Progress::More))];
+    let scripted =
+        |handle: Handle| (handle.clone(), Scripted { handle, script: script.clone().into_iter(), seen: seen.clone() });
+    let (stop, manual) = (CancellationToken::new(), handle(0));
+    let running = tokio::spawn(run(vec![scripted(handle(1)), scripted(manual.clone())], stop.clone()));
+    let mut health = Vec::new();
+    for _ in 0..5 {
+        let status = reports.recv().await.unwrap();
+        let cause = status.error.unwrap_or_default().lines().next().unwrap_or_default().to_owned();
+        health.push((cause, status.failing_since, status.last_success));
+    }
+    let failing = |cause: &str| (cause.to_owned(), Some(1_000), None);
+    let (new, working) = ((String::new(), None, None), (String::new(), None, Some(1_000)));
+    assert_eq!(health, [new, failing("refused"), failing("refused"), failing("internal error"), working]);
+    // The last step never ends by itself.
+    stop.cancel();
+    running.await.unwrap();
+    assert_eq!(manual.status(), TargetStatus::default());
+}
+
+#[tokio::test]
+async fn commands_count_in_the_health_and_a_problem_outlasts_a_success() {
+    let handle = handle(0);
+    handle.set_problem(Some("one item is rejected".to_owned()));
+    assert!(handle.run_now(async { Err::<(), _>(Failure::new("refused")) }).await.is_err());
+    assert_eq!(handle.status().error.as_deref(), Some("refused"));
+    assert_eq!(handle.run_now(async { Ok(7) }).await, Ok(7));
+    assert_eq!((handle.status().error.as_deref(), handle.failure()), (Some("one item is rejected"), None));
+}
