@@ -166,14 +166,15 @@ pub(crate) enum OpenError {
 }
 
 impl OpenError {
-    /// Whether it may pass by itself: the database is failing over, or no writer has run yet.
+    /// Whether it may pass without a restart: the database is failing over or needs a repair, or no writer has run yet.
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Postgres(PostgresError::Unavailable { .. } | PostgresError::Empty { .. })
-                | Self::Start(StartError::Hub(HubStartError::DataDir(
-                    DataDirError::Missing { .. } | DataDirError::Postgres(_)
-                )))
+            Self::Postgres(
+                PostgresError::Unavailable { .. } | PostgresError::Misconfigured { .. } | PostgresError::Empty { .. }
+            ) | Self::Start(StartError::Hub(HubStartError::DataDir(
+                DataDirError::Missing { .. } | DataDirError::Postgres(_)
+            )))
         )
     }
 }

@@ -34,6 +34,8 @@ pub mod objects;
 pub mod openings;
 pub mod own_log;
 pub mod peers;
+#[doc(hidden)]
+pub mod pinning;
 pub mod postgres;
 pub mod queues;
 pub mod reception;

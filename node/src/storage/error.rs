@@ -53,12 +53,15 @@ pub(crate) enum StorageError {
 }
 
 impl StorageError {
-    /// Whether a failover of the database explains it.
+    /// Whether a failover or a repair of the database can end it.
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Postgres(PostgresError::Unavailable { .. } | PostgresError::Lost { .. })
-                | Self::Files(DataDirError::Postgres(PostgresError::Unavailable { .. } | PostgresError::Lost { .. }))
+            Self::Postgres(
+                PostgresError::Unavailable { .. } | PostgresError::Misconfigured { .. } | PostgresError::Lost { .. }
+            ) | Self::Files(DataDirError::Postgres(
+                PostgresError::Unavailable { .. } | PostgresError::Misconfigured { .. } | PostgresError::Lost { .. }
+            ))
         )
     }
 }

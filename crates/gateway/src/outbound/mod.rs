@@ -70,6 +70,12 @@ impl Egress {
     pub fn tls_config(&self) -> Result<rustls::ClientConfig, OutboundError> {
         tls::config(self)
     }
+
+    /// Authenticates a server by the chain that it presented, for a client library that takes no TLS settings. That library must have
+    /// verified the handshake's signature.
+    pub fn verify_server(&self, host: &str, chain: Vec<Vec<u8>>) -> Result<(), OutboundError> {
+        tls::verify(self.ca.as_deref(), host, chain)
+    }
 }
 
 /// A client for one server.
@@ -242,6 +248,9 @@ pub enum OutboundError {
     /// TLS cannot be set up.
     #[error("TLS cannot be set up for outbound calls")]
     Tls(#[from] rustls::Error),
+    /// The server's certificate is not accepted.
+    #[error("{0}\nhint: set `ca` to the server's authority, or to its own certificate")]
+    Untrusted(rustls::Error),
     /// The server took too long.
     #[error("the server did not answer in time")]
     Timeout,

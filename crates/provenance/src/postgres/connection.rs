@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use postgres::error::{Severity, SqlState};
 use postgres::types::ToSql;
-use postgres::{Client, Config, Row, Statement};
+use postgres::{Client, Config, Row, SimpleQueryMessage, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::diagnosis;
 use super::error::PostgresError;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,6 +43,8 @@ pub(super) struct Fault {
     /// The transaction was rolled back, and the session goes on.
     pub(super) is_rolled_back: bool,
     pub(super) detail: String,
+    /// What to change, if waiting does not help.
+    pub(super) remedy: Option<&'static str>,
 }
 
 impl Connection {
@@ -59,13 +62,13 @@ impl Connection {
             config.notice_callback(move |notice| {
                 *noted.lock().unwrap_or_else(PoisonError::into_inner) = Some(notice.message().to_owned());
             });
-            match config.connect(tls) {
+            match connect_directly(&config, tls) {
                 Ok(client) => {
                     let mut session = Session { client, statements: HashMap::new(), warning };
                     drop(report.send(Ok(())));
                     inbox.iter().for_each(|job| job(&mut session));
                 }
-                Err(error) => drop(report.send(Err(Fault::from(error)))),
+                Err(fault) => drop(report.send(Err(fault))),
             }
         })?;
         connected.recv_timeout(CONNECT_TIMEOUT)??;
@@ -82,6 +85,16 @@ impl Connection {
         drop(self.jobs.send(Box::new(move |session| drop(report.send(job(session))))));
         done.recv_timeout(timeout)?
     }
+}
+
+/// A pooler can be told to ignore the session's options. The search path would then be wrong, and the writer's lock shared.
+fn connect_directly(config: &Config, tls: MakeRustlsConnect) -> Result<Client, Fault> {
+    let mut client = config.connect(tls)?;
+    let messages = client.simple_query("SELECT 1 WHERE current_setting('plan_cache_mode') = 'force_generic_plan'")?;
+    if messages.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))) {
+        return Ok(client);
+    }
+    Err(Fault { remedy: Some(diagnosis::POOLER), ..Fault::new("the session's options did not reach the server") })
 }
 
 impl Session {
@@ -117,7 +130,7 @@ impl Session {
 
 impl Fault {
     pub(super) fn new(detail: impl Into<String>) -> Self {
-        Self { code: None, is_rolled_back: false, detail: detail.into() }
+        Self { code: None, is_rolled_back: false, detail: detail.into(), remedy: None }
     }
 
     /// Whether the SQLSTATE starts with one of these.
@@ -140,7 +153,7 @@ impl From<postgres::Error> for Fault {
             (None, None) => error.to_string(),
         };
         let is_rolled_back = error.as_db_error().is_some_and(|error| error.parsed_severity() == Some(Severity::Error));
-        Self { code: error.code().cloned(), is_rolled_back, detail }
+        Self { code: error.code().cloned(), is_rolled_back, detail, remedy: diagnosis::remedy(&error) }
     }
 }
 
@@ -161,9 +174,10 @@ impl From<std::io::Error> for Fault {
 
 impl From<Fault> for PostgresError {
     fn from(fault: Fault) -> Self {
-        match fault.is_transient() {
-            true => Self::Unavailable { detail: fault.detail },
-            false => Self::Statement { detail: fault.detail },
+        match fault.remedy {
+            Some(remedy) => Self::Misconfigured { detail: fault.detail, remedy },
+            None if fault.is_transient() => Self::Unavailable { detail: fault.detail },
+            None => Self::Statement { detail: fault.detail },
         }
     }
 }

@@ -28,6 +28,14 @@ pub enum PostgresError {
         /// What happened at each server.
         detail: String,
     },
+    /// A server answers, but cannot be used until somebody changes it or the settings.
+    #[error("PostgreSQL cannot be used as configured: {detail}\nhint: {remedy}")]
+    Misconfigured {
+        /// What happened at each server.
+        detail: String,
+        /// What to change.
+        remedy: &'static str,
+    },
     /// The server could lose what it has acknowledged.
     #[error("PostgreSQL at {host} is not safe for a log: {reason}\nhint: {remedy}")]
     Unsafe {

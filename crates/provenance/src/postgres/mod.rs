@@ -14,6 +14,7 @@ pub mod migrate;
 
 mod check;
 mod connection;
+mod diagnosis;
 mod error;
 mod files;
 mod follower;
@@ -77,7 +78,7 @@ impl Postgres {
     /// Finds the primary of each database and checks that it keeps what it acknowledges. Changes nothing.
     ///
     /// # Errors
-    /// [`PostgresError::Unsafe`], [`PostgresError::Login`], [`PostgresError::Unavailable`].
+    /// [`PostgresError::Unsafe`], [`PostgresError::Login`], [`PostgresError::Misconfigured`], [`PostgresError::Unavailable`].
     pub fn check(&self) -> Result<Vec<DatabaseStatus>, PostgresError> {
         let all = std::iter::once(&self.main).chain(&self.keys);
         all.map(|servers| check::check(servers, &servers.primary()?)).collect()

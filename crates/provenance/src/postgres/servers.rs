@@ -16,6 +16,7 @@ use zeroize::Zeroizing;
 use super::connection::{CONNECT_TIMEOUT, Connection, Fault};
 use super::error::PostgresError;
 use super::settings::{Address, DatabaseSettings, invalid};
+use crate::pinning::PinningVerifier;
 
 /// The server ends a lock's session, and either side a connection, after so much silence.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
@@ -147,6 +148,8 @@ impl Servers {
             PostgresError::Login { detail }
         } else if any_in(&["42P01"]) {
             PostgresError::Empty { schema: self.schema.clone() }
+        } else if let Some(remedy) = faults.iter().find_map(|(_, fault)| fault.remedy) {
+            PostgresError::Misconfigured { detail, remedy }
         } else {
             PostgresError::Unavailable { detail }
         }
@@ -163,16 +166,20 @@ fn password(file: &Path) -> Result<Zeroizing<String>, PostgresError> {
 }
 
 fn tls(ca_file: Option<&Path>) -> Result<MakeRustlsConnect, PostgresError> {
-    let mut roots = RootCertStore::empty();
-    if let Some(file) = ca_file {
-        let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let unreadable = |error| invalid("ca_file", format!("cannot read `{}`: {error}", file.display()));
-        if roots.add_parsable_certificates(certificates.map_err(unreadable)?).0 == 0 {
-            return Err(invalid("ca_file", format!("`{}` holds no certificate", file.display())));
-        }
-    }
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| invalid("ca_file", error.to_string()))?;
-    Ok(MakeRustlsConnect::new(config.with_root_certificates(roots).with_no_client_auth()))
+    let config = match ca_file {
+        Some(file) => config.dangerous().with_custom_certificate_verifier(Arc::new(verifier(file)?)),
+        None => config.with_root_certificates(RootCertStore::empty()),
+    };
+    Ok(MakeRustlsConnect::new(config.with_no_client_auth()))
+}
+
+fn verifier(file: &Path) -> Result<PinningVerifier, PostgresError> {
+    let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let certificates =
+        certificates.map_err(|error| invalid("ca_file", format!("cannot read `{}`: {error}", file.display())))?;
+    PinningVerifier::new(&certificates, &certificates)
+        .ok_or_else(|| invalid("ca_file", format!("`{}` holds no certificate", file.display())))
 }

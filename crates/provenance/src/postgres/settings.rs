@@ -34,7 +34,7 @@ pub struct DatabaseSettings {
     pub user: String,
     /// File with the role's password.
     pub password_file: Option<PathBuf>,
-    /// PEM file of the CAs that issue the servers' certificates. Turns TLS on; required except for loopback and sockets.
+    /// PEM file of the servers' CAs, or of their own certificates. Turns TLS on; required except for loopback and sockets.
     pub ca_file: Option<PathBuf>,
 }
 

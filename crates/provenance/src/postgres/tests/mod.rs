@@ -1,6 +1,7 @@
 //! What only PostgreSQL does, against real servers. The store's other tests run on it through `.ci/test-postgres`.
 
 mod backup;
+mod connecting;
 mod faults;
 mod migration;
 mod rows;
