@@ -1,5 +1,6 @@
 //! The CMS signature of a token (RFC 5652 section 5), and the path from its signer to an authority.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use cresset_protocol::ids::UnixSeconds;
@@ -8,7 +9,10 @@ use der::{Encode, Tag, Tagged};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest, Sha256, Sha384, Sha512};
-use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use webpki::{
+    ALL_VERIFICATION_ALGS, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage,
+    anchor_from_trusted_cert,
+};
 
 use crate::TimestampError;
 use crate::asn1::{CONTEXT_0, algorithm, content, members};
@@ -54,7 +58,7 @@ impl Signer {
             return Ok(());
         }
         let anchors: Vec<_> = authorities.0.iter().flat_map(anchor_from_trusted_cert).collect();
-        let (time, usage) = (UnixTime::since_unix_epoch(Duration::from_secs(at.0)), KeyUsage::required(TIME_STAMPING));
+        let (time, usage) = (UnixTime::since_unix_epoch(Duration::from_secs(at.0)), SignerUsage::default());
         EndEntityCert::try_from(&self.certificate)
             .and_then(|signer| {
                 signer
@@ -62,6 +66,19 @@ impl Signer {
                     .map(drop)
             })
             .map_err(|error| TimestampError::Untrusted(error.to_string()))
+    }
+}
+
+/// Requires `timeStamping` of the signer and nothing of its issuers, as RFC 3161 section 2.3 and OpenSSL do.
+#[derive(Default)]
+struct SignerUsage {
+    /// A path is built from the signer upwards, so the first certificate to be validated is the signer's.
+    is_past_signer: Cell<bool>,
+}
+
+impl ExtendedKeyUsageValidator for SignerUsage {
+    fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        if self.is_past_signer.replace(true) { Ok(()) } else { KeyUsage::required(TIME_STAMPING).validate(purposes) }
     }
 }
 
@@ -113,4 +130,29 @@ fn attribute(attributes: AnyRef<'_>, wanted: ObjectIdentifier) -> Result<&[u8], 
         }
     }
     Err(TimestampError::Malformed)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_test_support::timestamps::OpensslAuthority;
+
+    use super::*;
+
+    #[test]
+    fn only_the_signer_needs_the_key_usage() {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), "") else { return };
+        let root = Authorities::parse(&std::fs::read(authority.root()).unwrap()).unwrap();
+        let read = |name: &str| CertificateDer::from_pem_file(directory.path().join(name)).unwrap();
+        for (usage, is_accepted) in [
+            ("-addext extendedKeyUsage=timeStamping", true),
+            ("-addext extendedKeyUsage=serverAuth", false),
+            ("", false),
+        ] {
+            authority.issue("leaf", "intermediate", &format!("-addext basicConstraints=CA:FALSE {usage}"));
+            let signer = Signer { certificate: read("leaf.pem"), others: vec![read("intermediate.pem")] };
+            let now = UnixSeconds(UnixTime::now().as_secs() + 60);
+            assert_eq!(signer.chains_to(&root, now).is_ok(), is_accepted, "{usage}");
+        }
+    }
 }

@@ -37,6 +37,17 @@ fn tokens_of_openssl_verify_under_their_authority_and_no_other() {
 }
 
 #[test]
+fn the_key_usage_of_an_intermediate_does_not_matter_as_in_openssl() {
+    for usage in ["", "-addext extendedKeyUsage=timeStamping", "-addext extendedKeyUsage=codeSigning"] {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), usage) else { return };
+        let response = authority.respond(&request(&checkpoint(9), 7).unwrap());
+        assert!(authority.verifies(&response, checkpoint(9).to_text().as_bytes()), "{usage}");
+        assert_eq!(Token::from_response(&response).unwrap().is_from(&trusted(&authority.root())), Ok(()), "{usage}");
+    }
+}
+
+#[test]
 fn no_changed_byte_changes_what_a_token_proves() {
     let directory = tempfile::tempdir().unwrap();
     let Some(authority) = OpensslAuthority::create(directory.path(), RSA) else { return };

@@ -9,6 +9,8 @@ pub const RSA: &str = "rsa:2048";
 /// The same for a P-384 key.
 pub const P384: &str = "ec -pkeyopt ec_paramgen_curve:P-384";
 
+const SIGNER_EXTENSIONS: &str =
+    "-addext extendedKeyUsage=critical,timeStamping -addext basicConstraints=critical,CA:FALSE";
 const CONFIGURATION: &str = "\
 [tsa]
 default_tsa = authority
@@ -42,11 +44,35 @@ impl OpensslAuthority {
         this.write("tsa.cnf", CONFIGURATION.as_bytes());
         this.write("serial", b"01\n");
         this.must(&format!("req -x509 -newkey {P384} -nodes -subj /CN=root -keyout root.key -out root.pem"));
-        this.must(&format!(
-            "req -x509 -newkey {key} -nodes -subj /CN=tsa -keyout tsa.key -out tsa.pem -CA root.pem -CAkey root.key \
-             -addext extendedKeyUsage=critical,timeStamping -addext basicConstraints=critical,CA:FALSE"
-        ));
+        this.issue_with_key("tsa", key, "root", SIGNER_EXTENSIONS);
         Some(this)
+    }
+
+    /// The same with `intermediate.pem` in between, which tokens carry. It has these further arguments of `openssl req`.
+    ///
+    /// # Panics
+    /// If `openssl` fails.
+    pub fn with_intermediate(directory: &Path, extensions: &str) -> Option<Self> {
+        let this = Self::create(directory, P384)?;
+        this.issue("intermediate", "root", &format!("-addext basicConstraints=critical,CA:TRUE {extensions}"));
+        this.issue("tsa", "intermediate", SIGNER_EXTENSIONS);
+        this.write("tsa.cnf", format!("{CONFIGURATION}certs = intermediate.pem\n").as_bytes());
+        Some(this)
+    }
+
+    /// Makes `NAME.pem` and `NAME.key`.
+    ///
+    /// # Panics
+    /// If `openssl` fails.
+    pub fn issue(&self, name: &str, issuer: &str, extensions: &str) {
+        self.issue_with_key(name, P384, issuer, extensions);
+    }
+
+    fn issue_with_key(&self, name: &str, key: &str, issuer: &str, extensions: &str) {
+        self.must(&format!(
+            "req -x509 -newkey {key} -nodes -subj /CN={name} -keyout {name}.key -out {name}.pem \
+             -CA {issuer}.pem -CAkey {issuer}.key {extensions}"
+        ));
     }
 
     /// The root certificate, PEM.
