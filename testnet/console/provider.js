@@ -38,8 +38,9 @@ export async function startProvider(directory, subject) {
     grants.delete(form.get("code"));
     const client = new URLSearchParams(atob(authorization.replace("Basic ", "")).replace(":", "="));
     const challenge = createHash("sha256").update(form.get("code_verifier") ?? "").digest("base64url");
-    const isValid = client.get(CLIENT.id) === CLIENT.secret && grant?.get("code_challenge") === challenge
-      && grant.get("redirect_uri") === form.get("redirect_uri");
+    // Like Okta, it refuses a client that is named in both header and body.
+    const isValid = client.get(CLIENT.id) === CLIENT.secret && !form.has("client_id")
+      && grant?.get("code_challenge") === challenge && grant.get("redirect_uri") === form.get("redirect_uri");
     return isValid && { id_token: idToken(grant.get("nonce")) };
   };
 

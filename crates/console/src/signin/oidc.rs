@@ -41,6 +41,8 @@ struct Endpoints {
     authorization: Url,
     token: Remote,
     verifier: TokenVerifier,
+    /// The provider offers `client_secret_post` and not `client_secret_basic`.
+    wants_secret_in_body: bool,
 }
 
 #[derive(Deserialize)]
@@ -49,6 +51,7 @@ struct Discovery {
     authorization_endpoint: String,
     token_endpoint: String,
     jwks_uri: String,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -90,21 +93,19 @@ impl Provider {
 
     /// Exchanges the code that the browser brought back for the person's subject.
     pub(super) async fn subject(&self, attempt: &Secret, callback: &str, code: &str) -> Result<String, String> {
-        let Endpoints { token, verifier, .. } = self.endpoints().await?;
+        let Endpoints { token, verifier, wants_secret_in_body, .. } = self.endpoints().await?;
+        let secret = self.client_secret.as_ref().map(|secret| secret.as_str());
+        let (authorization, client) = client_authentication(&self.settings.client_id, secret, *wants_secret_in_body);
         let body = Serializer::new(String::new())
             .append_pair("grant_type", "authorization_code")
             .append_pair("code", code)
             .append_pair("redirect_uri", callback)
-            .append_pair("client_id", &self.settings.client_id)
             .append_pair("code_verifier", &attempt.derive("verifier"))
+            .extend_pairs(client)
             .finish();
         let mut request = token.post().header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
-        if let Some(secret) = &self.client_secret {
-            // RFC 6749 section 2.3.1 encodes both parts.
-            let [id, secret] = [self.settings.client_id.as_str(), secret.as_str()]
-                .map(|part| String::from_iter(byte_serialize(part.as_bytes())));
-            let credentials = BASE64.encode(format!("{id}:{secret}").as_bytes());
-            request = request.header(header::AUTHORIZATION, format!("Basic {credentials}"));
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
         }
         let answer =
             token.send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
@@ -140,10 +141,43 @@ impl Provider {
         let keys =
             OidcConfig { issuer, audience, claim, keys: None, keys_url: Some(found.jwks_uri), ca, networks, proxy };
         let authorization = Url::parse(&found.authorization_endpoint).ok().filter(|url| url.scheme() == "https");
+        let methods = found.token_endpoint_auth_methods_supported.unwrap_or_default();
+        let offers = |name: &str| methods.iter().any(|method| method == name);
         Ok(Endpoints {
+            wants_secret_in_body: offers("client_secret_post") && !offers("client_secret_basic"),
             authorization: authorization.ok_or("its authorization endpoint is not an HTTPS URL")?,
             token: Remote::new(&found.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
             verifier: TokenVerifier::open(&keys).map_err(|error| error.to_string())?,
         })
+    }
+}
+
+/// The `Authorization` header or the form fields that identify the client, never both (RFC 6749 section 2.3).
+fn client_authentication<'a>(
+    id: &'a str,
+    secret: Option<&'a str>,
+    wants_secret_in_body: bool,
+) -> (Option<String>, Vec<(&'static str, &'a str)>) {
+    match secret {
+        None => (None, vec![("client_id", id)]),
+        Some(secret) if wants_secret_in_body => (None, vec![("client_id", id), ("client_secret", secret)]),
+        Some(secret) => {
+            // RFC 6749 section 2.3.1 encodes both parts.
+            let [id, secret] = [id, secret].map(|part| String::from_iter(byte_serialize(part.as_bytes())));
+            (Some(format!("Basic {}", BASE64.encode(format!("{id}:{secret}").as_bytes()))), Vec::new())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::client_authentication;
+
+    #[test]
+    fn the_client_is_named_in_one_place() {
+        assert_eq!(client_authentication("a", Some("b/"), false), (Some("Basic YTpiJTJG".to_owned()), vec![]));
+        let form = vec![("client_id", "a"), ("client_secret", "b/")];
+        assert_eq!(client_authentication("a", Some("b/"), true), (None, form));
+        assert_eq!(client_authentication("a", None, false), (None, vec![("client_id", "a")]));
     }
 }
