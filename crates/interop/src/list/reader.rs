@@ -93,9 +93,7 @@ impl<'c> Reader<'c> {
         let signs = signs::by_line(text);
         (self.section, self.previous) = (Section::default(), Previous::Blank);
         self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), Reach::Section);
-        if words(name).len() <= ROLE_WORDS_MAX && signs::names_victim(name) {
-            self.section.title(name);
-        }
+        self.section.name(name);
         let mut at = 0;
         while let Some(rest @ [line, ..]) = lines.get(at..) {
             let signs = signs.get(&at).copied().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
 
 use super::hint::{self, Hint, has_any, words};
-use super::line::{is_comment, key_and_value, without_bullet};
+use super::line::{ROLE_WORDS_MAX, is_comment, key_and_value, without_bullet};
 use crate::signs;
 
 /// Words of a heading that has neither markup nor a colon.
@@ -18,6 +18,8 @@ pub(super) struct Section {
     has_content: bool,
     /// Whether the last line is a sentence that a link completes.
     expects_link: bool,
+    /// Whether the last line is an unfinished sentence about URLs, which the next line may complete.
+    announces_urls: bool,
 }
 
 /// A heading that names victims.
@@ -74,7 +76,9 @@ impl Section {
                 self.victims = None;
             }
         }
-        let names_victims = signs::names_victim(line) || hint::names_others_machines(&words);
+        // "These are the URLs that receive data about the", and in the next line "compromised system:".
+        let continues = std::mem::take(&mut self.announces_urls) && line.starts_with(char::is_lowercase);
+        let names_victims = signs::names_victim(line) || !continues && hint::names_others_machines(&words);
         if names_victims {
             self.victims = Some(Victims { depth, has_subheadings: None });
         }
@@ -93,11 +97,25 @@ impl Section {
         self.content();
         let words = words(line);
         self.expects_link = has_any(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::is_hostile(&words);
+        self.announces_urls = Hint::topic(&words) == Some(Hint::Url) && line.ends_with(char::is_alphabetic);
+    }
+
+    /// Takes in the name of a file or a sheet, of which the last word counts as a heading: `wave_targets`, `c2-certificates`.
+    pub(super) fn name(&mut self, name: &str) {
+        let words = words(name);
+        let Some(last) = words.last() else { return };
+        if words.len() <= ROLE_WORDS_MAX && signs::names_victim(name) {
+            self.title(name);
+        } else if signs::names_victim(last) && last.ends_with('s') && !hint::is_hostile(&words) && words.len() <= 3 {
+            self.title(last);
+        } else if Hint::named(std::slice::from_ref(last)) == Some(Hint::Certificate) {
+            self.hint = Hint::topic(&words).filter(|hint| *hint == Hint::Certificate).unwrap_or_default();
+        }
     }
 
     /// Takes in a line with values.
     pub(super) fn content(&mut self) {
-        (self.has_content, self.expects_link) = (true, false);
+        (self.has_content, self.expects_link, self.announces_urls) = (true, false, false);
         self.victims.iter_mut().for_each(|victims| _ = victims.has_subheadings.get_or_insert(false));
     }
 }

@@ -57,6 +57,10 @@ fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec
         .filter(|cells| cells.iter().any(|cell| !cell.is_empty()))
 }
 
+fn is_sentence(text: &str) -> bool {
+    text.trim_end().ends_with(['.', '!', '?']) && text.split_whitespace().nth(UNKNOWN_HEADER_WORDS_MAX).is_some()
+}
+
 impl Header {
     /// The first of these lines as a header, with the separator that gives the most known names.
     pub(super) fn of(lines: &[&str]) -> Option<Self> {
@@ -86,6 +90,13 @@ impl Header {
         let names_victims = meanings.contains(&Meaning::Victim);
         let next = rows(below, separator).next()?;
         let fits = next.len() == cells.len();
+        // "During the infection, victims are asked for their password." heads no table.
+        if is_sentence(text)
+            && !has_bars
+            && !rows(below, separator).take(3).flatten().any(|cell| cell::is_values(&cell))
+        {
+            return None;
+        }
         let is_header = if meanings.iter().any(|meaning| meaning.has_values()) || names_victims {
             let is_divided = || rows(below, separator).take(3).any(|row| row.len() != 1);
             let is_sure = meanings.len() == filled().count() && !is_commented && separator != Separator::Spaces;

@@ -151,3 +151,38 @@ fn the_tags_of_a_list_hold_nothing_that_is_clear() {
     assert_eq!((marking("domain").tlp, marking("domain").held), (Tlp::Green, None));
     assert!(marking("email-src").identifier_role <= Some(IdentifierRole::Attacker));
 }
+
+#[test]
+fn prose_about_victims_restricts_no_value() {
+    check(&[
+        (
+            "- During the infection process, victims are asked to enter their password.\n\
+             - Pages of this kind, which we saw in May, push other malware too.\n\n\
+             hxxps://a[.]example/x  [Stealer, Build Tag: one]\n",
+            "url https://a.example/x ([Stealer, Build Tag: one])",
+        ),
+        (
+            "These are the tracking URLs where the trojan sends information about the\n\
+             compromised system during installation:\n\nhttp://a[.]example/count\n",
+            "url http://a.example/count",
+        ),
+        ("Scanned on Monday\ninfected hosts:\n198.51.100.1\n", "~target-machine 198.51.100.1"),
+        ("Number,Victim address as it was reported by the partner.\n1,198.51.100.1\n", "~target-machine 198.51.100.1"),
+    ]);
+}
+
+#[test]
+fn the_last_word_of_a_file_name_says_what_its_values_are() {
+    let digest = "a94a8fe5ccb19ba61c4c0873d391e987982fbbd3";
+    for (name, value, expected) in [
+        ("wave_targets.txt", "bank.example", "target-machine"),
+        ("wave_targets_banks.txt", "bank.example", "domain"),
+        ("wave-certificates.txt", digest, "x509-fingerprint-sha1"),
+        ("samples-signed-with-certificates.txt", digest, "sha1"),
+    ] {
+        let (formats, about) = (Formats::default(), About { file_name: Some(name), ..About::default() });
+        let imported = formats.import(format!("{value}\n").into_bytes(), about, 1 << 20).unwrap();
+        let event: Value = serde_json::from_slice(&imported.document).unwrap();
+        assert_eq!(event["Event"]["Attribute"][0]["type"], expected, "{name}");
+    }
+}
