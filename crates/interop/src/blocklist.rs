@@ -11,7 +11,7 @@ use ipnet::IpNet;
 
 use crate::indicator::{Indicator, indicators};
 use crate::labels::narrowest_tlp;
-use crate::misp::server::{RULES_PREFIX_MIN, rules_for_value};
+use crate::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
 use crate::observable::{Observable, plain_value};
 use crate::warninglist::WarningLists;
 
@@ -20,7 +20,7 @@ use crate::warninglist::WarningLists;
 const ZONE_NAME_BYTES_MAX: usize = 190;
 
 /// How a list is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Syntax {
     /// One value per line.
     Text,
@@ -46,7 +46,123 @@ pub struct Entry {
     pub lines: Option<Box<str>>,
 }
 
+/// A value of an indicator, from which its lines in every syntax can be written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Value {
+    /// In canonical form, without a port.
+    pub text: String,
+    /// What its Suricata rules look for, such as the address with its port; empty if that is `text`.
+    pub pattern: String,
+    /// Which lines it has.
+    pub form: Form,
+}
+
+/// The kind of a [`Value`], and which lines it has in each syntax. It takes five bytes, so that millions can be cached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Form {
+    /// Position in [`KINDS`]; beyond them for what only rules cover.
+    kind: u8,
+    in_text: bool,
+    in_zone: bool,
+    and_below: bool,
+    /// Position in [`RULE_VALUE_TYPES`]; beyond them if it has no rules.
+    rule_type: u8,
+}
+
+impl Form {
+    /// Without any lines.
+    const NONE: Self = Self { kind: u8::MAX, in_text: false, in_zone: false, and_below: false, rule_type: u8::MAX };
+
+    /// One of [`KINDS`], or `other` for what only rules cover.
+    pub fn kind(self) -> &'static str {
+        KINDS.get(usize::from(self.kind)).copied().unwrap_or("other")
+    }
+
+    /// Whether both are of one kind.
+    pub fn has_kind_of(self, other: Self) -> bool {
+        self.kind == other.kind
+    }
+
+    /// `None` if the syntax cannot express the value. Otherwise a number that tells apart the ways in which one value can be written.
+    /// Of those in a zone, the highest covers the others.
+    pub fn variant(self, syntax: Syntax) -> Option<u8> {
+        match syntax {
+            Syntax::Text => self.in_text.then_some(0),
+            Syntax::Rpz => self.in_zone.then_some(u8::from(self.and_below)),
+            Syntax::Suricata => self.rule_type().map(|_| self.rule_type),
+        }
+    }
+
+    fn rule_type(self) -> Option<&'static str> {
+        RULE_VALUE_TYPES.get(usize::from(self.rule_type)).copied()
+    }
+}
+
+/// The values of an indicator that some syntax can express, whether or not it is fit for detection.
+pub fn values(indicator: &Indicator) -> Vec<Value> {
+    let type_name = indicator.type_name.as_str();
+    let listed = |observable: &Observable| {
+        let value = without_port(observable);
+        let (kind, text) = (kind_of(&value)?, value.to_string());
+        let form = Form {
+            kind: position(&KINDS, kind),
+            in_text: is_plain_line(&text),
+            in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
+            and_below: kind == "domain" && !type_name.starts_with("hostname"),
+            ..Form::NONE
+        };
+        Some(Value { text, pattern: String::new(), form })
+    };
+    let mut values: Vec<Value> = indicator.observables.iter().filter_map(listed).collect();
+    if type_name == "domain|ip" {
+        // Each half has rules of its own, so that one can leave the list without the other.
+        for value in &mut values {
+            let half = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
+            if has_rules(half, &value.text) {
+                value.form.rule_type = position(&RULE_VALUE_TYPES, half);
+            }
+        }
+    } else if let Some(plain) = plain_value(type_name, &indicator.value).filter(|plain| has_rules(type_name, plain)) {
+        let rule_type = position(&RULE_VALUE_TYPES, type_name);
+        if let Some(first) = values.first_mut() {
+            first.form.rule_type = rule_type;
+            first.pattern = if first.text == plain { String::new() } else { plain };
+        } else {
+            values.push(Value { text: plain, pattern: String::new(), form: Form { rule_type, ..Form::NONE } });
+        }
+    }
+    values
+}
+
+fn position(names: &[&str], name: &str) -> u8 {
+    names.iter().position(|known| *known == name).and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX)
+}
+
 impl Syntax {
+    /// A line that loaders skip. `text` must be one line.
+    pub fn comment(self, text: &str) -> String {
+        format!("{} {text}\n", if self == Self::Rpz { ';' } else { '#' })
+    }
+
+    /// Appends the lines of a [`Value`], given by its fields.
+    pub fn write(self, form: Form, text: &str, pattern: &str, lines: &mut String) {
+        match self {
+            Self::Text if form.in_text => lines.extend([text, "\n"]),
+            Self::Rpz if form.in_zone && form.kind() == "ip" => lines.extend(zone_network(text)),
+            Self::Rpz if form.in_zone => {
+                lines.extend([text, " CNAME .\n"]);
+                if form.and_below {
+                    lines.extend(["*.", text, " CNAME .\n"]);
+                }
+            }
+            Self::Suricata => {
+                let value = if pattern.is_empty() { text } else { pattern };
+                lines.extend(form.rule_type().and_then(|type_name| rules_for_value(type_name, value)));
+            }
+            Self::Text | Self::Rpz => {}
+        }
+    }
+
     /// What stands above the entries. `serial` must grow when they change.
     pub fn heading(self, tlp: Tlp, serial: u32) -> String {
         match self {
@@ -60,7 +176,8 @@ impl Syntax {
         }
     }
 
-    /// The entries for the detection indicators of a view, as far as this syntax can express them.
+    /// The entries for the detection indicators of a view, as far as this syntax can express them. It applies neither the
+    /// guard nor scores, as a hub does with [`values`].
     pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<Entry> {
         let mut entries = Vec::new();
         for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
@@ -78,20 +195,12 @@ impl Syntax {
     }
 
     fn lines(self, indicator: &Indicator) -> Vec<(&'static str, String)> {
-        let values = indicator.observables.iter().map(without_port);
-        let values = values.filter_map(|value| Some((kind_of(&value)?, value)));
-        match self {
-            Self::Text => values.filter_map(|(kind, value)| Some((kind, text_line(&value)?))).collect(),
-            Self::Rpz => {
-                let and_below = !indicator.type_name.starts_with("hostname");
-                values.filter_map(|(kind, value)| Some((kind, zone_lines(&value, and_below)?))).collect()
-            }
-            Self::Suricata => {
-                let kind = values.map(|(kind, _)| kind).next().unwrap_or("other");
-                let value = plain_value(&indicator.type_name, &indicator.value);
-                Vec::from_iter(value.and_then(|value| Some((kind, rules_for_value(&indicator.type_name, &value)?))))
-            }
-        }
+        let written = |Value { text, pattern, form }: Value| {
+            let mut lines = String::new();
+            self.write(form, &text, &pattern, &mut lines);
+            (!lines.is_empty()).then(|| (form.kind(), lines))
+        };
+        values(indicator).into_iter().filter_map(written).collect()
     }
 }
 
@@ -151,27 +260,25 @@ fn is_harmless(value: &Observable) -> bool {
     })
 }
 
-fn text_line(value: &Observable) -> Option<String> {
-    let text = value.to_string();
+fn is_plain_line(text: &str) -> bool {
     // Readers take `#` and `;` for comments, and spreadsheets `=` and `+` for formulas.
     let starts_plainly = text.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_');
-    (starts_plainly && text.bytes().all(|byte| byte.is_ascii_graphic())).then(|| text + "\n")
+    starts_plainly && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// Records that answer NXDOMAIN for a name, or for every name that resolves into a network.
-fn zone_lines(value: &Observable, and_below: bool) -> Option<String> {
-    if let Some(network) = network_of(value) {
-        let written = network.network().to_string().replace("::", ":zz:");
-        let labels: Vec<&str> = written.rsplit(['.', ':']).filter(|label| !label.is_empty()).collect();
-        return Some(format!("{}.{}.rpz-ip CNAME .\n", network.prefix_len(), labels.join(".")));
-    }
-    let Observable::Domain(name) = value else { return None };
-    let name = name.as_str();
+fn is_zone_name(name: &str) -> bool {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
     // Below `rpz-ip`, `rpz-client-ip` and the like, a name would block something else.
     let is_trigger = name.rsplit('.').next().is_some_and(|top| top.starts_with("rpz-"));
-    let below = if and_below { format!("*.{name} CNAME .\n") } else { String::new() };
-    (is_plain && !is_trigger && name.len() <= ZONE_NAME_BYTES_MAX).then(|| format!("{name} CNAME .\n{below}"))
+    is_plain && !is_trigger && name.len() <= ZONE_NAME_BYTES_MAX
+}
+
+/// The record that answers NXDOMAIN for every name that resolves into a network.
+fn zone_network(text: &str) -> Option<String> {
+    let network = text.parse::<IpAddr>().map(IpNet::from).ok().or_else(|| text.parse::<IpNet>().ok())?;
+    let written = network.network().to_string().replace("::", ":zz:");
+    let labels: Vec<&str> = written.rsplit(['.', ':']).filter(|label| !label.is_empty()).collect();
+    Some(format!("{}.{}.rpz-ip CNAME .\n", network.prefix_len(), labels.join(".")))
 }
 
 #[cfg(test)]
@@ -213,6 +320,27 @@ mod tests {
             written(Syntax::Suricata, "ip-src", "203.0.113.7")
                 .starts_with("alert ip 203.0.113.7 any -> $HOME_NET any (")
         );
+    }
+
+    #[test]
+    fn every_type_with_rules_gets_them() {
+        for (type_name, value) in [
+            ("ip-dst", "203.0.113.7"),
+            ("ip-src", "203.0.113.7"),
+            ("ip-dst|port", "203.0.113.7|443"),
+            ("ip-src|port", "203.0.113.7|443"),
+            ("domain", "evil.example"),
+            ("hostname", "a.evil.example"),
+            ("hostname|port", "a.evil.example|443"),
+            ("url", "http://evil.example/a"),
+            ("user-agent", "Evil/1.0"),
+            ("ja3-fingerprint-md5", "e7d705a3286e19ea42f587b344ee6865"),
+            ("filename", "invoice.exe"),
+            ("email-attachment", "invoice.exe"),
+        ] {
+            assert_eq!(Some(written(Syntax::Suricata, type_name, value)), rules_for_value(type_name, value));
+        }
+        assert_eq!(written(Syntax::Suricata, "domain|ip", "evil.example|203.0.113.7").lines().count(), 4);
     }
 
     #[test]

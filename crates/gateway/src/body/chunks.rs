@@ -30,3 +30,8 @@ pub fn chunked<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, kept: K) -> Bod
 /// Response extension that marks a body which is still being written.
 #[derive(Clone, Copy, Debug)]
 pub struct Streaming;
+
+/// Response extension that marks a body which is rendered from memory while the client reads it, without access to the store. It has
+/// the number of bytes that the body keeps in memory.
+#[derive(Clone, Copy, Debug)]
+pub struct RenderedOnDemand(pub usize);

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
 use super::{KeyedSemaphore, MinThroughput};
-use crate::body::{CHUNK_BYTES, Chunk, Streaming, chunked};
+use crate::body::{CHUNK_BYTES, Chunk, RenderedOnDemand, Streaming, chunked};
 use crate::caller::Caller;
 
 /// Unread bytes of all responses together.
@@ -43,9 +43,11 @@ impl ResponseLimit {
     pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
         let (throughput, (connection, chunks)) = (self.throughput, mpsc::channel(1));
+        let on_demand = parts.extensions.get::<RenderedOnDemand>().map(|memory| memory.0);
+        let streamed = on_demand.or(parts.extensions.get::<Streaming>().map(|_| STREAMING_BYTES));
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
-        if parts.extensions.get::<Streaming>().is_some() && !content.is_end_stream() {
-            let kept = (self.reserve(STREAMING_BYTES, &caller)?, caller);
+        if let Some(bytes) = streamed.filter(|_| !content.is_end_stream()) {
+            let kept = (self.reserve(bytes, &caller)?, caller);
             tokio::spawn(async move {
                 forward(content.into_data_stream(), connection, |sent| throughput.time_for(sent)).await;
                 drop(kept);

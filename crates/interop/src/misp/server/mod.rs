@@ -88,7 +88,7 @@ pub use pushed::{has_push_mark, restore_pushed_distribution};
 pub use revision::{Revision, stated_version};
 pub use sighting::{ServedSighting, Sighted, SightingReport, SightingsByAttribute, pushed_sightings};
 pub use suricata::{RULES_HEADING, suricata_rules};
-pub(crate) use suricata::{RULES_PREFIX_MIN, rules_for_value};
+pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
 pub use table::Table;
 pub use taxonomy::{Taxonomy, TaxonomyError};
 pub use tree::ElementKind;

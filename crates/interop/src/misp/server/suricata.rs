@@ -35,6 +35,27 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     Some(write_rules(signatures, &format!("MISP e{number}"), &value, &details, &uuid))
 }
 
+/// The MISP types of single values that have rules.
+pub(crate) const RULE_VALUE_TYPES: [&str; 12] = [
+    "ip-dst",
+    "ip-src",
+    "ip-dst|port",
+    "ip-src|port",
+    "domain",
+    "hostname",
+    "hostname|port",
+    "url",
+    "user-agent",
+    "ja3-fingerprint-md5",
+    "filename",
+    "email-attachment",
+];
+
+/// Whether [`rules_for_value`] has any.
+pub(crate) fn has_rules(type_name: &str, value: &str) -> bool {
+    signatures(type_name, value).is_some()
+}
+
 /// The rules for a plain value of a MISP type. They are the same whoever reports it.
 pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
     let signatures = signatures(type_name, value)?;
