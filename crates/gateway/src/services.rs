@@ -24,7 +24,9 @@ use crate::targets::TargetStatus;
 pub trait Gateway: Send + Sync {
     /// Its HTTPS routes with their description. They are mounted behind authentication and limits, and get the
     /// [`Caller`](crate::Caller) as an extractor. The description decides who may call a route: see [`RouteScopes`](crate::RouteScopes).
-    fn routes(self: Arc<Self>) -> OpenApiRouter;
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        OpenApiRouter::new()
+    }
 
     /// Routes for anybody, described with `security(())`. They get no [`Caller`](crate::Caller) and are limited by client address.
     fn public_routes(self: Arc<Self>) -> OpenApiRouter {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cresset_crypto::Verifier;
+use cresset_gateway::Gateway;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
@@ -42,6 +43,7 @@ use crate::service::notify::notify;
 use crate::startup::Node;
 use crate::storage;
 use crate::telemetry::names;
+use crate::timestamps::Timestamper;
 
 /// Answers under way at the end get this long; systemd kills after 30 s.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
@@ -240,8 +242,10 @@ async fn live(
         servers.spawn(gateway.run(stop.clone()).map(Ok));
     }
     if let Some(authority) = authority {
-        let stamping = authority.run(node.services.log.clone(), node.control.status.timestamps.clone());
-        servers.spawn(stop.clone().run_until_cancelled_owned(stamping).map(|_| Ok(())));
+        let (log, status) = (node.services.log.clone(), node.control.status.timestamps.clone());
+        let timestamper: Arc<dyn Gateway> = Arc::new(Timestamper::new(authority, log, status));
+        node.control.status.targets.register(&timestamper);
+        servers.spawn(timestamper.run(stop.clone()).map(Ok));
     }
     let domain = domain(&gateways);
     // They would keep the database open.

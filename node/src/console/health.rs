@@ -1,7 +1,5 @@
 //! The checks of the health page. Unlike `cresset status` they count nothing that is stored or waits.
 
-use std::sync::atomic::Ordering;
-
 use cresset_console::operations::{Check, Connection, Verdict};
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::renewal::certificate::{self, WARN_SECONDS};
@@ -24,10 +22,6 @@ pub(super) fn of_hub(log: &LocalLog, lifecycle: &Lifecycle, disk: &Disk, status:
     let mut checks = vec![signing(log), token(lifecycle), storage(log, disk), expiry(lifecycle, now), roster(log)];
     // PostgreSQL may be backed up with its own tools, of which the hub learns nothing.
     checks.extend((!log.store.is_postgres() || backup::last_time(&log.store).is_some()).then(|| last_backup(log)));
-    if status.timestamps.failing.load(Ordering::Relaxed) {
-        let remedy = "check `[timestamps]` with `cresset config check`; the hub's log file has the cause";
-        checks.push(check("Time stamps", Verdict::Warning, "the authority does not answer", remedy));
-    }
     // These have a check of their own.
     let is_new = |fault: &String| {
         !fault.starts_with("the certificate ") && !lifecycle.keys.trouble().is_some_and(|it| fault.starts_with(it))

@@ -8,19 +8,22 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use cresset_gateway::connector::{self, Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::outbound::{OutboundError, Remote};
-use cresset_gateway::outbound_section;
+use cresset_gateway::{Direction, Gateway, HubInfo, TargetStatus, outbound_section};
 use cresset_hub::log::LocalLog;
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_provenance::export::UnfinishedBundle;
 use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::{DIRECTORY, RESPONSE_BYTES_MAX, TimestampError, Token};
+use futures::future::BoxFuture;
 use serde::Deserialize;
 use thiserror::Error;
+use tokio_util::sync::CancellationToken;
 
-/// Pause after a failure, unless the interval is shorter.
-const RETRY_SECONDS: u64 = 60;
+/// Pause while there is no new checkpoint, unless the interval is shorter.
+const RECHECK_SECONDS: u64 = 60;
 
 outbound_section! {
     /// `[timestamps]`
@@ -62,32 +65,61 @@ pub(crate) struct Authority {
     every: u64,
 }
 
-impl Authority {
-    /// Runs until it is dropped.
-    pub(crate) async fn run(self, log: Arc<LocalLog>, status: Arc<TimestampStatus>) {
-        // A restart neither spends another token, which authorities charge for, nor postpones the next one.
-        let last = newest_time(&log.store, &log.id).unwrap_or(0);
-        status.last.store(last, Ordering::Relaxed);
-        let mut pause = (last + self.every).saturating_sub(log.now().0).min(self.every);
-        loop {
-            tokio::time::sleep(Duration::from_secs(pause)).await;
-            let outcome = self.stamp(&log).await;
-            let was_failing = status.failing.swap(outcome.is_err(), Ordering::Relaxed);
-            pause = self.every.min(RETRY_SECONDS);
-            match outcome {
-                Ok(Some(time)) => {
-                    status.last.store(time, Ordering::Relaxed);
-                    pause = self.every;
-                    if was_failing {
-                        tracing::info!("checkpoints are time-stamped again");
-                    }
-                }
-                Err(error) if !was_failing => tracing::warn!(%error, "cannot get a time stamp; retrying"),
-                Ok(None) | Err(_) => {}
-            }
-        }
+/// The connector for `[timestamps]`, and the gateway that runs it.
+#[derive(Clone)]
+pub(crate) struct Timestamper {
+    authority: Arc<Authority>,
+    log: Arc<LocalLog>,
+    status: Arc<TimestampStatus>,
+    handle: Handle,
+    has_started: bool,
+}
+
+impl Timestamper {
+    pub(crate) fn new(authority: Authority, log: Arc<LocalLog>, status: Arc<TimestampStatus>) -> Self {
+        let schedule = Schedule::every(authority.every);
+        let handle = Handle::new(&HubInfo::new(&log), "timestamps", "authority", Direction::Push, schedule);
+        Self { authority: Arc::new(authority), log, status, handle, has_started: false }
+    }
+}
+
+impl Gateway for Timestamper {
+    fn targets(&self) -> Vec<TargetStatus> {
+        vec![self.handle.status()]
     }
 
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move { connector::run(vec![(self.handle.clone(), Self::clone(&self))], stop).await })
+    }
+}
+
+impl Connector for Timestamper {
+    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+        let every = self.authority.every;
+        if !std::mem::replace(&mut self.has_started, true)
+            && let Some(last) = newest_time(&self.log.store, &self.log.id)
+        {
+            // A restart neither spends another token, which authorities charge for, nor postpones the next one.
+            self.status.last.store(last, Ordering::Relaxed);
+            self.handle.set_last_success(Some(last));
+            let pause = last.saturating_add(every).saturating_sub(self.log.now().0).min(every);
+            return Ok(Progress::Postponed(Duration::from_secs(pause)));
+        }
+        let outcome = self.authority.stamp(&self.log).await;
+        self.status.failing.store(outcome.is_err(), Ordering::Relaxed);
+        match outcome {
+            Ok(Some(time)) => {
+                self.status.last.store(time, Ordering::Relaxed);
+                Ok(Progress::Idle)
+            }
+            Ok(None) => Ok(Progress::Postponed(Duration::from_secs(every.min(RECHECK_SECONDS)))),
+            Err(error @ StampError::Status(_, retry_after)) => Err(Failure::new(error).with_retry_after(retry_after)),
+            Err(error) => Err(Failure::new(error)),
+        }
+    }
+}
+
+impl Authority {
     /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
     async fn stamp(&self, log: &LocalLog) -> Result<Option<u64>, StampError> {
         let Some(newest) = log.store.head(&log.id)? else { return Ok(None) };
@@ -101,7 +133,7 @@ impl Authority {
         let request = self.remote.post().header(CONTENT_TYPE, "application/timestamp-query").body(query);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
         if !response.status.is_success() {
-            return Err(StampError::Status(response.status));
+            return Err(StampError::Status(response.status, connector::retry_after(&response.headers)));
         }
         let token = Token::from_response(&response.body)?;
         token.covers(&checkpoint)?;
@@ -143,8 +175,8 @@ fn newest_time(store: &Store, log: &LogId) -> Option<u64> {
 enum StampError {
     #[error(transparent)]
     Outbound(#[from] OutboundError),
-    #[error("the authority answers {0}; check `url` in [timestamps]")]
-    Status(StatusCode),
+    #[error("the authority answers {0}\nhint: check `url` in [timestamps]")]
+    Status(StatusCode, Option<Duration>),
     #[error("unusable response: {0}")]
     Response(#[from] TimestampError),
     #[error("the response belongs to another request")]
