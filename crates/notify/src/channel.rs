@@ -1,7 +1,8 @@
 //! One channel, as its collectors, its sender and the status share it.
 
-use cresset_gateway::TargetStatus;
+use cresset_gateway::connector::{Handle, Schedule};
 use cresset_gateway::storage::KeyValues;
+use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
@@ -13,6 +14,8 @@ use crate::outbox::Outbox;
 use crate::sources::Sources;
 
 const LAST_SUCCESS: &str = "last-success";
+/// Seconds between attempts at entries that the server rejected. It suits greylisting.
+pub(crate) const DEFERRAL_S: u64 = 300;
 
 /// A channel's settings and state, without secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,54 +38,41 @@ pub(crate) struct Channel {
     pub(crate) opened_at: Cursor,
     /// The time of that.
     pub(crate) opened_s: u64,
-    pub(crate) health: Mutex<Health>,
-}
-
-#[derive(Default)]
-pub(crate) struct Health {
-    last_success: Option<u64>,
-    /// Why nothing can be sent.
-    pub(crate) outage: Option<String>,
-    /// Why some entries are deferred.
-    pub(crate) rejection: Option<String>,
+    /// The sender's health and controls.
+    pub(crate) handle: Handle,
+    /// When the server last accepted a message. An empty outbox proves nothing about it.
+    last_accepted: Mutex<Option<u64>>,
 }
 
 impl Channel {
     pub(crate) fn open(config: ChannelConfig, sources: Sources, rows: KeyValues) -> Result<Self, StoreError> {
-        let outbox = Outbox::open(rows)?;
-        let health = Mutex::new(Health { last_success: outbox.state(LAST_SUCCESS)?, ..Health::default() });
+        let handle = Handle::new(&sources.hub, "notify", &config.name, Direction::Push, Schedule::every(DEFERRAL_S));
+        let outbox = Outbox::open(rows, handle.clone())?;
         Ok(Self {
             opened_at: sources.access.feed_head()?,
             opened_s: sources.hub.now().0,
+            last_accepted: Mutex::new(outbox.state(LAST_SUCCESS)?),
             config,
             sources,
             outbox,
-            health,
+            handle,
         })
     }
 
     pub(crate) fn status(&self) -> ChannelStatus {
-        let health = self.health.lock();
+        let (backlog, last_success) = (self.outbox.backlog(), *self.last_accepted.lock());
         ChannelStatus {
             destination: self.config.destination().map(|destination| destination.to_string()).unwrap_or_default(),
             topics: self.config.subscribe.iter().copied().collect(),
             ceiling: self.config.ceiling.label().to_owned(),
-            target: TargetStatus {
-                kind: "notify".to_owned(),
-                name: self.config.name.clone(),
-                backlog: self.outbox.backlog(),
-                last_success: health.last_success,
-                error: health.outage.clone().or_else(|| health.rejection.clone()),
-            },
+            target: TargetStatus { backlog, last_success, ..self.handle.status() },
         }
     }
 
     /// The server accepted a message.
     pub(crate) fn record_success(&self) -> Result<(), ServiceError> {
         let now = self.sources.hub.now().0;
-        let mut health = self.health.lock();
-        (health.last_success, health.outage) = (Some(now), None);
-        drop(health);
+        *self.last_accepted.lock() = Some(now);
         self.outbox.set_state(LAST_SUCCESS, &now)
     }
 }

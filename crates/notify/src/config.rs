@@ -16,6 +16,8 @@ const CHANNELS_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 64;
 const RECIPIENTS_MAX: usize = 100;
 const WATCHED_VALUES_MAX: usize = 5_000;
+/// Prints a webhook key in the form that Standard Webhooks libraries expect.
+pub(crate) const KEY_COMMAND: &str = "echo whsec_$(openssl rand -base64 32)";
 
 outbound_section! {
     /// One channel: a webhook if it has `url`, mail if it has `smtp`.
@@ -190,7 +192,7 @@ impl ChannelConfig {
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
         self.require(is_protected, "url", "use https; plain http is for loopback only")?;
         self.require(url.username().is_empty() && url.password().is_none(), "url", "must not hold a user or password")?;
-        self.require(self.key_file.is_some(), "key_file", "missing; `openssl rand -hex 32` makes a signing key")?;
+        self.require(self.key_file.is_some(), "key_file", format!("missing; `{KEY_COMMAND}` makes a signing key"))?;
         Ok(url)
     }
 

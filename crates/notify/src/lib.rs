@@ -28,15 +28,15 @@ use std::sync::Arc;
 
 use cresset_alerts::Alerts;
 use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
 use futures::future::BoxFuture;
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::channel::Channel;
+use crate::sender::Sender;
 use crate::sources::Sources;
 
 pub use channel::ChannelStatus;
@@ -82,7 +82,7 @@ impl Notifier {
             ServiceError::not_found_text(format!("no [[notify]] entry is named `{name}`"))
                 .hint("`cresset notify status` lists them")
         })?;
-        let error = sender::test(channel).await.err().map(|failure| failure.to_string());
+        let error = sender::test(channel).await.err().map(|failure| failure.message);
         let status = channel.status();
         Ok(ChannelStatus { target: TargetStatus { error, ..status.target }, ..status })
     }
@@ -100,10 +100,6 @@ impl Notifier {
 }
 
 impl Gateway for Notifier {
-    fn routes(self: Arc<Self>) -> OpenApiRouter {
-        OpenApiRouter::new()
-    }
-
     fn targets(&self) -> Vec<TargetStatus> {
         self.channels.iter().map(|channel| channel.status().target).collect()
     }
@@ -113,27 +109,14 @@ impl Gateway for Notifier {
             if let Err(error) = block_in_place(|| self.forget_removed_channels()) {
                 tracing::warn!(%error, "cannot delete the state of removed notification channels");
             }
-            let mut tasks = JoinSet::new();
-            for channel in &self.channels {
-                tasks.spawn(sender::run(channel.clone()));
-                tasks.spawn(collect::arrivals(channel.clone()));
-                tasks.spawn(collect::watched_values(channel.clone()));
-                tasks.spawn(collect::overdue(channel.clone()));
-                for topic in [Topic::Reviews, Topic::Expiry, Topic::Peers] {
-                    tasks.spawn(collect::conditions(channel.clone(), topic));
-                }
-            }
-            // Tasks of topics that a channel does not subscribe to end at once. A panic stops the node.
-            let failure = async {
-                while let Some(ended) = tasks.join_next().await {
-                    if let Err(error) = ended {
-                        return tracing::error!(%error, "a notification task failed");
-                    }
-                }
-                std::future::pending().await
+            let stop = stop.child_token();
+            let senders = self.channels.iter().map(|channel| (channel.handle.clone(), Sender::new(channel.clone())));
+            let senders: Vec<_> = senders.collect();
+            let collectors = async {
+                collect::run(&self.channels, &stop).await;
+                stop.cancel();
             };
-            stop.run_until_cancelled(failure).await;
-            tasks.shutdown().await;
+            tokio::join!(connector::run(senders, stop.clone()), collectors);
         })
     }
 }

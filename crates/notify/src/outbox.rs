@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use cresset_gateway::connector::Handle;
 use cresset_gateway::storage::KeyValues;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
 
 use crate::config::Topic;
 
@@ -47,14 +47,14 @@ pub(crate) struct Outbox {
     rows: KeyValues,
     /// Signed, because the sender may remove an entry before its collector has counted it.
     backlog: AtomicI64,
-    /// Signalled when there is a reason to try sending.
-    pub(crate) wake: Notify,
+    /// Woken for each new entry.
+    sender: Handle,
 }
 
 impl Outbox {
-    pub(crate) fn open(rows: KeyValues) -> Result<Self, StoreError> {
+    pub(crate) fn open(rows: KeyValues, sender: Handle) -> Result<Self, StoreError> {
         let backlog = rows.names(QUEUE)?.len() + rows.names(DEFERRED)?.len();
-        Ok(Self { rows, backlog: AtomicI64::new(backlog as i64), wake: Notify::new() })
+        Ok(Self { rows, backlog: AtomicI64::new(backlog as i64), sender })
     }
 
     pub(crate) fn backlog(&self) -> u64 {
@@ -84,7 +84,7 @@ impl Outbox {
         self.rows.apply(state)?;
         if count > 0 {
             self.backlog.fetch_add(count as i64, Ordering::Relaxed);
-            self.wake.notify_one();
+            self.sender.wake();
         }
         Ok(())
     }

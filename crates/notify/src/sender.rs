@@ -1,91 +1,92 @@
-//! Empties a channel's outbox, and keeps trying.
+//! The connector that empties a channel's outbox.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_gateway::connector::{self, Connector, Progress, Trigger};
 use cresset_protocol::ids::ObjectUuid;
 use tokio::task::block_in_place;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 
-use crate::channel::Channel;
+use crate::channel::{Channel, DEFERRAL_S};
 use crate::compose::compose;
 use crate::notice::Notice;
 use crate::outbox::{Entry, delivery_id};
 use crate::transport::{Failure, Transport};
 
-/// The pause after a failure doubles from the first to the second. A new item ends it.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Between attempts at entries that the server rejected. It suits greylisting.
-const DEFERRAL: Duration = Duration::from_secs(300);
+pub(crate) struct Sender {
+    channel: Arc<Channel>,
+    /// `None` after a failure: the next step reads password and certificates again, which the operator may have corrected.
+    transport: Option<Transport>,
+    /// Rejected entries are not tried again earlier.
+    requeue_at: Instant,
+}
 
-/// Runs until it is dropped.
-pub(crate) async fn run(channel: Arc<Channel>) {
-    let (mut transport, mut pause, mut requeue_at) = (None, PAUSE_MIN, Instant::now());
-    loop {
-        let woken = channel.outbox.wake.notified();
-        match drain(&channel, &mut transport, &mut requeue_at).await {
-            Ok(()) => {
-                pause = PAUSE_MIN;
-                let _ = timeout_at(requeue_at, woken).await;
-            }
-            Err(failure) => {
-                let error = failure.to_string();
-                if channel.health.lock().outage.replace(error.clone()).is_none() {
-                    tracing::warn!(channel = channel.config.name, error, "notifications wait; trying again");
-                }
-                // The next attempt reads password and certificates again, which the operator may have corrected.
-                transport = None;
-                let _ = timeout(pause, woken).await;
-                pause = (pause * 2).min(PAUSE_MAX);
-            }
-        }
+impl Connector for Sender {
+    async fn step(&mut self, trigger: Trigger) -> Result<Progress, connector::Failure> {
+        self.send_next(trigger).await.map_err(Failure::for_runner)
     }
 }
 
-/// Sends a test message to every recipient.
-pub(crate) async fn test(channel: &Channel) -> Result<(), Failure> {
+impl Sender {
+    pub(crate) fn new(channel: Arc<Channel>) -> Self {
+        Self { channel, transport: None, requeue_at: Instant::now() }
+    }
+
+    /// One entry at a time, so that an alert overtakes whatever still waits.
+    async fn send_next(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
+        let channel = &*self.channel;
+        let transport = match self.transport.take() {
+            Some(transport) => transport,
+            None => block_in_place(|| Transport::open(&channel.config))?,
+        };
+        let outbox = &channel.outbox;
+        // Old entries would come before the new one that a wake-up announces.
+        if trigger == Trigger::Schedule && self.requeue_at <= Instant::now() {
+            block_in_place(|| outbox.requeue())?;
+            self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
+        }
+        let mut progress = Progress::Idle;
+        if let Some(mut entry) = block_in_place(|| outbox.first())? {
+            match deliver(channel, &transport, &mut entry).await {
+                Ok(()) => block_in_place(|| outbox.remove(&entry))?,
+                Err(Failure::Rejected(error)) => {
+                    tracing::warn!(
+                        channel = channel.config.name,
+                        error,
+                        "a notification is rejected; trying again later"
+                    );
+                    block_in_place(|| outbox.defer(&entry))?;
+                    channel.handle.set_problem(Some(error));
+                }
+                Err(failure) => return Err(failure),
+            }
+            progress = Progress::More;
+        }
+        if outbox.backlog() == 0 {
+            channel.handle.set_problem(None);
+        }
+        self.transport = Some(transport);
+        Ok(progress)
+    }
+}
+
+/// Sends a test message to every recipient, and records the outcome in the channel's health.
+pub(crate) async fn test(channel: &Channel) -> Result<(), connector::Failure> {
+    // Beside the sender, so that a test delays no alert.
+    let outcome = send_test(channel).await.map_err(Failure::for_runner);
+    channel.handle.run_now(std::future::ready(outcome)).await?;
+    channel.handle.wake();
+    Ok(())
+}
+
+async fn send_test(channel: &Channel) -> Result<(), Failure> {
     let transport = block_in_place(|| Transport::open(&channel.config))?;
     let (notice, delivery) = (Notice::test(&channel.sources.hub.name(), &channel.config.name), delivery_id()?);
     for recipient in transport.recipients() {
-        let sent = transport.send(&recipient, &delivery, &notice).await;
-        sent.inspect_err(|failure| channel.health.lock().outage = Some(failure.to_string()))?;
+        transport.send(&recipient, &delivery, &notice).await?;
     }
-    block_in_place(|| channel.record_success())?;
-    channel.outbox.wake.notify_one();
-    Ok(())
-}
-
-/// Sends until the queue is empty or the server cannot be reached.
-async fn drain(channel: &Channel, transport: &mut Option<Transport>, requeue_at: &mut Instant) -> Result<(), Failure> {
-    let transport = match transport {
-        Some(transport) => transport,
-        None => transport.insert(block_in_place(|| Transport::open(&channel.config))?),
-    };
-    let outbox = &channel.outbox;
-    if *requeue_at <= Instant::now() {
-        block_in_place(|| outbox.requeue())?;
-        *requeue_at = Instant::now() + DEFERRAL;
-    }
-    while let Some(mut entry) = block_in_place(|| outbox.first())? {
-        match deliver(channel, transport, &mut entry).await {
-            Ok(()) => block_in_place(|| outbox.remove(&entry))?,
-            Err(Failure::Rejected(error)) => {
-                tracing::warn!(channel = channel.config.name, error, "a notification is rejected; trying again later");
-                block_in_place(|| outbox.defer(&entry))?;
-                let mut health = channel.health.lock();
-                (health.outage, health.rejection) = (None, Some(error));
-            }
-            Err(failure) => return Err(failure),
-        }
-        // Lets the task be stopped even if no entry needs the network.
-        tokio::task::yield_now().await;
-    }
-    if outbox.backlog() == 0 {
-        let mut health = channel.health.lock();
-        (health.outage, health.rejection) = (None, None);
-    }
-    Ok(())
+    Ok(block_in_place(|| channel.record_success())?)
 }
 
 /// Sends an entry to the recipients that lack it.

@@ -3,6 +3,7 @@
 usage: smtp_server.py PORT starttls|tls|none    in a directory with server.pem, server.key and password
 
 It prints its port once it listens, and ends when its standard input closes. It has no mailbox named `unknown`.
+If there is a clients.pem, it demands a client certificate from that authority.
 """
 
 import asyncio
@@ -48,6 +49,9 @@ def authenticate(_server: Any, _session: Any, _envelope: Any, _mechanism: str, l
 async def serve(port: int, security: str) -> None:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain("server.pem", "server.key")
+    if Path("clients.pem").exists():
+        tls.load_verify_locations("clients.pem")
+        tls.verify_mode = ssl.CERT_REQUIRED
 
     def session() -> Any:
         return SMTP(

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_hub::error::ServiceError;
-use tokio::task::block_in_place;
+use tokio::task::{JoinSet, block_in_place};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::channel::Channel;
 use crate::config::Topic;
@@ -20,8 +21,32 @@ const FEED_PERIOD: Duration = Duration::from_secs(1);
 const STATE_PERIOD: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 10 });
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
+/// Runs the collectors of all channels until `stop` is cancelled, or until one panics, which stops the node.
+pub(crate) async fn run(channels: &[Arc<Channel>], stop: &CancellationToken) {
+    let mut tasks = JoinSet::new();
+    for channel in channels {
+        tasks.spawn(arrivals(channel.clone()));
+        tasks.spawn(watched_values(channel.clone()));
+        tasks.spawn(overdue(channel.clone()));
+        for topic in [Topic::Reviews, Topic::Expiry, Topic::Peers] {
+            tasks.spawn(conditions(channel.clone(), topic));
+        }
+    }
+    // Tasks of topics that a channel does not subscribe to end at once.
+    let failure = async {
+        while let Some(ended) = tasks.join_next().await {
+            if let Err(error) = ended {
+                return tracing::error!(%error, "a notification task failed");
+            }
+        }
+        std::future::pending().await
+    };
+    stop.run_until_cancelled(failure).await;
+    tasks.shutdown().await;
+}
+
 /// Alerts, early warnings and requests, as soon as they are stored.
-pub(crate) async fn arrivals(channel: Arc<Channel>) {
+async fn arrivals(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     loop {
         changes.mark_unchanged();
@@ -33,7 +58,7 @@ pub(crate) async fn arrivals(channel: Arc<Channel>) {
 }
 
 /// Objects with watched values.
-pub(crate) async fn watched_values(channel: Arc<Channel>) {
+async fn watched_values(channel: Arc<Channel>) {
     loop {
         if !step(&channel, watched::collect).await {
             sleep(FEED_PERIOD).await;
@@ -42,7 +67,7 @@ pub(crate) async fn watched_values(channel: Arc<Channel>) {
 }
 
 /// Acknowledgements that are overdue.
-pub(crate) async fn overdue(channel: Arc<Channel>) {
+async fn overdue(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     while channel.config.wants(Topic::Overdue) {
         changes.mark_unchanged();
@@ -54,7 +79,7 @@ pub(crate) async fn overdue(channel: Arc<Channel>) {
 }
 
 /// Conditions of the hub.
-pub(crate) async fn conditions(channel: Arc<Channel>, topic: Topic) {
+async fn conditions(channel: Arc<Channel>, topic: Topic) {
     while channel.config.wants(topic) {
         step(&channel, |channel| states::conditions(channel, topic).map(|()| false)).await;
         sleep(STATE_PERIOD).await;

@@ -58,6 +58,7 @@ async fn an_outage_and_a_restart_lose_nothing() {
     running.send(alert("canary one", "green")).await;
     let withdrawn = running.send(alert("canary withdrawn", "green")).await;
     let target = running.until(|target| target.backlog == 2 && target.error.is_some()).await;
+    assert!(target.failing_since.is_some());
     assert_eq!(target.error.unwrap(), "the webhook responds with 503 Service Unavailable");
     assert!(!running.notifier.status()[0].destination.contains("secret"));
     running.stop().await;

@@ -90,3 +90,40 @@ async fn nothing_is_sent_without_tls_trust_and_the_password() {
     assert_eq!((plain.messages().len(), secure.messages().len()), (1, 0));
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_self_signed_server_is_pinned_and_gets_the_client_certificate() {
+    let directory = tempfile::tempdir().unwrap();
+    let hub = TestGateway::start().await;
+    for security in ["starttls", "tls"] {
+        let Some(mut server) = server(&directory, security) else { return };
+        let file = |name: &str| directory.path().join(security).join(name);
+        // The authority's own certificate is self-signed, a CA, and for no host name. The former server certificate is the client's.
+        server.stop();
+        for (from, to) in [
+            ("server.pem", "client.pem"),
+            ("server.key", "client.key"),
+            ("ca.pem", "server.pem"),
+            ("ca.key", "server.key"),
+            ("ca.pem", "clients.pem"),
+        ] {
+            std::fs::copy(file(from), file(to)).unwrap();
+        }
+        server.resume();
+        let known =
+            format!("{}certificate = {:?}\nkey = {:?}\n", server.settings(), file("client.pem"), file("client.key"));
+        let channels = [
+            ("pinned", known.clone()),
+            ("anonymous", server.settings()),
+            ("other", known.replace("ca.pem", "client.pem")),
+        ];
+        let settings: String = channels.iter().map(|(name, keys)| channel(name, keys, "'duty@cert.example'")).collect();
+        let running = Running::start(&hub.context, &settings);
+        assert_eq!(running.notifier.test("pinned").await.unwrap().target.error, None, "{security}");
+        assert!(running.notifier.test("anonymous").await.unwrap().target.error.is_some(), "{security}");
+        let error = running.notifier.test("other").await.unwrap().target.error.unwrap();
+        assert!(error.contains("invalid peer certificate") && error.contains("`ca`"), "{error}");
+        assert_eq!(server.messages().len(), 1);
+        running.stop().await;
+    }
+}

@@ -1,10 +1,16 @@
 //! Why a notice was not delivered.
 
+use std::time::Duration;
+
+use cresset_gateway::connector;
 use cresset_gateway::outbound::OutboundError;
 use cresset_hub::error::ServiceError;
 use thiserror::Error;
 
 use crate::config::ConfigError;
+
+/// The longest `Retry-After` that a channel obeys: alerts cannot wait for hours.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
 /// Its text holds no content, and no path of a URL.
 #[derive(Debug, Error)]
@@ -12,6 +18,9 @@ pub(crate) enum Failure {
     /// The server takes nothing at present.
     #[error("{0}")]
     Unavailable(String),
+    /// The same, and the server says for how long.
+    #[error("{0}")]
+    Throttled(String, Duration),
     /// The server works, and rejects this message or recipient.
     #[error("{0}")]
     Rejected(String),
@@ -21,4 +30,25 @@ pub(crate) enum Failure {
     Config(#[from] ConfigError),
     #[error(transparent)]
     Hub(#[from] ServiceError),
+}
+
+impl Failure {
+    pub(crate) fn for_runner(self) -> connector::Failure {
+        let retry_after = match &self {
+            Self::Throttled(_, pause) => Some(RETRY_AFTER_MAX.min(*pause)),
+            _ => None,
+        };
+        connector::Failure::new(self).with_retry_after(retry_after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_passed_on_up_to_five_minutes() {
+        let pause = |seconds| Failure::Throttled("busy".into(), Duration::from_secs(seconds)).for_runner().retry_after;
+        assert_eq!((pause(7), pause(86_400)), (Some(Duration::from_secs(7)), Some(RETRY_AFTER_MAX)));
+    }
 }

@@ -1,18 +1,21 @@
 //! Plain-text mail by SMTP.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::outbound::{AllowList, OutboundError, read_secret, system_authorities};
+use cresset_gateway::outbound::{Egress, OutboundError, read_secret};
 use cresset_hub::text::clean;
 use lettre::address::Envelope;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
-use lettre::transport::smtp::client::{Certificate, CertificateStore, SmtpConnection, TlsParameters};
+use lettre::transport::smtp::client::{CertificateStore, Identity, SmtpConnection, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{Address, Message};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
 
 use super::failure::Failure;
 use crate::config::{ChannelConfig, ConfigError, MailRoute, Security};
@@ -29,7 +32,7 @@ pub(crate) struct Mailer(Arc<Settings>);
 
 struct Settings {
     route: MailRoute,
-    allow_list: AllowList,
+    egress: Egress,
     /// `None` with [`Security::None`].
     tls: Option<TlsParameters>,
     credentials: Option<Credentials>,
@@ -41,9 +44,13 @@ impl Mailer {
         let password = password.map_err(|error| config.error("key_file", error))?;
         let credentials =
             config.user.clone().zip(password).map(|(user, word)| Credentials::new(user, word.to_string()));
-        let tls = (route.security != Security::None).then(|| tls(config, &route.host)).transpose();
-        let tls = tls.map_err(|error| config.error("ca", error))?;
-        Ok(Self(Arc::new(Settings { route, allow_list: config.egress().allow_list, tls, credentials })))
+        let egress = config.egress();
+        let tls = (route.security != Security::None).then(|| tls(&egress, &route.host)).transpose();
+        let tls = tls.map_err(|error| match error {
+            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.error("certificate", error),
+            _ => config.error("ca", error),
+        })?;
+        Ok(Self(Arc::new(Settings { route, egress, tls, credentials })))
     }
 
     pub(super) fn recipients(&self) -> Vec<String> {
@@ -52,8 +59,8 @@ impl Mailer {
 
     /// One session for each recipient, so that an unknown mailbox keeps the mail from nobody else.
     pub(super) async fn send(&self, recipient: &str, delivery: &str, notice: &Notice) -> Result<(), Failure> {
-        let Settings { route, allow_list, .. } = &*self.0;
-        let mut addresses = allow_list.resolve(&route.host, route.port).await?;
+        let Settings { route, egress, .. } = &*self.0;
+        let mut addresses = egress.allow_list.resolve(&route.host, route.port).await?;
         addresses.retain(|address| route.security != Security::None || address.ip().is_loopback());
         let message = self.message(recipient, delivery, notice);
         let message = message.ok_or_else(|| Failure::Rejected(format!("cannot compose a mail to {recipient}")))?;
@@ -95,7 +102,7 @@ impl Mailer {
 
     /// Blocks. Fails if the server does not offer STARTTLS: there is no fallback to plain text.
     fn connect(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, Failure> {
-        let Settings { route, tls, credentials, .. } = &*self.0;
+        let Settings { route, egress, tls, credentials } = &*self.0;
         let failed = |step: &str, error: SmtpError| {
             Failure::Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
         };
@@ -106,6 +113,10 @@ impl Mailer {
         if let Some(tls) = tls.as_ref().filter(|_| route.security == Security::Starttls) {
             connection.starttls(tls, &hello).map_err(|error| failed("STARTTLS with", error))?;
         }
+        if tls.is_some() {
+            let chain = connection.certificate_chain().map_err(|error| failed("TLS with", error))?;
+            egress.verify_server(&route.host, chain)?;
+        }
         if let Some(credentials) = credentials {
             connection.auth(DEFAULT_MECHANISMS, credentials).map_err(|error| failed("signing in at", error))?;
         }
@@ -113,14 +124,25 @@ impl Mailer {
     }
 }
 
-fn tls(config: &ChannelConfig, host: &str) -> Result<TlsParameters, OutboundError> {
-    // lettre accepts a file without any certificate.
-    config.egress().tls_config()?;
-    let path = config.ca.as_deref().or_else(|| system_authorities()).ok_or(OutboundError::NoAuthorities)?;
-    let unusable = || OutboundError::Authority(path.to_owned());
-    let authorities = Certificate::from_pem(&std::fs::read(path).map_err(|_| unusable())?).map_err(|_| unusable())?;
-    let builder = TlsParameters::builder(host.to_owned()).certificate_store(CertificateStore::None);
-    builder.add_root_certificate(authorities).build_rustls().map_err(|_| unusable())
+/// lettre takes no verifier of ours, and its own rejects self-signed certificates. So it checks only the handshake's signature, and
+/// [`Mailer::connect`] authenticates the server before the password or a message is sent.
+fn tls(egress: &Egress, host: &str) -> Result<TlsParameters, OutboundError> {
+    // Reports unusable files before the first mail.
+    egress.tls_config()?;
+    let mut builder = TlsParameters::builder(host.to_owned())
+        .certificate_store(CertificateStore::None)
+        .dangerous_accept_invalid_certs(true)
+        .dangerous_accept_invalid_hostnames(true);
+    if let (Some(certificate), Some(key)) = (&egress.certificate, &egress.key) {
+        let unusable = || OutboundError::Identity(certificate.clone(), key.clone());
+        builder = builder.identify_with(identity(certificate, key).ok_or_else(unusable)?);
+    }
+    builder.build_rustls().map_err(|error| OutboundError::Connection(quote(&error)))
+}
+
+/// Despite its name, lettre 0.11's `from_pem` takes the first argument as one certificate in DER, so no intermediates are sent.
+fn identity(certificate: &Path, key: &Path) -> Option<Identity> {
+    Identity::from_pem(&CertificateDer::from_pem_file(certificate).ok()?, &std::fs::read(key).ok()?).ok()
 }
 
 /// The cause, without lettre's name for its class.

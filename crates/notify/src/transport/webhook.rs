@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use axum::http::{Method, StatusCode};
+use cresset_gateway::connector::retry_after;
 use cresset_gateway::outbound::{OutboundError, Remote, read_secret};
-use data_encoding::BASE64;
+use data_encoding::{BASE64, BASE64_NOPAD};
 use serde_json::{Value, json};
 use url::Url;
 
 use super::failure::Failure;
-use crate::config::{ChannelConfig, ConfigError};
+use crate::config::{ChannelConfig, ConfigError, KEY_COMMAND};
 use crate::notice::Notice;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,6 +33,7 @@ impl Webhook {
         let remote = Remote::with_plain_loopback(&url.origin().ascii_serialization(), &config.egress());
         let remote = remote.map_err(|error| match error {
             OutboundError::Authority(_) | OutboundError::NoAuthorities => config.error("ca", error),
+            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.error("certificate", error),
             OutboundError::Proxy(_) => config.error("proxy", error),
             _ => config.error("url", error),
         })?;
@@ -40,7 +42,9 @@ impl Webhook {
         let key = key(&secret).ok_or_else(|| {
             config.error(
                 "key_file",
-                format!("the key needs {KEY_BYTES_MIN} bytes or more; `openssl rand -hex 32` makes one"),
+                format!(
+                    "the key needs {KEY_BYTES_MIN} bytes or more, in base64 after `whsec_`; `{KEY_COMMAND}` makes one"
+                ),
             )
         })?;
         let path = url.path().strip_prefix('/').unwrap_or_default().to_owned();
@@ -58,8 +62,8 @@ impl Webhook {
             .header("webhook-timestamp", now)
             .header("webhook-signature", signature(&self.key, delivery, now, &body))
             .body(body);
-        let status = match self.remote.send(request, RESPONSE_BYTES_MAX).await {
-            Ok(response) => response.status,
+        let (status, pause) = match self.remote.send(request, RESPONSE_BYTES_MAX).await {
+            Ok(response) => (response.status, retry_after(&response.headers)),
             // The new address usually repeats the secret path.
             Err(OutboundError::Redirect(_)) => {
                 return Err(Failure::Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
@@ -75,15 +79,22 @@ impl Webhook {
             | StatusCode::UNPROCESSABLE_ENTITY => {
                 Err(Failure::Rejected(format!("the webhook rejects a message with {status}")))
             }
-            _ => Err(Failure::Unavailable(format!("the webhook responds with {status}"))),
+            _ => {
+                let reason = format!("the webhook responds with {status}");
+                Err(match pause {
+                    Some(pause) => Failure::Throttled(reason, pause),
+                    None => Failure::Unavailable(reason),
+                })
+            }
         }
     }
 }
 
-/// A secret is base64 after `whsec_`, and otherwise its own bytes.
+/// A secret is base64 after `whsec_`, as Standard Webhooks libraries read it. Receivers that have any other secret use its own bytes, and
+/// may compare the whole header, so there is no second signature.
 fn key(secret: &str) -> Option<hmac::Key> {
     let bytes = match secret.strip_prefix("whsec_") {
-        Some(encoded) => BASE64.decode(encoded.as_bytes()).ok()?,
+        Some(encoded) => BASE64_NOPAD.decode(encoded.trim_end_matches('=').as_bytes()).ok()?,
         None => secret.as_bytes().to_vec(),
     };
     (bytes.len() >= KEY_BYTES_MIN).then(|| hmac::Key::new(hmac::HMAC_SHA256, &bytes))
@@ -126,7 +137,7 @@ mod tests {
     #[test]
     fn the_signature_covers_id_time_and_body() {
         let expected = "v1,yZoSjS6EYQL4kdAQ4jIc+SdC3asSOJ3Ikc2eXbtlEvc=";
-        for secret in ["0123456789abcdef", "whsec_MDEyMzQ1Njc4OWFiY2RlZg=="] {
+        for secret in ["0123456789abcdef", "whsec_MDEyMzQ1Njc4OWFiY2RlZg==", "whsec_MDEyMzQ1Njc4OWFiY2RlZg"] {
             assert_eq!(signature(&key(secret).unwrap(), "d1", 1_800_000_000, "{}"), expected);
         }
         assert!(key("short").is_none() && key("whsec_not base64, but long enough").is_none());
