@@ -20,6 +20,7 @@
 //! | [`retention`] | Destroy-by times |
 //! | [`access`] | Reads for one principal |
 //! | [`sightings`] | Recording and forwarding sightings |
+//! | [`detection`] | Whether an indicator is fit for detection, and its score |
 //! | [`subject`] | Requests of data subjects |
 //! | [`ingest`] | Open, admit, store |
 //! | [`sync`] | Replication |
@@ -33,6 +34,7 @@ pub mod access;
 pub mod catalog;
 mod cleanup;
 pub mod config;
+pub mod detection;
 pub mod duration;
 pub mod error;
 pub mod http;

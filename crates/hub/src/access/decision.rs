@@ -169,6 +169,17 @@ impl Decider<'_> {
         keeps_times(&class, &obligations).then_some(obligations)
     }
 
+    /// Whether [`Self::sighting`] shows it, apart from PAP:AMBER. That limits the use of the value, and is decided with the attribute,
+    /// where the operator's default for its source applies.
+    pub(super) fn counts_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
+        let mut class = MarkingClass::from(marking);
+        if class.pap == Pap::Amber {
+            class.pap = Pap::Green;
+        }
+        let obligations = self.situation(hub, stored).and_then(|it| self.decide(&class, self.surface, &it));
+        obligations.is_some_and(|obligations| keeps_times(&class, &obligations))
+    }
+
     /// The anchoring level of an object's leaf, if a rule asks for it.
     fn anchoring(&self, handle: &ObjectHandle) -> Option<Anchoring> {
         if !self.engine.reads_anchoring() || handle.is_draft() {

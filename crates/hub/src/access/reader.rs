@@ -260,6 +260,11 @@ impl Reader<'_> {
         self.decider.sighting(hub, marking, stored)
     }
 
+    /// Whether another hub's sighting of a visible attribute counts for its score.
+    pub(crate) fn counts_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
+        self.decider.counts_sighting(hub, marking, stored)
+    }
+
     /// `None` if the object is hidden or unreadable.
     pub(crate) fn timed_attributes(&self, handle: &ObjectHandle) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };

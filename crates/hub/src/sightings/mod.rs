@@ -5,6 +5,7 @@
 
 mod exchange;
 mod reported;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod visible;
@@ -23,7 +24,9 @@ use crate::membership::Membership;
 use crate::publish::Publisher;
 
 pub use exchange::run;
-pub use reported::{Reported, Reporter};
+pub use reported::{Authority, Reported, Reporter};
+pub use summary::Sighted;
+pub(crate) use summary::compact;
 pub use visible::VisibleSighting;
 
 /// Forwards sightings to the hubs that hold what was seen.
@@ -40,12 +43,14 @@ pub struct Sightings {
     pub catalog: Arc<Catalog>,
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
+    disputed: parking_lot::Mutex<summary::Disputed>,
 }
 
 impl Sightings {
     /// Builds the service from its dependencies.
     pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, publisher: Arc<Publisher>) -> Self {
-        Self { me: log.me, store: log.store.clone(), membership: log.membership.clone(), log, catalog, publisher }
+        let (store, membership) = (log.store.clone(), log.membership.clone());
+        Self { me: log.me, store, membership, log, catalog, publisher, disputed: parking_lot::Mutex::default() }
     }
 }
 
@@ -74,6 +79,7 @@ pub fn received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<Report
     let reported = marked.into_iter().map(|marked| Reported {
         sighting: marked.sighting,
         stored: now,
+        authority: Authority::None,
         reporter: Reporter::Hub { hub, marking: marked.marking, is_passed_on: marked.is_passed_on },
     });
     reported.collect()

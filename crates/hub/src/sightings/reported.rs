@@ -22,6 +22,23 @@ pub struct Reported {
     pub stored: UnixSeconds,
     /// Who reported it.
     pub reporter: Reporter,
+    /// For whom it decides if it reports a false positive or an expiry.
+    pub authority: Authority,
+}
+
+/// For whom a false-positive or expiry sighting takes a value out of detection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Authority {
+    /// Nobody: it comes from another hub, or a server has passed it on for whoever uses that.
+    #[n(0)]
+    None,
+    /// The reporter's organisation.
+    #[n(1)]
+    Organisation,
+    /// Every account: the hub's own organisation reported it.
+    #[n(2)]
+    Hub,
 }
 
 /// Who reported a sighting.
@@ -73,13 +90,25 @@ struct Row {
     stored: UnixSeconds,
     #[n(6)]
     reporter: Reporter,
+    /// Absent in rows of version 0.2.
+    #[n(7)]
+    authority: Option<Authority>,
 }
 
 impl Reported {
     pub(super) fn to_new(&self) -> NewSighting {
         let Sighting { uuid, event, attribute, seen, kind } = self.sighting;
         let (stored, reporter) = (self.stored, self.reporter.clone());
-        let row = Row { uuid, event, attribute, seen, kind: kind.number(), stored, reporter };
+        let row = Row {
+            uuid,
+            event,
+            attribute,
+            seen,
+            kind: kind.number(),
+            stored,
+            reporter,
+            authority: Some(self.authority),
+        };
         let reporter = match &self.reporter {
             Reporter::Account { organisation, .. } => organisation.0,
             Reporter::Hub { hub, .. } => hub.0,
@@ -90,9 +119,13 @@ impl Reported {
     /// Decodes a stored row.
     pub(super) fn from_row(bytes: &[u8]) -> Result<Self, StoreError> {
         let row = codec::decode::<Row>(bytes, ROW_BYTES_MAX).ok();
-        let sighting = row.and_then(|Row { uuid, event, attribute, seen, kind, stored, reporter }| {
+        let sighting = row.and_then(|Row { uuid, event, attribute, seen, kind, stored, reporter, authority }| {
             let kind = SightingKind::of_number(kind)?;
-            Some(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter })
+            let authority = authority.unwrap_or(match reporter {
+                Reporter::Account { .. } => Authority::Organisation,
+                Reporter::Hub { .. } => Authority::None,
+            });
+            Some(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter, authority })
         });
         sighting.ok_or(StoreError::Inconsistent { what: "sighting" })
     }
@@ -123,7 +156,7 @@ mod tests {
             Reporter::Account { account, organisation: ObjectUuid([5; 16]), source: "sensor".to_owned() },
             Reporter::Hub { hub: HubId([6; 16]), marking: Marking::new(Tlp::Green), is_passed_on: true },
         ] {
-            let reported = Reported { sighting, stored: UnixSeconds(7), reporter };
+            let reported = Reported { sighting, stored: UnixSeconds(7), reporter, authority: Authority::Hub };
             assert_eq!(Reported::from_row(&reported.to_new().sighting).unwrap(), reported);
         }
         assert!(Reported::from_row(b"x").is_err());

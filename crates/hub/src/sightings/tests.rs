@@ -49,7 +49,7 @@ fn seen(number: usize, reporter: Reporter) -> Reported {
         seen: UnixSeconds(1_790_000_000),
         kind: SightingKind::Seen,
     };
-    Reported { sighting, stored: UnixSeconds(1_790_000_000), reporter }
+    Reported { sighting, stored: UnixSeconds(1_790_000_000), reporter, authority: Authority::None }
 }
 
 fn by_account() -> Reporter {

@@ -7,7 +7,7 @@ use cresset_policy::Obligation;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{Reported, Reporter, Sightings};
+use super::{Authority, Reported, Reporter, Sightings};
 use crate::access::{ObjectHandle, Principal, Reader};
 
 /// Sightings that are examined when one is looked up by a UUID prefix.
@@ -61,11 +61,27 @@ impl Sightings {
 
     /// Stores sightings, each with the name of its source; returns those that are new.
     pub fn report(&self, principal: &Principal, seen: Vec<(Sighting, String)>) -> Result<Vec<Reported>, StoreError> {
+        let authority = if principal.client.kind.is_own() { Authority::Hub } else { Authority::Organisation };
+        self.store_as(principal, authority, seen)
+    }
+
+    /// [`Self::report`] for sightings that a server passes on from organisations unknown here. They take nothing out of detection.
+    pub fn relay(&self, principal: &Principal, seen: Vec<(Sighting, String)>) -> Result<Vec<Reported>, StoreError> {
+        self.store_as(principal, Authority::None, seen)
+    }
+
+    fn store_as(
+        &self,
+        principal: &Principal,
+        authority: Authority,
+        seen: Vec<(Sighting, String)>,
+    ) -> Result<Vec<Reported>, StoreError> {
         let Principal { account, organisation, .. } = *principal;
         let reported = seen.into_iter().map(|(sighting, source)| Reported {
             sighting,
             stored: self.log.now(),
             reporter: Reporter::Account { account, organisation, source },
+            authority,
         });
         let mut reported: Vec<Reported> = reported.collect();
         let added: HashSet<ObjectUuid> = super::add(&self.log.store, &reported)?.into_iter().collect();

@@ -1,7 +1,7 @@
 //! What was seen, from one side to the other.
 
 use cresset_hub::access::AccountId;
-use cresset_hub::sightings::{Reported, Reporter, add, of_event};
+use cresset_hub::sightings::{Authority, Reported, Reporter, add, of_event};
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -28,7 +28,8 @@ impl Bench {
             seen: UnixSeconds(1_790_000_000),
             kind: SightingKind::Seen,
         };
-        let reported = Reported { sighting, stored: self.alone.node.services.log.now(), reporter };
+        let reported =
+            Reported { sighting, stored: self.alone.node.services.log.now(), reporter, authority: Authority::None };
         assert_eq!(add(&self.alone.node.services.log.store, &[reported]).unwrap().len(), 1);
     }
 }

@@ -1,0 +1,185 @@
+//! What all reports of one value add up to at one time.
+
+use std::fmt::{self, Display, Formatter};
+
+use jiff::Timestamp;
+
+use super::model::Model;
+use super::report::{NEVER, Report, Verdict, prevailing};
+use crate::sightings::compact;
+
+/// Why a value is not used for detection. Times are POSIX seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exclusion {
+    /// It is context, or a victim's.
+    NotForDetection,
+    /// The guard knows it as benign.
+    Benign,
+    /// Its validity starts at this time.
+    NotYetValid(u64),
+    /// Its validity ended at this time.
+    Expired(u64),
+    /// A sighting of this time calls it a false positive.
+    ReportedFalsePositive(u64),
+    /// A sighting says that it expired at this time, and nobody has reported it since.
+    ReportedExpired(u64),
+    /// Its score is below the minimum.
+    LowScore {
+        /// Its score.
+        score: u8,
+        /// The minimum.
+        min_score: u8,
+    },
+}
+
+/// The state of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Assessment {
+    /// The newest valid report or sighting, in POSIX seconds: its age counts from here. 0 without a valid report.
+    pub seen: u64,
+    /// When a valid report was last stored here; for one that states an earlier last sighting, that time.
+    pub recent: u64,
+    /// The hubs that report it, without those whose reports are a lifetime older than the newest.
+    pub hubs: u8,
+    /// Whether its score falls with age.
+    pub ages: bool,
+    invalid: Option<Exclusion>,
+    now: u64,
+    /// When the next report starts or ends.
+    next_turn: u32,
+}
+
+/// Assesses a value by all its reports that a reader may see, each with its hub. That is `None` if the reader must not know it: such a
+/// report adds no hub to others.
+pub fn assess<H: Copy + Eq>(reports: impl Iterator<Item = (Option<H>, Report)> + Clone, now: u64) -> Assessment {
+    let (mut confirmed, mut false_positive, mut expired) = (0_u32, 0_u32, 0_u32);
+    for (_, report) in reports.clone() {
+        let newest = match report.verdict {
+            Verdict::Confirmed => &mut confirmed,
+            Verdict::FalsePositive => &mut false_positive,
+            Verdict::Expired => &mut expired,
+        };
+        *newest = report.judged.max(*newest);
+    }
+    let (verdict, judged) = prevailing(confirmed, false_positive, expired);
+    // An expiry sighting ends the reports that precede it.
+    let end = |report: &Report| match verdict {
+        Verdict::Expired if report.seen <= judged => report.until.min(judged),
+        _ => report.until,
+    };
+    let time = compact(now);
+    let is_valid = |report: &Report| (report.from..end(report)).contains(&time);
+
+    let mut it = Assessment { seen: 0, recent: 0, hubs: 0, ages: false, invalid: None, now, next_turn: NEVER };
+    let (mut has_valid, mut next_start, mut last_end) = (false, NEVER, 0_u32);
+    for (_, report) in reports.clone() {
+        if is_valid(&report) {
+            has_valid = true;
+            it.seen = it.seen.max(report.seen.into());
+            it.recent = it.recent.max(report.recent().into());
+            it.ages |= report.ages;
+            it.next_turn = it.next_turn.min(end(&report));
+        } else if time < end(&report) {
+            next_start = next_start.min(report.from);
+        } else {
+            last_end = last_end.max(end(&report));
+        }
+    }
+    it.next_turn = it.next_turn.min(next_start);
+    it.invalid = match verdict {
+        Verdict::FalsePositive => Some(Exclusion::ReportedFalsePositive(judged.into())),
+        _ if has_valid => None,
+        _ if next_start != NEVER => Some(Exclusion::NotYetValid(next_start.into())),
+        Verdict::Expired if last_end == judged => Some(Exclusion::ReportedExpired(judged.into())),
+        _ => Some(Exclusion::Expired(last_end.into())),
+    };
+    if has_valid {
+        let oldest = if it.ages { it.seen.saturating_sub(Model::DEFAULT.lifetime_s() as u64) } else { 0 };
+        let counted = reports.filter(|(_, report)| is_valid(report) && u64::from(report.seen) >= oldest);
+        it.hubs = count_distinct(counted.filter_map(|(hub, _)| hub)).max(1);
+    }
+    it
+}
+
+/// Allocates nothing for a single hub, which is what most of a million values have.
+fn count_distinct<H: Copy + Eq>(mut hubs: impl Iterator<Item = H>) -> u8 {
+    let Some(first) = hubs.next() else { return 0 };
+    let mut others = Vec::new();
+    for hub in hubs {
+        if hub != first && !others.contains(&hub) {
+            others.push(hub);
+        }
+    }
+    u8::try_from(others.len() + 1).unwrap_or(u8::MAX)
+}
+
+impl Assessment {
+    /// Its score from 0 to 100.
+    pub fn score(&self) -> u8 {
+        self.score_by(&Model::DEFAULT).round() as u8
+    }
+
+    /// Its score under any model, unrounded.
+    pub fn score_by(&self, model: &Model) -> f64 {
+        match (self.invalid, self.ages) {
+            (Some(_), _) => 0.0,
+            (None, true) => model.base(self.hubs) * model.remaining(self.now.saturating_sub(self.seen)),
+            (None, false) => model.base(self.hubs),
+        }
+    }
+
+    /// Why it is left out of an output with this minimum score; `None` if it is not. With 0, age leaves nothing out.
+    pub fn exclusion(&self, min_score: u8) -> Option<Exclusion> {
+        if self.invalid.is_some() || min_score == 0 {
+            return self.invalid;
+        }
+        let score = self.score();
+        (score < min_score).then_some(Exclusion::LowScore { score, min_score })
+    }
+
+    /// The earliest time after the assessed one at which the clock alone may change [`Self::exclusion`].
+    pub fn changes_at(&self, min_score: u8) -> Option<u64> {
+        let falls = (self.ages && min_score > 0 && self.exclusion(min_score).is_none()).then(|| {
+            // Scores are rounded.
+            let remaining = (f64::from(min_score) - 0.5) / Model::DEFAULT.base(self.hubs);
+            self.seen.saturating_add(Model::DEFAULT.age_s_at(remaining)).max(self.now).saturating_add(1)
+        });
+        falls.into_iter().chain((self.next_turn != NEVER).then_some(u64::from(self.next_turn))).min()
+    }
+}
+
+impl Display for Assessment {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        if let Some(exclusion) = self.invalid {
+            return write!(out, "score 0: {exclusion}");
+        }
+        let hubs = if self.hubs == 1 { "hub" } else { "hubs" };
+        write!(out, "score {}: reported by {} {hubs}, ", self.score(), self.hubs)?;
+        match self.ages {
+            true => write!(out, "last reported or seen {}", Time(self.seen)),
+            false => out.write_str("does not age"),
+        }
+    }
+}
+
+impl Display for Exclusion {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::NotForDetection => out.write_str("not marked for detection"),
+            Self::Benign => out.write_str("known as benign"),
+            Self::NotYetValid(time) => write!(out, "not valid before {}", Time(time)),
+            Self::Expired(time) => write!(out, "expired {}", Time(time)),
+            Self::ReportedFalsePositive(time) => write!(out, "reported as a false positive {}", Time(time)),
+            Self::ReportedExpired(time) => write!(out, "reported as expired {}", Time(time)),
+            Self::LowScore { score, min_score } => write!(out, "score {score} is below the minimum of {min_score}"),
+        }
+    }
+}
+
+struct Time(u64);
+
+impl Display for Time {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        write!(out, "{}", Timestamp::from_second(compact(self.0).into()).unwrap_or(Timestamp::MAX))
+    }
+}

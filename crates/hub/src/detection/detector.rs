@@ -1,0 +1,322 @@
+//! Decides on the indicators of objects for one reader, with what other visible objects say about the same values.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt::{self, Display, Formatter};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cresset_interop::blocklist::is_false_positive;
+use cresset_interop::indicator::{Indicator, indicators};
+use cresset_interop::observable::Observable;
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+
+use super::assessment::{Assessment, Exclusion, assess};
+use super::report::Report;
+use crate::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader, Term};
+use crate::sightings::{Sighted, Sightings};
+
+/// Indicators whose values are looked up in the index together.
+const LOOKUP_BATCH: usize = 1_024;
+/// Assessments that a detector caches, and reports. Beyond either, that cache starts again.
+const CACHED_VALUES_MAX: usize = 200_000;
+const CACHED_REPORTS_MAX: usize = 1_000_000;
+
+/// What an output does with an indicator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// Why it is left out; `None` if it is fit for detection.
+    pub exclusion: Option<Exclusion>,
+    /// The score of `assessment`.
+    pub score: u8,
+    /// When the clock alone may change `exclusion`, in POSIX seconds.
+    pub changes_at: Option<u64>,
+    /// The state of its value. Other objects count in full only [with scores](Detector::with_scores).
+    pub assessment: Assessment,
+    /// What the guard says, if it knows the value as benign.
+    pub benign: Option<String>,
+}
+
+/// Decides for one reader at one time. It caches what it reads, so make one for each request or pass.
+pub struct Detector<'a> {
+    reader: Reader<'a>,
+    sightings: &'a Sightings,
+    now: u64,
+    min_score: u8,
+    has_scores: bool,
+    /// The values with a false-positive or expiry sighting that binds the reader.
+    disputed: BTreeSet<Box<str>>,
+    disputes: OnceCell<Disputes>,
+    /// `None` for a value that no visible object has for detection.
+    assessed: RefCell<HashMap<Box<str>, Option<Assessment>>>,
+    sources: RefCell<SourceCache>,
+}
+
+/// The objects that may hold a disputed value, with a digest of the state of those values.
+#[derive(Default)]
+struct Disputes {
+    objects: BTreeSet<ObjectUuid>,
+    digests: BTreeMap<ObjectUuid, u64>,
+}
+
+/// The detection indicators of an object, sorted by value.
+struct Reports(Box<[(Box<str>, ObjectUuid, Report)]>);
+
+impl Memo for Reports {
+    fn bytes(&self) -> usize {
+        size_of_val(&*self.0) + self.0.iter().map(|(value, ..)| value.len()).sum::<usize>()
+    }
+}
+
+/// A visible object as a source of reports.
+struct Source {
+    /// `None` if the reader must not know it.
+    hub: Option<HubId>,
+    reports: Arc<Reports>,
+    sighted: HashMap<ObjectUuid, Sighted>,
+}
+
+#[derive(Default)]
+struct SourceCache {
+    sources: HashMap<ObjectUuid, Option<Rc<Source>>>,
+    reports: usize,
+}
+
+impl<'a> Detector<'a> {
+    /// A detector without a minimum score.
+    pub fn new(reader: &Reader<'a>, sightings: &'a Sightings) -> Result<Self, StoreError> {
+        let mut detector = Self {
+            reader: reader.of_all_formats(),
+            sightings,
+            now: sightings.log.now().0,
+            min_score: 0,
+            has_scores: false,
+            disputed: BTreeSet::new(),
+            disputes: OnceCell::new(),
+            assessed: RefCell::default(),
+            sources: RefCell::default(),
+        };
+        for object in sightings.disputed_objects()? {
+            let Some(source) = detector.source(&object)? else { continue };
+            let is_disputed = |uuid: &ObjectUuid| source.sighted.get(uuid).is_some_and(|it| it.is_dispute());
+            let disputed = source.reports.0.iter().filter(|(_, uuid, _)| is_disputed(uuid));
+            detector.disputed.extend(disputed.map(|(value, ..)| value.clone()));
+        }
+        Ok(detector)
+    }
+
+    /// Looks up every value in all visible objects, so that scores are complete.
+    pub fn with_scores(self) -> Self {
+        Self { has_scores: true, ..self }
+    }
+
+    /// Also leaves out what has a lower score. 0 leaves nothing out.
+    pub fn with_min_score(self, min_score: u8) -> Self {
+        Self { min_score, has_scores: self.has_scores || min_score > 0, ..self }
+    }
+
+    /// Each indicator of a view with its decision, in the order of [`indicators`].
+    pub fn decide(&self, authorised: &AuthorisedView) -> Result<Vec<(Indicator, Decision)>, StoreError> {
+        let view = authorised.view();
+        let schema = self.sightings.catalog.formats.schema(&view.share().media_type);
+        let indicators: Vec<Indicator> = indicators(schema, view).collect();
+        let decisions = self.decide_each(Some(authorised.handle()), &indicators)?;
+        Ok(indicators.into_iter().zip(decisions).collect())
+    }
+
+    /// The decisions on indicators that the reader sees in an object, or in a draft if there is no handle.
+    pub fn decide_each(
+        &self,
+        handle: Option<&ObjectHandle>,
+        indicators: &[Indicator],
+    ) -> Result<Vec<Decision>, StoreError> {
+        let sighted = handle.map(|handle| self.sightings.summaries(&self.reader, handle)).transpose()?;
+        let stored = handle.map_or(UnixSeconds(self.now), |handle| handle.stored);
+        let mut decisions = Vec::with_capacity(indicators.len());
+        for batch in indicators.chunks(LOOKUP_BATCH) {
+            let values: Vec<Vec<Box<str>>> = batch.iter().map(|indicator| self.values_to_look_up(indicator)).collect();
+            self.look_up(values.iter().flatten().map(|value| &**value))?;
+            for (indicator, values) in batch.iter().zip(&values) {
+                let sighted = sighted.as_ref().and_then(|sighted| sighted.get(&indicator.uuid)).copied();
+                let report = Report::of(indicator, stored).with(sighted.unwrap_or_default());
+                decisions.push(self.decision(indicator, report, values));
+            }
+        }
+        Ok(decisions)
+    }
+
+    /// The objects that may hold a value with a binding false-positive or expiry sighting, hidden ones included. Never to be served.
+    pub fn disputed_objects(&self) -> Result<&BTreeSet<ObjectUuid>, StoreError> {
+        Ok(&self.disputes()?.objects)
+    }
+
+    /// A number that changes when sightings or the minimum score may change a decision on an object. It is the same after a restart.
+    pub fn inputs(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
+        let disputes = self.disputes()?.digests.get(&handle.object.uuid).copied().unwrap_or(0);
+        let mut bytes = [disputes.to_be_bytes().as_slice(), &[self.min_score]].concat();
+        for (uuid, it) in BTreeMap::from_iter(self.sightings.summaries(&self.reader, handle)?) {
+            bytes.extend(uuid.0);
+            bytes.extend([it.seen, it.confirmed, it.false_positive, it.expired].into_iter().flat_map(u32::to_be_bytes));
+        }
+        Ok(digest(&bytes))
+    }
+
+    fn decision(&self, indicator: &Indicator, report: Report, values: &[Box<str>]) -> Decision {
+        let alone = assess([(None::<HubId>, report)].into_iter(), self.now);
+        let assessed = self.assessed.borrow();
+        let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
+        // Another report of the value does not extend this one's validity. A composite value is as good as its weaker half.
+        let weakest = of_values.clone().min_by_key(|it| (it.exclusion(0).is_none(), it.score()));
+        let assessment = weakest.filter(|_| report.is_valid(self.now)).unwrap_or(alone);
+        let benign = indicator.to_detect.then(|| self.benign(indicator)).flatten();
+        let exclusion = match (indicator.to_detect, &benign) {
+            (false, _) => Some(Exclusion::NotForDetection),
+            (true, Some(_)) => Some(Exclusion::Benign),
+            (true, None) => assessment.exclusion(self.min_score),
+        };
+        let turns = of_values.chain([assessment]).map(|it| it.changes_at(self.min_score));
+        let changes_at = turns.chain([alone.changes_at(0)]).flatten().min().filter(|_| indicator.to_detect);
+        Decision { exclusion, score: assessment.score(), changes_at, assessment, benign }
+    }
+
+    fn benign(&self, indicator: &Indicator) -> Option<String> {
+        let is_benign = is_false_positive(indicator, self.sightings.publisher.warning_lists());
+        is_benign.then(|| "a local address, or on a warning list".to_owned())
+    }
+
+    fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
+        match self.has_scores {
+            true => values_of(indicator),
+            false if self.disputed.is_empty() => Vec::new(),
+            false => values_of(indicator).into_iter().filter(|value| self.disputed.contains(value)).collect(),
+        }
+    }
+
+    /// Puts the assessments of these values into the cache.
+    fn look_up<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {
+        let mut assessed = self.assessed.borrow_mut();
+        if assessed.len() > CACHED_VALUES_MAX {
+            assessed.clear();
+        }
+        let missing: BTreeSet<&str> = values.filter(|value| !assessed.contains_key(*value)).collect();
+        let missing = Vec::from_iter(missing);
+        for (value, objects) in missing.iter().zip(self.candidates(&missing)?) {
+            assessed.insert(Box::from(*value), self.assess_in(value, &objects)?);
+        }
+        Ok(())
+    }
+
+    /// For each value, the objects that may have it, hidden ones included.
+    fn candidates(&self, values: &[&str]) -> Result<Vec<BTreeSet<ObjectUuid>>, StoreError> {
+        if values.is_empty() {
+            return Ok(Vec::new());
+        }
+        let terms: Vec<Term> = values.iter().map(|value| Term::Exact((*value).to_owned())).collect();
+        let found = self.sightings.catalog.candidates_each(&terms)?;
+        let scan = |term: Term| -> Result<BTreeSet<ObjectUuid>, StoreError> {
+            let query = Query { terms: vec![vec![term]], ..Query::default() };
+            self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid)).collect()
+        };
+        found.into_iter().zip(terms).map(|(objects, term)| objects.map_or_else(|| scan(term), Ok)).collect()
+    }
+
+    fn assess_in(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<Assessment>, StoreError> {
+        let mut reports = Vec::new();
+        for object in objects {
+            let Some(source) = self.source(object)? else { continue };
+            let first = source.reports.0.partition_point(|(held, ..)| &**held < value);
+            for (_, uuid, report) in source.reports.0.iter().skip(first).take_while(|(held, ..)| &**held == value) {
+                reports.push((source.hub, report.with(source.sighted.get(uuid).copied().unwrap_or_default())));
+            }
+        }
+        Ok((!reports.is_empty()).then(|| assess(reports.iter().copied(), self.now)))
+    }
+
+    /// `None` if the object is absent or hidden.
+    fn source(&self, object: &ObjectUuid) -> Result<Option<Rc<Source>>, StoreError> {
+        let mut cache = self.sources.borrow_mut();
+        if let Some(known) = cache.sources.get(object) {
+            return Ok(known.clone());
+        }
+        if cache.reports > CACHED_REPORTS_MAX {
+            *cache = SourceCache::default();
+        }
+        let source = self.read_source(object)?.map(Rc::new);
+        cache.reports += 1 + source.as_ref().map_or(0, |source| source.reports.0.len());
+        cache.sources.insert(*object, source.clone());
+        Ok(source)
+    }
+
+    fn read_source(&self, object: &ObjectUuid) -> Result<Option<Source>, StoreError> {
+        let Some(handle) = self.reader.current(object)? else { return Ok(None) };
+        let Some(grant) = self.reader.visibility(&handle)?.grant() else { return Ok(None) };
+        let make = |authorised: AuthorisedView| {
+            let view = authorised.view();
+            let all = indicators(self.sightings.catalog.formats.schema(&view.share().media_type), view);
+            let mut reports = Vec::new();
+            // An exercise says nothing about the real world.
+            for indicator in all.filter(|indicator| indicator.to_detect && !indicator.marking.exercise) {
+                let report = Report::of(&indicator, handle.stored);
+                reports.extend(values_of(&indicator).into_iter().map(|value| (value, indicator.uuid, report)));
+            }
+            reports.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+            Some(Reports(reports.into()))
+        };
+        let Some(reports) = self.reader.derive(&handle, make)? else { return Ok(None) };
+        let hub = Some(handle.origin).filter(|_| !grant.is_anonymous());
+        Ok(Some(Source { hub, reports, sighted: self.sightings.summaries(&self.reader, &handle)? }))
+    }
+
+    fn disputes(&self) -> Result<&Disputes, StoreError> {
+        if let Some(disputes) = self.disputes.get() {
+            return Ok(disputes);
+        }
+        let mut disputes = Disputes::default();
+        let values: Vec<&str> = self.disputed.iter().map(|value| &**value).collect();
+        for batch in values.chunks(LOOKUP_BATCH) {
+            for (value, objects) in batch.iter().zip(self.candidates(batch)?) {
+                let state = self.assess_in(value, &objects)?.map(|it| (it.exclusion(0).is_some(), it.changes_at(0)));
+                let state = digest(format!("{value} {state:?}").as_bytes());
+                objects.iter().for_each(|object| *disputes.digests.entry(*object).or_default() ^= state);
+                disputes.objects.extend(objects);
+            }
+        }
+        Ok(self.disputes.get_or_init(|| disputes))
+    }
+}
+
+impl Decision {
+    /// Whether detection systems may act on the indicator.
+    pub fn is_fit(&self) -> bool {
+        self.exclusion.is_none()
+    }
+}
+
+impl Display for Decision {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match (self.exclusion, &self.benign) {
+            (_, Some(reason)) => write!(out, "{}: {reason}", Exclusion::Benign),
+            (Some(exclusion), None) => write!(out, "{exclusion}"),
+            (None, None) => write!(out, "{}", self.assessment),
+        }
+    }
+}
+
+/// The canonical values by which other objects report the same thing. Ports and file names do not tell things apart, and a rule or text
+/// has none.
+fn values_of(indicator: &Indicator) -> Vec<Box<str>> {
+    let text = |observable: &Observable| match observable {
+        Observable::Service(host, _) => Some(Observable::from(host.clone()).to_string()),
+        Observable::FileName(_) | Observable::Vulnerability(_) | Observable::Text(_) => None,
+        other => Some(other.to_string()),
+    };
+    let mut values: Vec<Box<str>> = indicator.observables.iter().filter_map(text).map(Box::from).collect();
+    values.dedup();
+    values
+}
+
+fn digest(bytes: &[u8]) -> u64 {
+    u64::from_be_bytes(NATIVE.digest(&[bytes]).first_chunk().copied().unwrap_or_default())
+}

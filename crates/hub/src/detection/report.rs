@@ -1,0 +1,89 @@
+//! What one object says about a value.
+
+use cresset_interop::indicator::Indicator;
+use cresset_interop::observable::Observable;
+use cresset_protocol::ids::UnixSeconds;
+
+use crate::sightings::{Sighted, compact};
+
+/// The end of a report that states none.
+pub(super) const NEVER: u32 = u32::MAX;
+
+/// The times of one indicator, in POSIX seconds. It does not depend on the present, so it can be cached with its object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Report {
+    pub(super) from: u32,
+    pub(super) until: u32,
+    /// Where its age counts from.
+    pub(super) seen: u32,
+    /// When it was stored here.
+    stored: u32,
+    /// The time of `verdict`.
+    pub(super) judged: u32,
+    pub(super) verdict: Verdict,
+    states_last_seen: bool,
+    pub(super) ages: bool,
+}
+
+/// What the sightings that bind the reader say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Also if there are none; then its time is 0.
+    Confirmed,
+    FalsePositive,
+    Expired,
+}
+
+impl Report {
+    /// The report of an indicator in a version that was stored at a time, without sightings.
+    pub fn of(indicator: &Indicator, stored: UnixSeconds) -> Self {
+        // STIX's `valid_from` is read as the first sighting, and nothing else can have one in the future.
+        let from = indicator.first_seen.unwrap_or(0);
+        // A date in the future must not keep a value young.
+        let seen = indicator.last_seen.unwrap_or(indicator.modified).min(stored.0).max(from);
+        Self {
+            from: compact(from),
+            until: indicator.valid_until.map_or(NEVER, compact),
+            seen: compact(seen),
+            stored: compact(stored.0),
+            judged: 0,
+            verdict: Verdict::Confirmed,
+            states_last_seen: indicator.last_seen.is_some(),
+            ages: indicator.observables.iter().any(changes_hands),
+        }
+    }
+
+    /// The same with the sightings of its indicator.
+    pub fn with(self, sighted: Sighted) -> Self {
+        let (verdict, judged) = prevailing(sighted.confirmed, sighted.false_positive, sighted.expired);
+        Self { seen: self.seen.max(sighted.seen), verdict, judged, ..self }
+    }
+
+    /// Whether a time is within its stated validity.
+    pub fn is_valid(&self, now: u64) -> bool {
+        (self.from..self.until).contains(&compact(now))
+    }
+
+    /// When it was stored, or when it was last seen if it says that this was earlier.
+    pub(super) fn recent(&self) -> u32 {
+        if self.states_last_seen { self.stored.min(self.seen) } else { self.stored }
+    }
+}
+
+/// The verdict of the newest sightings of each kind, which are 0 if there is none. Only a later confirmation lifts a false positive.
+pub(super) fn prevailing(confirmed: u32, false_positive: u32, expired: u32) -> (Verdict, u32) {
+    let stands = |time: u32| time > 0 && time >= confirmed;
+    if stands(false_positive) {
+        (Verdict::FalsePositive, false_positive)
+    } else if stands(expired) {
+        (Verdict::Expired, expired)
+    } else {
+        (Verdict::Confirmed, confirmed)
+    }
+}
+
+/// Addresses and names are cleaned up or reassigned. A hash or a rule means the same for ever.
+fn changes_hands(observable: &Observable) -> bool {
+    use Observable::{Address, Domain, Mailbox, Network, Service, Url};
+    matches!(observable, Address(_) | Network(_) | Service(..) | Domain(_) | Url(_) | Mailbox(_))
+}

@@ -1,0 +1,126 @@
+//! The pure part of the decision. The gateways' tests cover the lookups.
+
+use cresset_interop::indicator::Indicator;
+use cresset_interop::observable::Observable;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use super::*;
+
+const DAY: u64 = 86_400;
+const START: u64 = 1_790_000_000;
+const ADDRESS: &str = "192.0.2.1";
+
+fn indicator(value: &str) -> Indicator {
+    Indicator {
+        uuid: ObjectUuid([1; 16]),
+        type_name: "other".to_owned(),
+        value: value.to_owned(),
+        observables: vec![Observable::read(value)],
+        marking: Marking::new(Tlp::Green),
+        to_detect: true,
+        modified: START,
+        first_seen: None,
+        last_seen: None,
+        valid_until: None,
+        comment: None,
+    }
+}
+
+fn report(indicator: &Indicator) -> Report {
+    Report::of(indicator, UnixSeconds(START))
+}
+
+fn reported_on(day: u64) -> Report {
+    let time = START + day * DAY;
+    Report::of(&Indicator { modified: time, ..indicator(ADDRESS) }, UnixSeconds(time))
+}
+
+fn of_one_hub(reports: &[Report], day: u64) -> Assessment {
+    assess(reports.iter().map(|report| (Some(1), *report)), START + day * DAY)
+}
+
+fn on(day: u64) -> u32 {
+    (START + day * DAY).try_into().unwrap()
+}
+
+#[test]
+fn addresses_age_and_hashes_do_not() {
+    let scores = |value| [0, 30, 47, 48, 120, 999].map(|day| of_one_hub(&[report(&indicator(value))], day).score());
+    assert_eq!(scores(ADDRESS), [80, 40, 30, 29, 0, 0]);
+    assert_eq!(scores("0123456789abcdef0123456789abcdef"), [80; 6]);
+    assert_eq!(of_one_hub(&[reported_on(0)], 999).exclusion(0), None);
+    assert_eq!(size_of::<Report>(), 24);
+}
+
+#[test]
+fn the_time_at_which_a_score_falls_below_a_minimum_is_known() {
+    for min_score in [1, 30, 79, 80] {
+        let at = |time| assess([(Some(1), reported_on(0))].into_iter(), time);
+        let turn = at(START).changes_at(min_score).unwrap();
+        assert_eq!(at(turn - 2).exclusion(min_score), None);
+        assert!(at(turn + 1).exclusion(min_score).is_some() && at(turn + 1).changes_at(min_score).is_none());
+    }
+    assert_eq!(of_one_hub(&[reported_on(0)], 0).changes_at(0), None);
+}
+
+#[test]
+fn stated_validity_is_obeyed() {
+    let (from, until) = (START + 10 * DAY, START + 20 * DAY);
+    let limited = report(&Indicator { first_seen: Some(from), valid_until: Some(until), ..indicator(ADDRESS) });
+    let states = [9, 10, 20].map(|day| of_one_hub(&[limited], day)).map(|it| (it.exclusion(0), it.changes_at(0)));
+    let expected = [
+        (Some(Exclusion::NotYetValid(from)), Some(from)),
+        (None, Some(until)),
+        (Some(Exclusion::Expired(until)), None),
+    ];
+    assert_eq!(states, expected);
+    assert_eq!(of_one_hub(&[limited], 10).score(), 80);
+    assert_eq!(of_one_hub(&[limited, reported_on(0)], 20).exclusion(0), None);
+}
+
+#[test]
+fn a_stated_last_sighting_counts_unless_it_lies_ahead() {
+    let last_seen = |time| of_one_hub(&[report(&Indicator { last_seen: Some(time), ..indicator(ADDRESS) })], 30);
+    assert_eq!((last_seen(START - 900 * DAY).recent, last_seen(START - 900 * DAY).score()), (START - 900 * DAY, 0));
+    assert_eq!((last_seen(u64::MAX).recent, last_seen(u64::MAX).score()), (START, 40));
+    let old_edit = report(&Indicator { modified: START - 900 * DAY, ..indicator(ADDRESS) });
+    assert_eq!(of_one_hub(&[old_edit], 0).recent, START);
+}
+
+#[test]
+fn further_hubs_raise_the_score_and_sightings_renew_it() {
+    let score = |hubs: &[Option<u8>]| assess(hubs.iter().map(|hub| (*hub, reported_on(0))), START).score();
+    assert_eq!(score(&[Some(1), Some(1), None]), 80);
+    assert_eq!(score(&[Some(1), Some(2), Some(2)]), 90);
+    assert_eq!(score(&[Some(1), Some(2), Some(3), Some(4)]), 100);
+    let stale = [(Some(1), reported_on(0)), (Some(2), reported_on(200))];
+    assert_eq!(assess(stale.into_iter(), START + 200 * DAY).hubs, 1);
+    let sighted = reported_on(0).with(Sighted { seen: on(100), ..Sighted::default() });
+    assert_eq!(of_one_hub(&[sighted], 130).score(), 40);
+}
+
+#[test]
+fn only_a_later_confirmation_lifts_a_false_positive() {
+    let disputed = reported_on(0).with(Sighted { false_positive: on(1), ..Sighted::default() });
+    let seen_elsewhere = reported_on(2).with(Sighted { seen: on(3), ..Sighted::default() });
+    let state = of_one_hub(&[disputed, seen_elsewhere], 4);
+    assert_eq!((state.exclusion(0), state.score()), (Some(Exclusion::ReportedFalsePositive(START + DAY)), 0));
+    let confirmed = reported_on(2).with(Sighted { confirmed: on(3), ..Sighted::default() });
+    assert_eq!(of_one_hub(&[disputed, confirmed], 4).exclusion(0), None);
+}
+
+#[test]
+fn an_expiry_sighting_ends_earlier_reports() {
+    let ending = reported_on(0).with(Sighted { expired: on(5), ..Sighted::default() });
+    assert_eq!(of_one_hub(&[ending], 4).changes_at(0), Some(START + 5 * DAY));
+    let ended = of_one_hub(&[ending, reported_on(1)], 5);
+    assert_eq!(ended.exclusion(0), Some(Exclusion::ReportedExpired(START + 5 * DAY)));
+    assert_eq!(of_one_hub(&[ending, reported_on(6)], 6).exclusion(0), None);
+}
+
+#[test]
+fn a_minimum_is_a_whole_number_up_to_100() {
+    assert_eq!(["0", "100"].map(min_score), [Ok(0), Ok(100)]);
+    assert!(["101", "-1", "0.5", ""].into_iter().all(|text| min_score(text).is_err()));
+}

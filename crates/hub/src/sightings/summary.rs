@@ -1,0 +1,123 @@
+//! What the sightings of an attribute add up to, for the decision whether it is fit for detection.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_interop::sightings::SightingKind;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::{Authority, Reported, Reporter, Sightings};
+use crate::access::{ObjectHandle, Principal, Reader};
+
+/// The sightings of one attribute that count for one reader: the newest of each kind in POSIX seconds, or 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sighted {
+    /// By anybody whose sighting the reader may see.
+    pub(crate) seen: u32,
+    /// This and the following are by the reader's organisation or the hub's own.
+    pub(crate) confirmed: u32,
+    pub(crate) false_positive: u32,
+    pub(crate) expired: u32,
+}
+
+/// The objects that have a false-positive or expiry sighting by an account, and the position in the store's sighting changes up to which
+/// that is known.
+#[derive(Default)]
+pub(super) struct Disputed {
+    position: Option<u64>,
+    objects: BTreeSet<ObjectUuid>,
+}
+
+/// A time in the four bytes that a cached entry has for it, which last until 2106.
+pub(crate) fn compact(seconds: u64) -> u32 {
+    seconds.try_into().unwrap_or(u32::MAX)
+}
+
+impl Sightings {
+    /// The summary for each attribute of an object that has sightings. Look up only attributes that the reader sees.
+    pub fn summaries(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+    ) -> Result<HashMap<ObjectUuid, Sighted>, StoreError> {
+        let all = super::of_event(&self.store, &handle.object.uuid)?;
+        let mut summaries = HashMap::<ObjectUuid, Sighted>::new();
+        let is_seen = |reported: &Reported| reported.sighting.kind == SightingKind::Seen;
+        let timed = if all.iter().any(is_seen) { reader.timed_attributes(handle)? } else { None };
+        let is_timed = |attribute: &ObjectUuid| timed.as_ref().is_some_and(|it| it.0.binary_search(attribute).is_ok());
+        let mut decided = HashMap::new();
+        let mut is_visible = |reported: &Reported| match &reported.reporter {
+            _ if !is_timed(&reported.sighting.attribute) => false,
+            Reporter::Account { .. } => true,
+            Reporter::Hub { hub, marking, .. } => *decided
+                .entry((*hub, marking.clone()))
+                .or_insert_with(|| reader.counts_sighting(hub, marking, reported.stored)),
+        };
+        for reported in &all {
+            let (stated, is_binding) = (reported.sighting.seen, binds(reported, reader.principal()));
+            // Only an expiry can lie ahead: any other date in the future would outrank all later sightings.
+            let past = compact(stated.min(reported.stored).0).max(1);
+            let mut one = Sighted::default();
+            match reported.sighting.kind {
+                SightingKind::Seen => {
+                    one.seen = if is_visible(reported) { past } else { 0 };
+                    one.confirmed = if is_binding { past } else { 0 };
+                }
+                SightingKind::FalsePositive if is_binding => one.false_positive = past,
+                SightingKind::Expired if is_binding => one.expired = compact(stated.0).max(1),
+                SightingKind::FalsePositive | SightingKind::Expired => {}
+            }
+            if one != Sighted::default() {
+                summaries.entry(reported.sighting.attribute).or_default().add(one);
+            }
+        }
+        Ok(summaries)
+    }
+
+    /// The objects in which any account has reported a false positive or an expiry, visible or not. Never to be served.
+    pub(crate) fn disputed_objects(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        let mut disputed = self.disputed.lock();
+        let position = self.store.sightings_position();
+        let changed = match disputed.position.and_then(|known| self.store.sightings_changed_since(known)) {
+            Some(changed) => changed,
+            None => {
+                *disputed = Disputed::default();
+                self.store.sighted_events()?
+            }
+        };
+        let disputes =
+            |reported: &Reported| reported.sighting.kind != SightingKind::Seen && reported.authority != Authority::None;
+        for object in BTreeSet::from_iter(changed) {
+            if super::of_event(&self.store, &object)?.iter().any(disputes) {
+                disputed.objects.insert(object);
+            } else {
+                disputed.objects.remove(&object);
+            }
+        }
+        disputed.position = Some(position);
+        Ok(disputed.objects.clone())
+    }
+}
+
+impl Sighted {
+    fn add(&mut self, other: Self) {
+        self.seen = self.seen.max(other.seen);
+        self.confirmed = self.confirmed.max(other.confirmed);
+        self.false_positive = self.false_positive.max(other.false_positive);
+        self.expired = self.expired.max(other.expired);
+    }
+
+    /// Whether it can take a value out of detection.
+    pub(crate) fn is_dispute(self) -> bool {
+        self.false_positive > 0 || self.expired > 0
+    }
+}
+
+/// Whether a false-positive or expiry sighting of this reporter decides for a principal.
+fn binds(reported: &Reported, principal: &Principal) -> bool {
+    match (reported.authority, &reported.reporter) {
+        (Authority::Hub, Reporter::Account { .. }) => true,
+        (Authority::Organisation, Reporter::Account { organisation, .. }) => *organisation == principal.organisation,
+        (Authority::None, _) | (_, Reporter::Hub { .. }) => false,
+    }
+}
