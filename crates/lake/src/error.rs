@@ -2,7 +2,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use cresset_gateway::connector::{Failure, PinError};
 use cresset_gateway::outbound::{OutboundError, SecretError};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_provenance::StoreError;
@@ -19,7 +21,7 @@ pub(crate) enum LakeError {
     #[error(transparent)]
     Outbound(#[from] OutboundError),
     #[error("the S3 server answers {status} {code} to {method}{}", s3_hint(*.status, .code))]
-    S3 { method: &'static str, status: u16, code: String },
+    S3 { method: &'static str, status: u16, code: String, retry_after: Option<Duration> },
     #[error(
         "the server's response is not that of an S3 bucket\nhint: `url` names the bucket: https://s3.example/BUCKET"
     )]
@@ -32,14 +34,8 @@ pub(crate) enum LakeError {
     File { path: PathBuf, cause: io::Error },
     #[error("the location holds {0}\nhint: empty it, or choose another one")]
     Foreign(&'static str),
-    #[error("no enabled account has the name or id `{0}`\nhint: `cresset account list` shows the accounts")]
-    NoAccount(String),
-    #[error(
-        "the account that `{0}` named was removed, so the tables are empty\nhint: set `account` to an id from `cresset account list`"
-    )]
-    RemovedAccount(String),
-    #[error("several accounts are named `{0}`\nhint: use the id that `cresset account list` shows")]
-    AmbiguousAccount(String),
+    #[error(transparent)]
+    Account(#[from] PinError),
     #[error("{}", .0.with_causes())]
     Store(#[from] StoreError),
     #[error("cannot encode a table: {0}")]
@@ -54,6 +50,11 @@ impl LakeError {
     pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |cause| Self::File { path: path.to_owned(), cause }
     }
+
+    pub(crate) fn failure(&self) -> Failure {
+        let retry_after = if let Self::S3 { retry_after, .. } = self { *retry_after } else { None };
+        Failure::new(self).with_retry_after(retry_after)
+    }
 }
 
 impl From<LakeError> for ServiceError {
@@ -61,7 +62,7 @@ impl From<LakeError> for ServiceError {
         let kind = match &error {
             LakeError::Store(error) => return error.into(),
             LakeError::File { cause, .. } if cause.kind() == io::ErrorKind::StorageFull => ErrorKind::DiskFull,
-            LakeError::NoAccount(_) => ErrorKind::NotFound,
+            LakeError::Account(PinError::Unknown(_)) => ErrorKind::NotFound,
             LakeError::Outdated | LakeError::Interrupted => ErrorKind::Busy,
             LakeError::Parquet(_) => ErrorKind::Internal,
             _ => ErrorKind::Invalid,

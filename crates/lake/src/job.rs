@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{GatewayContext, TargetStatus};
+use cresset_gateway::{Direction, GatewayContext, TargetStatus};
 use cresset_hub::log::LocalLog;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Content, LakeConfig};
@@ -19,8 +21,6 @@ use crate::static_log;
 
 /// Changes that are counted at a time.
 const COUNT_PAGE: usize = 1_024;
-/// Longest pause after a failure, whatever `every` says.
-const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// Pause before an update that a new policy interrupted.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
@@ -47,12 +47,30 @@ pub(crate) struct Job {
     log: Arc<LocalLog>,
     /// The position of the last success, for the backlog of a target that is away.
     positions: KeyValues,
-    status: Mutex<LakeStatus>,
-    progress: Mutex<Progress>,
+    pub(crate) handle: Handle,
+    summary: Mutex<Option<Summary>>,
+    cache: Mutex<Cache>,
+}
+
+/// The scheduled updates of one lake.
+pub(crate) struct Updates {
+    pub(crate) job: Arc<Job>,
+    pub(crate) stop: CancellationToken,
+}
+
+impl Connector for Updates {
+    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+        match block_in_place(|| self.job.update(&self.stop)) {
+            Ok(()) => Ok(Progress::Idle),
+            Err(LakeError::Outdated) => Ok(Progress::Postponed(RESTART_PAUSE)),
+            Err(_) if self.stop.is_cancelled() => Ok(Progress::Postponed(RESTART_PAUSE)),
+            Err(error) => Err(error.failure()),
+        }
+    }
 }
 
 #[derive(Default)]
-struct Progress {
+struct Cache {
     memory: Memory,
     /// How far the backlog was counted, and what it was.
     counted: Option<(Cursor, u64)>,
@@ -65,69 +83,43 @@ impl Job {
         config: &LakeConfig,
         others: &[LakeConfig],
     ) -> Self {
-        let status = LakeStatus {
-            target: TargetStatus { kind: "lake".to_owned(), name: config.name.clone(), ..TargetStatus::default() },
-            content: config.content,
-            account: config.account.clone(),
-            location: config.location(),
-            summary: None,
-        };
+        let schedule = Schedule::every(config.every.max(1));
         Self {
             config: config.clone(),
             others: others.to_vec(),
             context: context.clone(),
             log: log.clone(),
             positions: context.storage.key_values("lake/"),
-            status: Mutex::new(status),
-            progress: Mutex::default(),
+            handle: Handle::new(&context.hub, "lake", &config.name, Direction::Push, schedule),
+            summary: Mutex::default(),
+            cache: Mutex::default(),
         }
     }
 
     pub(crate) fn status(&self) -> LakeStatus {
-        self.status.lock().clone()
-    }
-
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let every = Duration::from_secs(self.config.every.max(1));
-        while !stop.is_cancelled() {
-            let (job, token) = (self.clone(), stop.clone());
-            let result = tokio::task::spawn_blocking(move || job.update(&token)).await;
-            let pause = match result {
-                Ok(Ok(())) => every,
-                Ok(Err(LakeError::Outdated)) => RESTART_PAUSE,
-                Ok(Err(_)) => every.min(RETRY_PAUSE),
-                Err(_) => {
-                    self.record_failure(&LakeError::Interrupted);
-                    RETRY_PAUSE
-                }
-            };
-            stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        LakeStatus {
+            target: self.handle.status(),
+            content: self.config.content,
+            account: self.config.account.clone(),
+            location: self.config.location(),
+            summary: self.summary.lock().clone(),
         }
     }
 
     /// One update. It blocks.
     pub(crate) fn update(&self, stop: &CancellationToken) -> Result<(), LakeError> {
-        let result = match self.config.content {
-            Content::Log => self.update_log(stop),
-            Content::Tables | Content::Training => self.update_tables(stop),
+        let summary = match self.config.content {
+            Content::Log => self.update_log(stop)?,
+            Content::Tables | Content::Training => self.update_tables(stop)?,
         };
-        let summary = result.inspect_err(|error| {
-            if !stop.is_cancelled() && !matches!(error, LakeError::Outdated) {
-                self.record_failure(error);
-            }
-        })?;
-        let mut status = self.status.lock();
-        if status.target.error.take().is_some() {
-            tracing::info!(lake = self.config.name, "the lake is up to date again");
-        }
-        (status.target.backlog, status.target.last_success) = (0, Some(self.context.hub.now().0));
-        status.summary = Some(summary);
+        *self.summary.lock() = Some(summary);
+        self.handle.set_backlog(0);
         Ok(())
     }
 
     fn update_log(&self, stop: &CancellationToken) -> Result<Summary, LakeError> {
         let signed = self.log.store.head(&self.log.id)?.map_or(0, |head| head.head.size.0);
-        self.status.lock().target.backlog = signed.saturating_sub(self.position()?.parse().unwrap_or(0));
+        self.handle.set_backlog(signed.saturating_sub(self.position()?.parse().unwrap_or(0)));
         self.config.check(&self.others)?;
         let summary = static_log::update(&self.log, &self.config.open(stop)?, stop)?;
         self.set_position(&summary.rows.get(static_log::LEAVES).unwrap_or(&0).to_string())?;
@@ -135,8 +127,8 @@ impl Job {
     }
 
     fn update_tables(&self, stop: &CancellationToken) -> Result<Summary, LakeError> {
-        let (mut progress, access) = (self.progress.lock(), &self.context.access);
-        let head = self.count_backlog(&mut progress, stop)?;
+        let (mut cache, access) = (self.cache.lock(), &self.context.access);
+        let head = self.count_backlog(&mut cache, stop)?;
         self.config.check(&self.others)?;
         let exporter = Exporter {
             context: &self.context,
@@ -147,23 +139,24 @@ impl Job {
             origin: Origin::Configuration(&self.config.name),
             stop,
         };
-        let summary = exporter.update(&mut progress.memory, head)?;
-        progress.counted = Some((head, 0));
+        let summary = exporter.update(&mut cache.memory, head)?;
+        cache.counted = Some((head, 0));
         self.set_position(&access.encode_cursor(head)?)?;
         Ok(summary)
     }
 
     /// Counts the changes since the last success, each once; returns the position after them.
-    fn count_backlog(&self, progress: &mut Progress, stop: &CancellationToken) -> Result<Cursor, LakeError> {
+    fn count_backlog(&self, cache: &mut Cache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
         let access = &self.context.access;
-        let (mut after, mut count) = match progress.counted {
+        let (mut after, mut count) = match cache.counted {
             Some(counted) => counted,
             None => (access.decode_cursor(&self.position()?)?.unwrap_or(Cursor::START), 0),
         };
         while !stop.is_cancelled() {
             let page = access.feed(after, COUNT_PAGE)?;
             (after, count) = (page.next, count + page.items.len() as u64);
-            (progress.counted, self.status.lock().target.backlog) = (Some((after, count)), count);
+            cache.counted = Some((after, count));
+            self.handle.set_backlog(count);
             if !page.more {
                 return Ok(after);
             }
@@ -177,13 +170,5 @@ impl Job {
 
     fn set_position(&self, position: &str) -> Result<(), StoreError> {
         if self.position()? == position { Ok(()) } else { self.positions.set(&self.config.name, position.as_bytes()) }
-    }
-
-    fn record_failure(&self, error: &LakeError) {
-        let (text, mut status) = (error.to_string(), self.status.lock());
-        if status.target.error.as_ref() != Some(&text) {
-            tracing::warn!(lake = self.config.name, error = text, "cannot update the lake; trying again");
-        }
-        status.target.error = Some(text);
     }
 }

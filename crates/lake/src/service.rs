@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -14,7 +14,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::config::{Content, LakeConfig};
 use crate::export::{Exporter, Memory, Origin, Summary};
-use crate::job::{Job, LakeStatus};
+use crate::job::{Job, LakeStatus, Updates};
 use crate::target::{Directory, Target};
 
 /// Writes lakes. It has no HTTPS routes.
@@ -94,8 +94,9 @@ impl Gateway for Lakes {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        let updates = |job: &Arc<Job>| (job.handle.clone(), Updates { job: job.clone(), stop: stop.clone() });
+        let jobs = connector::run(self.jobs.iter().map(updates).collect(), stop.clone());
         Box::pin(async move {
-            let jobs = join_all(self.jobs.iter().map(|job| job.clone().run(stop.clone())));
             let end_exports = async {
                 stop.cancelled().await;
                 self.stop.cancel();

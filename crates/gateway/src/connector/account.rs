@@ -12,7 +12,7 @@ use crate::accounts::{Account, AccountIndex};
 /// is not replaced until the setting changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccountPin {
-    /// The setting at the time of the choice.
+    /// The setting at the time of the choice; empty if `id` is only preferred among accounts of one name.
     pub setting: String,
     /// The id of the chosen account.
     pub id: Option<String>,
@@ -36,7 +36,7 @@ impl AccountPin {
     /// The account for `setting`, a name or an id, which is pinned from then on. The caller checks whether it is enabled.
     pub fn resolve(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, PinError> {
         let pinned = accounts.all().find(|account| self.id == Some(account.id.to_string()));
-        if self.id.is_some() && self.setting == setting {
+        if self.id.is_some() && !setting.is_empty() && self.setting == setting {
             return pinned.cloned().ok_or_else(|| PinError::Removed(setting.to_owned()));
         }
         let is_named = |account: &Account| account.name == setting || account.id.to_string() == setting;

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
+use cresset_gateway::connector::{AccountPin, PinError};
 use cresset_hub::access::{Checkpoint, Reader};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -115,38 +116,36 @@ impl Exporter<'_> {
         if !manifest.hub.is_empty() && manifest.hub != hub {
             return Err(LakeError::Foreign("the lake of another hub"));
         }
-        let snapshot = self.context.accounts.snapshot();
-        let is_named = |account: &&Arc<Account>| account.name == self.account || account.id.to_string() == self.account;
-        let named: Vec<_> = snapshot.all().filter(is_named).collect();
-        // Constituents name their own accounts: one that takes this name later does not displace the first.
-        let owner = named.iter().find(|account| manifest.account == Some(account.id.to_string()));
-        let mut account = match (owner, named.as_slice()) {
-            (Some(account), _) | (None, [account]) => Ok(Arc::clone(account)),
-            (None, []) => Err(LakeError::NoAccount(self.account.to_owned())),
-            (None, _) => Err(LakeError::AmbiguousAccount(self.account.to_owned())),
-        };
-        // Nor does it succeed the first: the hub keeps the id for as long as the setting is the same.
-        if let Origin::Configuration(lake) = self.origin {
-            let pins = self.context.storage.key_values(PINS);
-            let pin = |account: &Account| format!("{} {}", account.id, self.account);
-            let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
-            if stored.split_once(' ').is_some_and(|(_, setting)| setting == self.account) {
-                let pinned = snapshot.all().find(|account| pin(account) == stored).cloned();
-                account = pinned.ok_or_else(|| LakeError::RemovedAccount(self.account.to_owned()));
-            } else if let Ok(account) = &account {
-                pins.set(lake, pin(account).as_bytes())?;
-            }
-        }
+        let account = self.account_after(manifest.account.clone())?;
+        let is_other = |account: &Account| manifest.account.as_ref().is_some_and(|id| *id != account.id.to_string());
         let account = match account {
-            Err(error) if self.origin == Origin::Command => return Err(error),
-            Ok(_) if self.origin == Origin::Command && owner.is_none() && manifest.account.is_some() => {
+            Err(error) if self.origin == Origin::Command => return Err(error.into()),
+            Ok(account) if self.origin == Origin::Command && is_other(&account) => {
                 return Err(LakeError::Foreign("the lake of another account"));
             }
             account => account,
         };
         (manifest.hub, manifest.account) = (hub, account.as_ref().ok().map(|account| account.id.to_string()));
-        let disabled = || LakeError::NoAccount(self.account.to_owned());
-        Ok((manifest, account.and_then(|account| account.is_enabled().then_some(account).ok_or_else(disabled))))
+        let disabled = || PinError::Unknown(self.account.to_owned());
+        let account = account.and_then(|account| account.is_enabled().then_some(account).ok_or_else(disabled));
+        Ok((manifest, account.map_err(LakeError::from)))
+    }
+
+    /// The account that the setting names, given the id of the one whose tables are there. That of a configured lake stays pinned.
+    fn account_after(&self, owner: Option<String>) -> Result<Result<Arc<Account>, PinError>, LakeError> {
+        let (accounts, mut pin) = (self.context.accounts.snapshot(), AccountPin { setting: String::new(), id: owner });
+        let Origin::Configuration(lake) = self.origin else { return Ok(pin.resolve(&accounts, self.account)) };
+        let pins = self.context.storage.key_values(PINS);
+        let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
+        if let Some((id, setting)) = stored.split_once(' ').filter(|(_, setting)| *setting == self.account) {
+            pin = AccountPin { setting: setting.to_owned(), id: Some(id.to_owned()) };
+            return Ok(pin.resolve(&accounts, self.account));
+        }
+        let account = pin.resolve(&accounts, self.account);
+        if let Ok(account) = &account {
+            pins.set(lake, format!("{} {}", account.id, self.account).as_bytes())?;
+        }
+        Ok(account)
     }
 
     /// Leaves the tables of a lake without rows.

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
 use axum::http::Method;
+use cresset_gateway::connector::retry_after;
 use cresset_gateway::outbound::{Egress, OutboundError, Remote, Response, read_secret};
 use rusty_s3::Credentials;
 use rusty_s3::actions::ListObjectsV2;
@@ -126,7 +127,9 @@ impl Bucket {
                 let signed = self.sign(verb, key, query);
                 let request = self.remote.request_with_query(method(verb), key, signed.query()).body(body.clone());
                 let response = self.remote.send(request, bytes_max).await?;
-                match pauses.next().filter(|_| response.status.is_server_error()) {
+                // A longer pause than ours is the runner's to keep.
+                let asked = retry_after(&response.headers).unwrap_or_default();
+                match pauses.next().filter(|pause| response.status.is_server_error() && asked <= *pause) {
                     Some(pause) => tokio::time::sleep(pause).await,
                     None => return body_of(verb, response),
                 }
@@ -168,6 +171,7 @@ fn body_of(verb: Verb, response: Response) -> Result<Vec<u8>, LakeError> {
         method: verb.to_str(),
         status: response.status.as_u16(),
         code: code.take(CODE_CHARS_MAX).collect(),
+        retry_after: retry_after(&response.headers),
     })
 }
 

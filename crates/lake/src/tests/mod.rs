@@ -9,6 +9,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::connector::{Failure, PinError};
 use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
@@ -110,6 +111,11 @@ fn update(job: &Job) -> u64 {
 
 fn try_update(job: &Job) -> Result<(), LakeError> {
     block_in_place(|| job.update(&CancellationToken::new()))
+}
+
+/// An update that counts in the lake's health.
+async fn update_now(job: &Job) -> Result<(), Failure> {
+    job.handle.run_now(async { try_update(job).map_err(|error| error.failure()) }).await
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {

@@ -200,3 +200,17 @@ async fn the_log_equals_its_export_and_the_checkpoint_comes_last() {
     setup.bucket.lock().files.insert(checkpoint, b"another log".to_vec());
     assert!(matches!(try_update(&job), Err(LakeError::Foreign(_))));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_that_asks_for_a_pause_gets_one_request() {
+    let requests = Arc::new(Mutex::new(0));
+    let counter = requests.clone();
+    let busy = move || async move {
+        *counter.lock() += 1;
+        (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", "120")], "<Error><Code>SlowDown</Code></Error>")
+    };
+    let setup = Setup { server: TestServer::start(Router::new().fallback(busy)), ..Setup::start().await };
+    let failure = update_now(&setup.job("tables")).await.unwrap_err();
+    assert!(failure.message.contains("503 SlowDown"), "{failure}");
+    assert_eq!((failure.retry_after.map(|pause| pause.as_secs()), *requests.lock()), (Some(120), 1));
+}

@@ -50,7 +50,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
 
     let id = context.accounts.snapshot().all().next().unwrap().id;
     context.accounts.change(&id, |account| account.disabled = Some(context.hub.now())).unwrap();
-    assert!(matches!(try_update(&job), Err(LakeError::NoAccount(_))));
+    assert!(matches!(try_update(&job), Err(LakeError::Account(PinError::Unknown(_)))));
     assert!(fixture.values().is_empty() && fixture.rows("objects").is_empty());
     // Another account of that name does not take the lake over.
     fixture.hub.account(AccountKind::Organisation, &[]);
@@ -61,7 +61,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     // Not even if the first was removed. Its id must be configured.
     let pin = format!("removed {ACCOUNT}");
     context.storage.key_values(crate::export::PINS).set("test", pin.as_bytes()).unwrap();
-    assert!(matches!(try_update(&job), Err(LakeError::RemovedAccount(_))) && fixture.values().is_empty());
+    assert!(matches!(try_update(&job), Err(LakeError::Account(PinError::Removed(_)))) && fixture.values().is_empty());
     update(&fixture.job_with(json!({ "name": "test", "account": id.to_string(), "directory": fixture.lake() })));
     assert_eq!(fixture.values(), ["green.example"]);
 }
@@ -77,13 +77,13 @@ async fn a_target_that_was_away_catches_up() {
     fixture.withdraw(1);
     fixture.publish(2, 0, &["b.example"]).await;
     let job = fixture.job();
-    assert!(try_update(&job).is_err() && try_update(&job).is_err());
+    assert!(try_update(&job).is_err() && update_now(&job).await.is_err());
     let status = job.status().target;
     assert!(status.backlog == 2 && status.error.is_some() && status.last_success.is_none(), "{status:?}");
 
     std::fs::remove_file(fixture.lake()).unwrap();
     std::fs::rename(&away, fixture.lake()).unwrap();
-    update(&job);
+    update_now(&job).await.unwrap();
     let status = job.status().target;
     assert_eq!((fixture.values(), status.backlog, status.error), (vec!["b.example".to_owned()], 0, None));
 
