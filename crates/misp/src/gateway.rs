@@ -7,7 +7,7 @@ use cresset_gateway::accounts::Account;
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::storage::Storage;
-use cresset_gateway::{Gateway, GatewayContext};
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
 use cresset_hub::access::Follower;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::folder::Folder;
@@ -141,10 +141,14 @@ impl Gateway for MispGateway {
         Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
     }
 
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.connectors.health()
+    }
+
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let clearing = self.follower.removals(|removals| erasure::clear(self.events(), &self.storage, removals));
-            stop.run_until_cancelled(futures::future::join(self.connectors.run(), clearing)).await;
+            futures::future::join(self.connectors.run(stop.clone()), stop.run_until_cancelled(clearing)).await;
         })
     }
 }

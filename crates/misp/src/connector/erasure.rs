@@ -8,7 +8,7 @@ use cresset_hub::subject::{Item, Needle, Recipient, Visit};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{Connector, Entry, SyncState};
+use super::{Connector, Entry, Kind, SyncState};
 
 impl Connector {
     /// Follows the change feed until it is dropped.
@@ -16,7 +16,9 @@ impl Connector {
         let handle = |removals: &[Removal]| {
             let erased = removals.iter().filter(|removal| removal.is_erased && removal.live_since.is_none());
             self.clear_details(&erased.map(|removal| removal.uuid).collect::<Vec<_>>())?;
-            self.removed.notify_one();
+            if self.config.kind == Kind::Server {
+                self.handle.wake();
+            }
             Ok(())
         };
         self.follower.removals(handle).await;

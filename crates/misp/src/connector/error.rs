@@ -1,5 +1,7 @@
 //! Errors of the connectors.
 
+use std::time::Duration;
+
 use cresset_gateway::outbound::OutboundError;
 use cresset_hub::error::ServiceError;
 use cresset_interop::ParseError;
@@ -29,6 +31,8 @@ pub enum ConnectorError {
         what: &'static str,
         /// Its message.
         message: String,
+        /// How long it asks not to be contacted.
+        retry_after: Option<Duration>,
     },
     /// The response cannot be parsed.
     #[error("the server answers {0} with something that this hub cannot read")]
@@ -53,6 +57,15 @@ pub enum ConnectorError {
     /// A blocking task ended early.
     #[error("the work stopped")]
     Stopped,
+}
+
+impl ConnectorError {
+    pub(super) const fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Refused { retry_after, .. } => *retry_after,
+            _ => None,
+        }
+    }
 }
 
 /// Why an operator's command about a connector fails.

@@ -33,11 +33,12 @@ impl Feed {
         }
         let response = check_status(WHAT, response)?;
         let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
-        let events = read_members(WHAT, &response.body, |uuid, line: Line<'_>| {
-            // Anything but a UUID is skipped: it would become part of a path.
-            let uuid = ObjectUuid::parse_hyphenated(uuid).ok()?;
-            Some(Listed { uuid, saved: number(line.timestamp)?, creator: None, sighted: 0 })
-        })?;
+        let lines = read_members(WHAT, &response.body, |uuid, line: &RawValue| Some(listed(uuid, line)))?;
+        let events: Vec<Listed> = lines.iter().flatten().copied().collect();
+        // An invalid line is skipped, but a document without any valid one is something else, such as an error message.
+        if events.is_empty() && !lines.is_empty() {
+            return Err(ConnectorError::Unreadable(WHAT));
+        }
         Ok(Some(Index { events, etag }))
     }
 
@@ -60,6 +61,13 @@ impl Feed {
         }
         self.remote.send(request, bytes_max).await
     }
+}
+
+fn listed(uuid: &str, line: &RawValue) -> Option<Listed> {
+    // Anything but a UUID is skipped: it would become part of a path.
+    let uuid = ObjectUuid::parse_hyphenated(uuid).ok()?;
+    let line: Line<'_> = serde_json::from_str(line.get()).ok()?;
+    Some(Listed { uuid, saved: number(line.timestamp)?, creator: None, sighted: 0 })
 }
 
 #[derive(Deserialize)]

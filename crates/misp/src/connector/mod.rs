@@ -23,6 +23,7 @@ mod push;
 mod remote_copy;
 mod report;
 mod retraction;
+mod rounds;
 mod server;
 mod sightings;
 mod source;
@@ -32,18 +33,20 @@ mod verify;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cresset_gateway::accounts::{Account, Organisation};
+use cresset_gateway::connector::{self as runner, Handle};
 use cresset_gateway::storage::{KeyValues, Storage};
-use cresset_gateway::{Caller, GatewayContext, HubInfo};
+use cresset_gateway::{Caller, GatewayContext, HubInfo, TargetStatus};
 use cresset_hub::access::Follower;
 use cresset_hub::publish::Publisher;
 use cresset_policy::Surface;
 use cresset_provenance::StoreError;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
+use self::rounds::Rounds;
 use self::source::Source;
 use crate::api::ApiState;
 use crate::organisations::host;
@@ -72,8 +75,7 @@ pub struct Connector {
     storage: Storage,
     stored: KeyValues,
     follower: Follower,
-    /// Notified when an event was withdrawn or erased.
-    removed: Notify,
+    handle: Handle,
     /// What policy sees as the reader of pushed events: a system of the hub's own organisation.
     account: Arc<Account>,
     /// Loaded on first use, and locked during a run.
@@ -97,13 +99,19 @@ impl Connectors {
         Self(all.map(|connector| (connector.config.name.clone(), Arc::new(connector))).collect())
     }
 
-    /// Runs each connector on its schedule, until this is dropped.
-    pub(crate) async fn run(&self) {
-        let mut connectors: JoinSet<()> = self.0.values().map(|connector| connector.clone().poll()).collect();
-        self.all().for_each(|connector| drop(connectors.spawn(connector.clone().follow())));
-        while connectors.join_next().await.is_some() {}
-        // There is no connector.
-        std::future::pending().await
+    /// Runs each connector on its schedule, until `stop` is cancelled.
+    pub(crate) async fn run(&self, stop: CancellationToken) {
+        let (mut followers, mut rounds) = (JoinSet::new(), Vec::new());
+        for connector in self.0.values() {
+            followers.spawn(connector.clone().follow());
+            rounds.push((connector.handle.clone(), Rounds(connector.clone())));
+        }
+        runner::run(rounds, stop).await;
+        followers.shutdown().await;
+    }
+
+    pub(crate) fn health(&self) -> Vec<TargetStatus> {
+        self.all().map(|connector| connector.health()).collect()
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Connector>> {
@@ -130,6 +138,7 @@ impl Connector {
         let stored = SyncState::location(&context.storage, &config.id);
         let follower = context.access.follower(&format!("misp/{}", config.id));
         Self {
+            handle: rounds::handle(&hub, &config),
             config,
             hub,
             events: api.events.clone(),
@@ -138,62 +147,15 @@ impl Connector {
             storage: context.storage.clone(),
             stored,
             follower,
-            removed: Notify::new(),
             account,
             state: Mutex::default(),
             last: parking_lot::Mutex::default(),
         }
     }
 
-    async fn poll(self: Arc<Self>) {
-        if self.config.every == 0 {
-            return;
-        }
-        // The first tick is immediate, to catch up after downtime.
-        let mut rounds = tokio::time::interval(Duration::from_secs(self.config.every));
-        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                biased;
-                _ = rounds.tick() => {}
-                // A withdrawal does not wait for the next round.
-                () = self.removed.notified(), if self.config.kind == Kind::Server => {
-                    let last = self.last.lock().clone();
-                    let run = self.scheduled_sync(Direction::Update).await;
-                    if run.events.is_empty() && run.error.is_none() {
-                        self.remember(last);
-                    }
-                    continue;
-                }
-            }
-            // Pull first, so that the server's own events are known before anything is pushed.
-            let pulled = if self.config.pull { Some(self.scheduled_sync(Direction::Pull).await) } else { None };
-            let has_failed = pulled.as_ref().is_some_and(|run| run.error.is_some());
-            if self.config.kind == Kind::Feed {
-                continue;
-            }
-            // Retractions are sent even if pushing is off or the pull failed.
-            let pushes = self.config.push && !has_failed;
-            let run = self.scheduled_sync(if pushes { Direction::Push } else { Direction::Update }).await;
-            if has_failed || (!pushes && run.events.is_empty() && run.error.is_none()) {
-                // The pull is the more informative run for `status`.
-                self.remember(pulled);
-            }
-        }
-    }
-
-    /// One run as the schedule makes it: without retries, and with failures logged because nobody waits for the report.
-    pub async fn scheduled_sync(&self, direction: Direction) -> SyncReport {
-        let run = self.run_sync(direction, false).await;
-        if let Some(error) = &run.error {
-            tracing::warn!(server = self.config.name, ?direction, error, "no events exchanged with a MISP server");
-        }
-        run
-    }
-
-    /// Runs now, and retries events that the server stored incompletely.
-    pub async fn sync(&self, direction: Direction) -> SyncReport {
-        self.run_sync(direction, true).await
+    /// What status and metrics show of it.
+    pub fn health(&self) -> TargetStatus {
+        self.handle.status()
     }
 
     /// Only a command `retries`: each attempt makes the server alert its users.
@@ -206,6 +168,7 @@ impl Connector {
                     Direction::Push => push::run(self, state, true, retries).await,
                     Direction::Update => push::run(self, state, false, retries).await,
                 };
+                self.report_backlog(state);
                 (state.take_changed(), state.take_sighting_count(), outcome.err())
             }
             Err(fault) => (Vec::new(), 0, Some(fault.into())),
@@ -213,6 +176,7 @@ impl Connector {
         let mut outcomes = BTreeMap::<String, usize>::new();
         processed.iter().for_each(|event| *outcomes.entry(event.outcome.clone()).or_default() += 1);
         processed.truncate(EVENTS_SHOWN_MAX);
+        let retry_after = error.as_ref().and_then(ConnectorError::retry_after);
         let (error, hint) = split_hint(error.as_ref());
         let run = SyncReport {
             direction: if direction == Direction::Pull { "pull" } else { "push" }.to_owned(),
@@ -222,6 +186,7 @@ impl Connector {
             sightings,
             error,
             hint,
+            retry_after,
         };
         self.remember(Some(run.clone()));
         run
@@ -232,7 +197,7 @@ impl Connector {
     }
 
     /// The last run since the hub started.
-    pub fn last_run(&self) -> Option<SyncReport> {
+    fn last_run(&self) -> Option<SyncReport> {
         self.last.lock().clone()
     }
 

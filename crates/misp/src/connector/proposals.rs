@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::server::{PROPOSALS_PAGE, Server};
 use super::source::Source;
 use super::sync_state::IndexMark;
-use super::{Connector, ConnectorError, SyncState};
+use super::{Connector, ConnectorError, Outcome, SyncState};
 use crate::api::import_proposals;
 
 /// How far a first run looks back: as far as MISP's own pull.
@@ -25,16 +25,17 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
     let Source::Server(server) = source else { return Ok(()) };
     let now = connector.hub.now().0;
     let since = state.mark().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
-    let mut listed = Vec::new();
+    let (mut listed, mut is_cut_short) = (Vec::new(), true);
     for page in 1..=PAGES_MAX {
         let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
         let before = listed.len();
         listed.extend(server.proposals(&filter).await?);
         if listed.len() - before < PROPOSALS_PAGE {
+            is_cut_short = false;
             break;
         }
     }
-    let Some(newest) = listed.iter().filter_map(|one| text(one, "timestamp").parse::<u64>().ok()).max() else {
+    let Some(newest) = listed.iter().filter_map(timestamp).max() else {
         return Ok(());
     };
     let mut creators = source.local_creators(&connector.config).await?.unwrap_or_default();
@@ -48,14 +49,23 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
             by_event.entry(connector.events.stored_uuid(&event)?).or_default().push(proposal);
         }
     }
+    // A list that was cut short may end in the middle of a second.
+    let next = if is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
+    let mut next = next.min(now.saturating_sub(CLOCK_SKEW_S));
     for (event, proposals) in by_event {
-        if state.get(&event).is_some_and(|entry| entry.outcome.is_on_both_sides()) {
-            let caller = Caller::new(connector.account.clone(), None);
-            import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
+        match state.get(&event).map(|entry| entry.outcome) {
+            Some(outcome) if outcome.is_on_both_sides() => {
+                let caller = Caller::new(connector.account.clone(), None);
+                import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
+            }
+            // They are listed again until their event is here.
+            Some(Outcome::Waiting | Outcome::OnHold) => {
+                let oldest = proposals.iter().filter_map(timestamp).min().unwrap_or(next);
+                next = next.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
+            }
+            _ => {}
         }
     }
-    let is_cut_short = newest < now.saturating_sub(CLOCK_SKEW_S);
-    let next = if is_cut_short { newest.saturating_add(1) } else { now.saturating_sub(CLOCK_SKEW_S) };
     Ok(state.set_mark(IndexMark { proposals_since: Some(next.max(since)), ..state.mark().clone() })?)
 }
 
@@ -86,6 +96,10 @@ pub(super) async fn missing(
         }
     }
     Ok(missing)
+}
+
+fn timestamp(proposal: &Fields) -> Option<u64> {
+    text(proposal, "timestamp").parse().ok()
 }
 
 /// A field that MISP writes as a string or as a number.

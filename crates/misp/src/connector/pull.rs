@@ -17,7 +17,7 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use data_encoding::HEXLOWER;
 
-use super::failures::FailureCounter;
+use super::failures::{FailureCounter, Stages};
 use super::server::Listed;
 use super::source::Source;
 use super::sync_state::IndexMark;
@@ -34,17 +34,38 @@ type Resolution = (Outcome, String);
 const UNSHARED: [Outcome; 5] =
     [Outcome::Refused, Outcome::NotOurs, Outcome::Unreadable, Outcome::TooLarge, Outcome::Gone];
 
+/// Further runs in which a missing or invalid file of a feed is fetched. A web server may have the manifest before the file is complete.
+const FEED_ATTEMPTS_MAX: u32 = 24;
+
 pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<(), ConnectorError> {
+    state.is_listed = false;
     // An event that is fetched while this hub cannot publish would count as refused for good.
     connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
     let source = Source::connect(&connector.config)?;
     list(connector, &source, state).await?;
+    state.is_listed = true;
+    let mut stages = Stages::default();
+    stages.record(process_waiting(connector, &source, state).await)?;
+    stages.record(missing::check(connector, &source, state, &mut FailureCounter::default()).await)?;
+    stages.record(sightings::pull(connector, &source, state, &mut FailureCounter::default()).await)?;
+    stages.record(proposals::pull(connector, &source, state).await)?;
+    stages.finish()
+}
+
+async fn process_waiting(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+    let mut due = state.with(&[Outcome::Waiting]);
+    if connector.config.kind == Kind::Feed {
+        let incomplete = state.with(&[Outcome::Gone, Outcome::Unreadable]).into_iter();
+        due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
+    }
     let mut failures = FailureCounter::default();
-    for (event, waiting) in state.with(&[Outcome::Waiting]) {
-        match process(connector, &source, state, &event, &waiting).await {
+    for (event, waiting) in due {
+        match process(connector, source, state, &event, &waiting).await {
             Ok((outcome, detail)) => {
                 let is_theirs = waiting.is_theirs || matches!(outcome, Outcome::Published | Outcome::OnHold);
-                state.record(vec![(event, Entry { is_theirs, ..Entry::new(waiting.version, outcome, detail) })])?;
+                let attempts = if outcome == waiting.outcome { waiting.failures.saturating_add(1) } else { 0 };
+                let entry = Entry { is_theirs, failures: attempts, ..Entry::new(waiting.version, outcome, detail) };
+                state.record(vec![(event, entry)])?;
                 failures.record_success();
             }
             Err(error) => {
@@ -55,9 +76,7 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<
             }
         }
     }
-    missing::check(connector, &source, state, &mut failures).await?;
-    sightings::pull(connector, &source, state, &mut failures).await?;
-    proposals::pull(connector, &source, state).await
+    Ok(())
 }
 
 /// Records which events are new or changed.

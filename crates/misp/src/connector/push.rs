@@ -10,7 +10,7 @@ use cresset_provenance::StoreError;
 use serde_json::Value;
 
 use super::backlog::Survey;
-use super::failures::FailureCounter;
+use super::failures::{FailureCounter, Stages};
 use super::remote_copy::RemoteCopy;
 use super::server::Server;
 use super::sync_state::Marks;
@@ -58,9 +58,27 @@ pub(super) async fn run(
         // The server would record its own organisation as the creator.
         return Err(ConnectorError::NoSync);
     }
-    // A failure in one step does not block the next.
-    let retracted = retraction::run(connector, &server, state, closed).await;
-    let updated = push_all(connector, &server, state, updates, &mut FailureCounter::default()).await;
+    let mut stages = Stages::default();
+    stages.record(retraction::run(connector, &server, state, closed).await)?;
+    stages.record(push_all(connector, &server, state, updates, &mut FailureCounter::default()).await)?;
+    stages.record(offer(connector, &server, state, &offers).await)?;
+    if pushes && version.takes_sightings {
+        stages.record(sightings::push(connector, &server, state, &shown, &mut FailureCounter::default()).await)?;
+    }
+    if pushes {
+        let mut failures = FailureCounter::default();
+        stages.record(context::push(connector, (&server, &version), state, &shown, &mut failures).await)?;
+    }
+    stages.finish()
+}
+
+/// Pushes those of the events that the server lacks.
+async fn offer(
+    connector: &Connector,
+    server: &Server,
+    state: &mut SyncState,
+    offers: &[Visible],
+) -> Result<(), ConnectorError> {
     let mut failures = FailureCounter::default();
     for offered in offers.chunks(OFFERED_MAX) {
         let names: Vec<(ObjectUuid, u64)> =
@@ -70,15 +88,9 @@ pub(super) async fn run(
         let known =
             known.into_iter().map(|(event, fingerprint)| (event, Entry::new(fingerprint.version, Outcome::Known, "")));
         state.record(known.collect())?;
-        push_all(connector, &server, state, wanted, &mut failures).await?;
+        push_all(connector, server, state, wanted, &mut failures).await?;
     }
-    if pushes && version.takes_sightings {
-        sightings::push(connector, &server, state, &shown, &mut failures).await?;
-    }
-    if pushes {
-        context::push(connector, (&server, &version), state, &shown, &mut failures).await?;
-    }
-    retracted.and(updated)
+    Ok(())
 }
 
 type Visible = (ObjectUuid, Fingerprint);

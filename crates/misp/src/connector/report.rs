@@ -1,6 +1,7 @@
 //! What the control API reports about connectors.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +41,7 @@ pub struct ConnectorStatus {
 }
 
 /// `POST /v1/misp/NAME/pull` and `push`: one run.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SyncReport {
     /// `pull` or `push`.
     pub direction: String,
@@ -59,6 +60,9 @@ pub struct SyncReport {
     /// What to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
+    /// How long the server asks not to be contacted.
+    #[serde(skip)]
+    pub retry_after: Option<Duration>,
 }
 
 /// The outcome for one event.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
 use axum::http::{Method, StatusCode};
+use cresset_gateway::connector::retry_after;
 use cresset_gateway::outbound::{Remote, Response};
 use cresset_interop::misp::server::{Fields, is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
@@ -481,7 +482,9 @@ pub(super) fn check_status(what: &'static str, response: Response) -> Result<Res
     let refusal = Some(&response.body).filter(|body| body.len() <= TREE_BYTES_MAX);
     let refusal = refusal.and_then(|body| serde_json::from_slice::<ErrorBody<'_>>(body).ok()?.reason());
     let message = refusal.map_or_else(|| "no reason given".to_owned(), |reason| quote(&reason));
-    Err(ConnectorError::Refused { status: response.status.as_u16(), what, message })
+    let status = response.status.as_u16();
+    let retry_after = retry_after(&response.headers).filter(|_| matches!(status, 429 | 503));
+    Err(ConnectorError::Refused { status, what, message, retry_after })
 }
 
 /// Truncates a server's text and keeps it on one line, so that it cannot forge a hint of this hub.

@@ -46,8 +46,8 @@ impl Source {
         let named: BTreeSet<ObjectUuid> = config.organisations.iter().copied().collect();
         match server.local_organisations().await {
             Ok(local) => Ok(Some(local.into_iter().chain(named).collect())),
-            // Some servers do not list their organisations.
-            Err(ConnectorError::Refused { .. }) if !named.is_empty() => Ok(Some(named)),
+            // Some servers do not list their organisations. After a transient error, their events would be skipped unnoticed.
+            Err(ConnectorError::Refused { status: 400..=405, .. }) if !named.is_empty() => Ok(Some(named)),
             Err(error) => Err(error),
         }
     }

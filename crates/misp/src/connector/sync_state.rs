@@ -162,6 +162,8 @@ pub struct SyncState {
     sightings: usize,
     /// What the last push left for the next.
     pub(super) backlog: Option<Backlog>,
+    /// Whether the last pull got through the index.
+    pub(super) is_listed: bool,
 }
 
 impl SyncState {
@@ -200,6 +202,7 @@ impl SyncState {
             changed: BTreeSet::new(),
             sightings: 0,
             backlog: None,
+            is_listed: false,
         };
         // Earlier releases stored the details with the rest.
         state.save(&in_the_clear)?;

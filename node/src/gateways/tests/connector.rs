@@ -1,6 +1,7 @@
 //! A hub that runs alone, and a MISP server that answers what a test wants.
 
 mod context;
+mod health;
 mod missing;
 mod retraction;
 mod sightings;
@@ -44,6 +45,8 @@ use crate::startup::fixture::TestNode;
 const AT_HOME: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000aa";
 /// Content of an event for which the server fails.
 const DOWN: &str = "down";
+/// Content of an event for which the server asks for a pause.
+const BUSY: &str = "busy";
 const ELSEWHERE: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000bb";
 
 fn uuid(number: u8) -> String {
@@ -214,6 +217,7 @@ async fn view(State(content): State<Shared>, Path(path): Path<Vec<(String, Strin
     }
     match content.events.get(&uuid) {
         Some(event) if event == DOWN => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        Some(event) if event == BUSY => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "120")]).into_response(),
         Some(event) => Bytes::from(event.clone()).into_response(),
         None => StatusCode::NOT_FOUND.into_response(),
     }
@@ -230,8 +234,13 @@ struct Bench {
 }
 
 fn open_connector(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Arc<Connector> {
-    let (accounts, name) = (Arc::new(Accounts::open(directory).unwrap()), config.name.clone());
-    let gateways = Gateways::open(
+    let name = config.name.clone();
+    open_gateways(alone, directory, config).misp.connectors().find(&name).unwrap().clone()
+}
+
+fn open_gateways(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Gateways {
+    let accounts = Arc::new(Accounts::open(directory).unwrap());
+    Gateways::open(
         &alone.node.services,
         alone.node.contributions.clone(),
         alone.node.submissions.clone(),
@@ -240,8 +249,7 @@ fn open_connector(alone: &TestNode, directory: &std::path::Path, config: Connect
         &GatewayConfig::default(),
         vec![config],
     )
-    .unwrap();
-    gateways.misp.connectors().find(&name).unwrap().clone()
+    .unwrap()
 }
 
 impl Bench {

@@ -1,0 +1,120 @@
+//! What a connector does when the runner gives it a turn, and what it reports about its health.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_gateway::connector::{self as runner, Failure, Handle, Progress, Schedule, Trigger};
+use cresset_gateway::{Direction as Flow, HubInfo};
+
+use super::server::Server;
+use super::{Connector, ConnectorConfig, ConnectorError, Direction, Kind, Outcome, SyncReport, SyncState};
+
+/// The scheduled work of one connector.
+pub(super) struct Rounds(pub(super) Arc<Connector>);
+
+pub(super) fn handle(hub: &HubInfo, config: &ConnectorConfig) -> Handle {
+    let kind = if config.kind == Kind::Feed { "feed" } else { "misp" };
+    let flow = match (config.pull, config.push) {
+        (true, true) => Flow::Both,
+        (true, false) => Flow::Pull,
+        (false, true) => Flow::Push,
+        (false, false) => Flow::Off,
+    };
+    Handle::new(hub, kind, &config.name, flow, Schedule::every(config.every))
+}
+
+impl runner::Connector for Rounds {
+    async fn step(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
+        if trigger == Trigger::Schedule {
+            return self.0.round().await.map(|()| Progress::Idle);
+        }
+        // A withdrawal does not wait for the next round. It may concern no event of this server, so a success proves nothing.
+        let last = self.0.last_run();
+        let run = self.0.scheduled_sync(Direction::Update).await;
+        if run.events.is_empty() && run.error.is_none() {
+            self.0.remember(last);
+        }
+        run.outcome().map(|()| Progress::Postponed(Duration::MAX))
+    }
+}
+
+impl Connector {
+    /// Runs now, and retries events that the server stored incompletely.
+    pub async fn sync(&self, direction: Direction) -> SyncReport {
+        let is_pull = direction == Direction::Pull;
+        if !is_pull && self.config.kind == Kind::Feed {
+            // The command is at fault, not the feed.
+            return self.run_sync(direction, true).await;
+        }
+        let mut report = SyncReport::default();
+        let command = async {
+            report = self.run_sync(direction, true).await;
+            report.outcome()?;
+            // A push with nothing to do has not contacted the server, and so ends no failure.
+            let is_idle = !is_pull && report.events.is_empty() && report.sightings == 0;
+            match self.handle.failure() {
+                Some(failure) if is_idle => Err(Failure::new(failure)),
+                _ => Ok(()),
+            }
+        };
+        // The report has the error.
+        let _ = self.handle.run_now(command).await;
+        report
+    }
+
+    /// One run as the schedule makes it: without retries.
+    pub async fn scheduled_sync(&self, direction: Direction) -> SyncReport {
+        self.run_sync(direction, false).await
+    }
+
+    async fn round(&self) -> Result<(), Failure> {
+        let pulled = if self.config.pull { Some(self.scheduled_sync(Direction::Pull).await) } else { None };
+        let outcome = pulled.as_ref().map_or(Ok(()), SyncReport::outcome);
+        if self.config.kind == Kind::Feed || pulled.as_ref().is_some_and(|run| run.retry_after.is_some()) {
+            return outcome;
+        }
+        // The server's own events must be known before anything is pushed. Retractions are sent in any case.
+        let is_listed = outcome.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
+        let pushes = self.config.push && is_listed;
+        let run = self.scheduled_sync(if pushes { Direction::Push } else { Direction::Update }).await;
+        if outcome.is_err() || (!pushes && run.events.is_empty() && run.error.is_none()) {
+            // The pull is the more informative run for `status`.
+            self.remember(pulled);
+        }
+        outcome.map_err(|failure| failure.with_retry_after(run.retry_after)).and(run.outcome())?;
+        if pushes && !self.config.pull {
+            // Otherwise a server that is down would go unnoticed until there is something to push.
+            self.ping().await.map_err(|error| Failure::new(&error).with_retry_after(error.retry_after()))?;
+        }
+        Ok(())
+    }
+
+    async fn ping(&self) -> Result<(), ConnectorError> {
+        let server = Server::connect(&self.config)?;
+        server.version().await.map(drop)
+    }
+
+    /// Reports the events that wait for another attempt. They fail alone, so no run ends with their error.
+    pub(super) fn report_backlog(&self, state: &SyncState) {
+        let (mut waiting, mut failed) = (0, 0);
+        for (_, entry) in state.entries() {
+            if entry.outcome == Outcome::Failed || (entry.outcome == Outcome::Waiting && self.config.pull) {
+                waiting += 1;
+                failed += u64::from(entry.failures > 0);
+            }
+        }
+        let (name, events) = (&self.config.name, if failed == 1 { "event" } else { "events" });
+        let problem =
+            format!("{failed} {events} could not be transferred\nhint: `cresset misp status {name}` says why");
+        self.handle.set_backlog(waiting);
+        self.handle.set_problem((failed > 0).then_some(problem));
+    }
+}
+
+impl SyncReport {
+    fn outcome(&self) -> Result<(), Failure> {
+        let Some(error) = &self.error else { return Ok(()) };
+        let hint = self.hint.as_ref().map(|hint| format!("\nhint: {hint}")).unwrap_or_default();
+        Err(Failure::new(format!("{error}{hint}")).with_retry_after(self.retry_after))
+    }
+}
