@@ -191,7 +191,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     gauge(
         &mut registry,
         "targets_failing",
-        "Mail servers, webhooks, lakes and SIEMs whose last delivery failed; cresset_target_failing, cresset_target_backlog and \
+        "Connectors whose last pull or delivery failed; cresset_target_failing, cresset_target_backlog and \
          cresset_target_last_success_timestamp_seconds have each by kind and name",
         figures.targets.iter().map(|target| u64::from(target.error.is_some())).sum(),
     );
@@ -210,11 +210,15 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
         backlog.get_or_create(&target).set(signed(status.backlog));
         last_success.get_or_create(&target).set(signed(status.last_success.unwrap_or(0)));
     }
-    registry.register("target_failing", "Whether the last delivery to the target failed", failing);
-    registry.register("target_backlog", "Items that wait for the target", backlog);
+    registry.register(
+        "target_failing",
+        "Whether the connector's last pull or delivery failed, or single items fail",
+        failing,
+    );
+    registry.register("target_backlog", "Items that wait to be delivered or taken", backlog);
     registry.register(
         "target_last_success_timestamp_seconds",
-        "POSIX time of the last success with the target; 0 for none",
+        "POSIX time of the connector's last success; 0 for none",
         last_success,
     );
 }
@@ -265,6 +269,7 @@ mod tests {
                 backlog: 4,
                 last_success: Some(1_790_000_002),
                 error: Some("connection refused".into()),
+                ..TargetStatus::default()
             }],
             ready: false,
             withdrawals: Default::default(),

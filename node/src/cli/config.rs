@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Subcommand;
+use cresset_gateway::outbound::{Egress, Remote, read_secret};
 use cresset_policy::detectors::Detectors;
 use cresset_token::KeyStoreConfig;
 use serde::Serialize;
@@ -23,6 +24,8 @@ pub(crate) enum ConfigCommand {
 struct Checked {
     config: String,
     settings: Vec<(&'static str, String)>,
+    /// Connectors that will fail. The hub starts without them.
+    warnings: Vec<String>,
 }
 
 pub(crate) fn check(path: &Path, output: Output) -> Outcome {
@@ -41,10 +44,13 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     }
     cresset_lake::check_config(&config.lake).map_err(crate::config::ConfigError::from)?;
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
-    let checked = Checked { config: path.display().to_string(), settings };
+    settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
+    let warnings = sources(&config, &mut settings);
+    let checked = Checked { config: path.display().to_string(), settings, warnings };
     output.print(&checked, |checked| {
         let mut table = Table::new(2);
         checked.settings.iter().for_each(|(key, value)| table.row([key, value]));
+        checked.warnings.iter().for_each(|warning| table.row(["warning", warning]));
         format!("{} is valid. Effective settings:\n{}", checked.config, table.render())
     });
     Ok(ExitCode::Ok)
@@ -76,6 +82,35 @@ fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String
         ("policy.telemetry_sources", or_none(&config.hub.policy.telemetry_sources)),
         ("policy.notification_sources", or_none(&config.hub.policy.notification_sources)),
     ]
+}
+
+/// Adds the servers that the hub pulls from to `settings`, and says which of them it cannot use. Nothing is sent.
+fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut add = |kind: &'static str, name: &str, url: &str, egress: Egress, key_file: Option<&Path>| {
+        // A password that was wrongly written into the URL is not shown.
+        let shown = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
+        settings.push((kind, format!("{name}: {shown}")));
+        let remote = Remote::new(url, &egress).err().map(|error| error.to_string().replace(url, shown));
+        let key = key_file.and_then(|file| read_secret(file).err()).map(|error| error.to_string());
+        for problem in remote.into_iter().chain(key) {
+            warnings.push(format!("[[{kind}]] `{name}` cannot be used: {}", problem.replace("\nhint: ", "; ")));
+        }
+    };
+    for server in &config.misp {
+        add("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
+    }
+    for feed in &config.feed {
+        add("feed", &feed.name, &feed.url, feed.egress(), feed.key_file.as_deref());
+    }
+    for source in &config.taxii {
+        add("taxii", &source.name, &source.url, source.egress(), source.key_file.as_deref());
+    }
+    for source in &config.csaf {
+        let url = source.url.as_str().split(['?', '#']).next().unwrap_or_default();
+        add("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
+    }
+    warnings
 }
 
 fn place(keys: &KeyStoreConfig) -> String {

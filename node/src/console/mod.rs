@@ -64,9 +64,6 @@ pub(crate) fn operations(node: &Node, gateways: &Gateways) -> Operations {
             status: control.status.clone(),
             disk: control.disk.clone(),
             contacts: control.contacts.clone(),
-            misp: gateways.misp.clone(),
-            taxii: gateways.taxii.clone(),
-            csaf: gateways.csaf.clone(),
         }),
         policies: Arc::new(PolicyReader::new(services.publisher.clone())),
         logs: Arc::new(LogReader {

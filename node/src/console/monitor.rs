@@ -3,14 +3,11 @@
 use std::sync::Arc;
 
 use cresset_console::operations::{Check, Connection, Contact, Member, Monitor, Verdict};
-use cresset_csaf::CsafGateway;
-use cresset_gateway::TargetStatus;
+use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::log::LocalLog;
-use cresset_misp::MispGateway;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_taxii::TaxiiGateway;
 
 use super::documents::block_on;
 use super::health;
@@ -24,9 +21,6 @@ pub(super) struct NodeMonitor {
     pub(super) status: Status,
     pub(super) disk: Disk,
     pub(super) contacts: Contacts,
-    pub(super) misp: Arc<MispGateway>,
-    pub(super) taxii: Arc<TaxiiGateway>,
-    pub(super) csaf: Arc<CsafGateway>,
 }
 
 impl Monitor for NodeMonitor {
@@ -72,42 +66,7 @@ impl Monitor for NodeMonitor {
     }
 
     fn connections(&self) -> Result<Vec<Connection>, ServiceError> {
-        let mut connections = Vec::new();
-        for server in self.misp.connectors().list() {
-            let last = self.misp.connectors().find(&server.name)?.last_run();
-            connections.push(Connection {
-                kind: "misp".to_owned(),
-                direction: match (server.pull, server.push) {
-                    (true, true) => "pull and push",
-                    (true, false) => "pull",
-                    (false, true) => "push",
-                    (false, false) => "off",
-                },
-                last_success: last.as_ref().filter(|run| run.error.is_none()).map(|run| UnixSeconds(run.finished)),
-                backlog: None,
-                remedy: last
-                    .as_ref()
-                    .and_then(|run| run.hint.clone())
-                    .unwrap_or_else(|| format!("`cresset misp test {}` checks the server and the key", server.name)),
-                error: last.and_then(|run| run.error),
-                name: server.name,
-            });
-        }
-        for poller in self.taxii.pollers() {
-            let source = poller.status()?;
-            connections.push(Connection {
-                kind: "taxii".to_owned(),
-                direction: "pull",
-                last_success: source.state.polled.filter(|_| source.state.error.is_none()).map(UnixSeconds),
-                backlog: None,
-                error: source.state.error,
-                remedy: format!("`cresset taxii poll {}` tries again", source.name),
-                name: source.name,
-            });
-        }
-        connections.extend(self.csaf.sources().into_iter().map(|source| connection(source, "pull")));
-        connections.extend(self.status.targets.all().into_iter().map(|target| connection(target, "push")));
-        Ok(connections)
+        Ok(self.status.targets.all().into_iter().map(connection).collect())
     }
 }
 
@@ -121,16 +80,24 @@ fn status_of(peer: &PeerAnswer) -> (Verdict, &str) {
     }
 }
 
-fn connection(target: TargetStatus, direction: &'static str) -> Connection {
-    let TargetStatus { kind, name, backlog, last_success, error } = target;
+fn connection(target: TargetStatus) -> Connection {
+    let TargetStatus { kind, name, direction, backlog, last_success, error, .. } = target;
+    let direction = match direction {
+        Direction::Push => "push",
+        Direction::Pull => "pull",
+        Direction::Both => "pull and push",
+        Direction::Off => "off",
+    };
     let (error, hint) = match error.as_deref().and_then(|error| error.split_once("\nhint: ")) {
         Some((cause, hint)) => (Some(cause.to_owned()), Some(hint.to_owned())),
         None => (error, None),
     };
-    let remedy = hint.unwrap_or_else(|| {
-        format!(
+    let remedy = hint.unwrap_or_else(|| match kind.as_str() {
+        "misp" | "feed" => format!("`cresset misp test {name}` checks the server and the key"),
+        "taxii" => format!("`cresset taxii poll {name}` tries again"),
+        _ => format!(
             "check the server, and its `{kind}` section with `cresset config check`; the hub retries and loses nothing"
-        )
+        ),
     });
     let (backlog, last_success) = (Some(backlog), last_success.map(UnixSeconds));
     Connection { kind, name, direction, last_success, backlog, error, remedy }

@@ -87,6 +87,23 @@ fn help_and_version_go_to_stdout() {
 }
 
 #[test]
+fn the_configuration_check_lists_sources_and_warns_of_unusable_ones() {
+    let hub = Hub::new();
+    let mut text = fs::read_to_string(hub.path("cresset.toml")).unwrap();
+    for kind in ["misp", "feed", "taxii", "csaf"] {
+        text += &format!("\n[[{kind}]]\nname = 'my-{kind}'\nurl = 'https://a.example/x'\nkey_file = 'absent.key'\n");
+    }
+    fs::write(hub.path("cresset.toml"), text).unwrap();
+    let checked: serde_json::Value = serde_json::from_str(&hub.run(&["config", "check", "--json"], 0).0).unwrap();
+    for kind in ["misp", "feed", "taxii", "csaf"] {
+        let setting = serde_json::json!([kind, format!("my-{kind}: https://a.example/x")]);
+        assert!(checked["settings"].as_array().unwrap().contains(&setting), "{checked}");
+        let mut warnings = checked["warnings"].as_array().unwrap().iter().filter_map(serde_json::Value::as_str);
+        assert!(warnings.any(|text| text.contains(&format!("my-{kind}")) && text.contains("absent.key")), "{checked}");
+    }
+}
+
+#[test]
 fn the_configuration_is_checked_to_the_key() {
     let hub = Hub::new();
     assert!(hub.run(&["config", "check"], 0).0.contains("files in"));

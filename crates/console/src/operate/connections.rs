@@ -89,11 +89,13 @@ impl Connection {
     fn kind_name(&self) -> &str {
         match self.kind.as_str() {
             "misp" => "MISP",
+            "feed" => "MISP feed",
             "taxii" => "TAXII",
             "csaf" => "CSAF",
             "notify" => "Notifications",
             "lake" => "Data lake",
             "siem" => "SIEM",
+            "timestamps" => "Time stamps",
             other => other,
         }
     }

@@ -1,6 +1,6 @@
-//! The outside systems that the hub delivers to.
+//! The outside systems that the hub pulls from or delivers to.
 
-use cresset_gateway::TargetStatus;
+use cresset_gateway::{Direction, TargetStatus};
 
 use super::Finding;
 use crate::cli::output::views;
@@ -9,8 +9,9 @@ use crate::control::status::targets::warning;
 /// Judges by the last attempt: `doctor` sends nothing to anybody.
 pub(super) fn check(target: &TargetStatus) -> Finding {
     let remedy = "check that server and its section of the configuration; the hub keeps trying";
+    let check = if target.direction == Direction::Push { "delivery" } else { "source" };
     match warning(target) {
-        Some(warning) => Finding::fail("delivery", warning, remedy),
-        None => Finding::ok("delivery", format!("{} `{}`: {}", target.kind, target.name, views::target(target))),
+        Some(warning) => Finding::fail(check, warning, remedy),
+        None => Finding::ok(check, format!("{} `{}`: {}", target.kind, target.name, views::target(target))),
     }
 }

@@ -1,6 +1,6 @@
 //! The other answers of the hub in words.
 
-use cresset_gateway::TargetStatus;
+use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::{clean, span, time};
 
 use super::publish::leaf;
@@ -159,12 +159,15 @@ pub(crate) fn status(answer: &StatusAnswer) -> String {
     table.render()
 }
 
-/// How delivery to an outside system is going.
+/// How a connector is doing.
 pub(crate) fn target(target: &TargetStatus) -> String {
-    let state = if target.error.is_some() { "FAILING, " } else { "" };
-    let last = target
-        .last_success
-        .map_or_else(|| "nothing delivered yet".to_owned(), |at| format!("last success {}", time(at)));
+    let state = match (&target.error, target.failing_since) {
+        (Some(_), Some(since)) => format!("FAILING since {}, ", time(since)),
+        (Some(_), None) => "FAILING, ".to_owned(),
+        (None, _) => String::new(),
+    };
+    let never = if target.direction == Direction::Push { "nothing delivered yet" } else { "no success yet" };
+    let last = target.last_success.map_or_else(|| never.to_owned(), |at| format!("last success {}", time(at)));
     format!("{state}{} waiting, {last}", target.backlog)
 }
 

@@ -1,8 +1,8 @@
-//! The outside systems that gateways deliver to: mail servers, webhooks, the lake and SIEMs.
+//! The health of every connector. Status, `doctor`, the console and the metrics all read it here.
 
 use std::sync::{Arc, Weak};
 
-use cresset_gateway::{Gateway, TargetStatus};
+use cresset_gateway::{Direction, Gateway, TargetStatus};
 use parking_lot::Mutex;
 
 /// The running gateways. The references are weak, because a gateway keeps the database open.
@@ -24,9 +24,15 @@ impl Targets {
 
 /// One line about a target whose last attempt failed.
 pub(crate) fn warning(target: &TargetStatus) -> Option<String> {
-    let TargetStatus { kind, name, backlog, error, .. } = target;
+    let TargetStatus { kind, name, direction, backlog, error, .. } = target;
     let error = error.as_ref()?.replace("\nhint: ", "; ");
-    Some(format!("delivery to {kind} `{name}` fails, {backlog} waiting: {error}"))
+    let work = match direction {
+        Direction::Push => "delivery to",
+        Direction::Pull => "the pull from",
+        Direction::Both | Direction::Off => "synchronisation with",
+    };
+    let waiting = if *backlog > 0 { format!(", {backlog} waiting") } else { String::new() };
+    Some(format!("{work} {kind} `{name}` fails{waiting}: {error}"))
 }
 
 #[cfg(test)]
@@ -42,5 +48,7 @@ mod tests {
             warning(&target).unwrap(),
             "delivery to notify `duty` fails, 2 waiting: connection refused; start it"
         );
+        let source = TargetStatus { kind: "csaf".into(), direction: Direction::Pull, backlog: 0, ..target };
+        assert_eq!(warning(&source).unwrap(), "the pull from csaf `duty` fails: connection refused; start it");
     }
 }
