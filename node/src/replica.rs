@@ -1,5 +1,5 @@
 //! A gateway process's view of the hub. Objects are read from the database for each request; what the writer keeps in memory (accounts,
-//! policy, drafts, local tags) is loaded again here when it has changed.
+//! policy, drafts, local tags, benign values) is loaded again here when it has changed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -128,6 +128,7 @@ impl ReplicaView {
         }
         if self.pending.anything.swap(false, Ordering::SeqCst) {
             self.node.services.policy.reload()?;
+            self.node.services.publisher.benign.reload()?;
         }
         Ok(())
     }

@@ -13,6 +13,7 @@
 //! | [`policy`] | The policy bundles in force |
 //! | [`catalog`] | Stored objects: versions, search, changes |
 //! | [`suppression`] | What must not be published again |
+//! | [`benign`] | Values that must not be blocked |
 //! | [`review`] | Review queue and quality checks |
 //! | [`publish`] | Plan, hold, release |
 //! | [`withdrawal`] | Withdrawals, destruction, legal holds |
@@ -31,6 +32,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod access;
+pub mod benign;
 pub mod catalog;
 mod cleanup;
 pub mod config;

@@ -310,6 +310,9 @@ fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<Stri
     warnings.extend(object.quality.listed.iter().map(|listed| {
         format!("unit {} is on the warning list \"{}\": a likely false positive", listed.position, listed.list)
     }));
+    warnings.extend(object.quality.guarded.iter().map(|guarded| {
+        format!("{} is {}: it is shared as context, but left out of block lists", guarded.value, guarded.reason)
+    }));
     warnings.extend(object.earlier.iter().map(|earlier| {
         format!("{} get nothing of this version, and hold version {}", earlier.hubs.join(", "), earlier.version)
     }));

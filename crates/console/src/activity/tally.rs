@@ -97,7 +97,8 @@ impl Tally {
             Some(unchanged) => unchanged,
             None => {
                 let Some(view) = reader.open_superseded(&handle)? else { return Ok(counted) };
-                let (formats, lists) = (sources.access.formats(), sources.publisher.checks.lists());
+                let guard = sources.publisher.benign.guard();
+                let (formats, lists) = (sources.access.formats(), guard.warning_lists());
                 let Some(mut fact) = Fact::of(&view, time, formats, lists, self.sampling) else { return Ok(counted) };
                 fact.source = self.sources.get(&fact.source).cloned().unwrap_or(fact.source);
                 self.sources.insert(fact.source.clone());

@@ -5,6 +5,7 @@ mod admin;
 mod api_key;
 mod delegation;
 mod error;
+mod own_names;
 mod registry;
 mod revocations;
 mod types;

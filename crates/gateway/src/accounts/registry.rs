@@ -40,6 +40,7 @@ pub struct AccountIndex {
     by_key: HashMap<KeyDigest, (Arc<Account>, UnixSeconds, KeyScope)>,
     by_certificate: HashMap<SpkiDigest, Arc<Account>>,
     by_subject: HashMap<String, Arc<Account>>,
+    own_names: Arc<[String]>,
 }
 
 impl Accounts {
@@ -163,7 +164,13 @@ impl AccountIndex {
             }
             index.accounts.insert(account.id, account);
         }
+        index.own_names = super::own_names::of(index.accounts.values().map(Arc::as_ref)).into();
         index
+    }
+
+    /// The names of organisations and accounts whose domains the guard protects.
+    pub(crate) fn own_names(&self) -> Arc<[String]> {
+        self.own_names.clone()
     }
 
     /// The enabled account with this unexpired key, and the key's scope.

@@ -43,6 +43,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{AppendAnswer, Store};
 
 use self::hold::Holds;
+use crate::benign::Benign;
 use crate::catalog::Catalog;
 use crate::config::Period;
 use crate::log::LocalLog;
@@ -92,6 +93,8 @@ pub struct Publisher {
     pub detectors: Detectors,
     /// Quality checks, and the hold windows that follow from them.
     pub checks: Checks,
+    /// Values that must not be blocked.
+    pub benign: Arc<Benign>,
     /// Publishes on hold.
     pub holds: Holds,
     /// `[publish.retention]`.
@@ -105,7 +108,7 @@ pub struct Publisher {
 impl Publisher {
     /// Builds the service from its dependencies.
     pub(crate) fn new(
-        log: Arc<LocalLog>,
+        benign: Arc<Benign>,
         policy: Arc<Policy>,
         suppressions: Arc<Suppressions>,
         review: Arc<ReviewQueue>,
@@ -113,6 +116,7 @@ impl Publisher {
         detectors: Detectors,
         checks: Checks,
     ) -> Self {
+        let log = benign.log.clone();
         Self {
             me: log.me,
             store: log.store.clone(),
@@ -129,6 +133,7 @@ impl Publisher {
             first_contact,
             detectors,
             checks,
+            benign,
         }
     }
 
@@ -303,8 +308,9 @@ fn plan_document(
     objects.iter_mut().try_for_each(|parsed| destroy_by::apply(service, &mut parsed.object, order))?;
     let mut plans = plan_under(service, snapshot, engine, objects, order)?;
     let schema = format.schema();
+    let guard = service.benign.guard();
     parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut Planned| {
-        planned.quality = service.checks.examine(schema, &planned.parsed.object, &planned.plan);
+        planned.quality = service.checks.examine(&guard, schema, &planned.parsed.object, &planned.plan);
     });
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         let events = plans.iter_mut().zip(format.summarise(native)?);

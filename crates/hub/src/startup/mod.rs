@@ -26,6 +26,7 @@ use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use crate::benign::Benign;
 use crate::catalog::{Catalog, unreadable};
 use crate::cleanup;
 use crate::config::HubConfig;
@@ -269,7 +270,7 @@ impl Services {
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
         let key = Key::derive(secret.secret_bytes());
         let publisher = Publisher::new(
-            log.clone(),
+            Arc::new(Benign::open(log.clone(), checks.lists().clone(), &config.policy)?),
             policy.clone(),
             Arc::new(Suppressions::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
             review.clone(),

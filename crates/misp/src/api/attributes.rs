@@ -132,8 +132,9 @@ pub(super) async fn import_text(
             .collect();
         let adherence = params.get("adhereToWarninglists");
         let (drops_listed, is_soft) = (is_true(adherence), adherence.is_some_and(|how| how == "soft"));
+        let guard = publisher.benign.guard();
         let attribute = |found: Indicator| {
-            let is_listed = !publisher.warning_lists().find(found.type_name, &found.value).is_empty();
+            let is_listed = !guard.warning_lists().find(found.type_name, &found.value).is_empty();
             if known.contains(&(found.type_name, found.value.as_str())) || (is_listed && drops_listed) {
                 return None;
             }

@@ -51,8 +51,9 @@ fn advice(quality: &Quality) -> Vec<String> {
         .listed
         .iter()
         .map(|listed| format!("Likely a false positive: {} is on `{}` ({}).", listed.label, listed.list, listed.entry));
+    let guarded = quality.guarded.iter().map(|it| format!("Shared, but never blocked: {} is {}.", it.value, it.reason));
     let lacks = quality.lacks.iter().map(|lack| format!("It lacks {}: {}.", lack.what, lack.advice));
-    listed.chain(lacks).collect()
+    listed.chain(guarded).chain(lacks).collect()
 }
 
 /// Why no hub gets the event itself.

@@ -94,8 +94,8 @@ async fn search(
     let response = stream(api, caller, form.surface(), move |reader, out| {
         let reader = &reader.with_other_formats();
         let query = reader.query(&selection)?;
-        let search =
-            Search { reader, query: &query, criteria: &criteria, form: &form, lists: publisher.warning_lists() };
+        let guard = publisher.benign.guard();
+        let search = Search { reader, query: &query, criteria: &criteria, form: &form, lists: guard.warning_lists() };
         let page = search.run()?;
         let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
         out.headers = form.headers(page.count, page.skipped, is_emptied_by_pap);

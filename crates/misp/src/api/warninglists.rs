@@ -28,7 +28,7 @@ const VALUES_MAX: usize = 5_000;
     responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
 )]
 pub(super) async fn index(State(api): State<Arc<ApiState>>, _: Caller) -> Json<Value> {
-    let lists: Vec<Value> = api.publisher.warning_lists().iter().map(line).collect();
+    let lists: Vec<Value> = api.publisher.benign.guard().warning_lists().iter().map(line).collect();
     Json(json!({ "Warninglists": lists }))
 }
 
@@ -65,7 +65,8 @@ pub(super) async fn check(
     let values = values(&params::read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
     let found = with_reader(api, caller, Surface::Misp, move |_| {
-        let lists = publisher.warning_lists();
+        let guard = publisher.benign.guard();
+        let lists = guard.warning_lists();
         let hits = |value: String| {
             let hits = lists.find_untyped(&value).into_iter().map(|hit| {
                 json!({ "id": number_of_name(&hit.list.name).to_string(), "name": hit.list.name, "matched": hit.entry })

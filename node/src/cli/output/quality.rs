@@ -5,7 +5,10 @@ use cresset_hub::review::quality::report::Quality;
 use super::publish::ranges;
 use super::table::Table;
 
-/// Both parts, as far as there is something to say.
+/// Guarded values that are printed; `--json` has more.
+const GUARDED_SHOWN_MAX: usize = 50;
+
+/// Each part, as far as there is something to say.
 pub(super) fn text(quality: &Quality) -> String {
     let mut out = String::new();
     if !quality.listed.is_empty() {
@@ -15,6 +18,17 @@ pub(super) fn text(quality: &Quality) -> String {
             table.row([&format!("#{}", listed.position), &listed.label, &format!("{}: {}", listed.list, listed.entry)]);
         }
         out.push_str(&table.render());
+    }
+    if !quality.guarded.is_empty() {
+        out.push_str("\n  Benign values: shared as context, but left out of block lists and detection streams\n");
+        let mut table = Table::new(4);
+        for guarded in quality.guarded.iter().take(GUARDED_SHOWN_MAX) {
+            table.row([&format!("#{}", guarded.position), &guarded.value, &guarded.reason]);
+        }
+        out.push_str(&table.render());
+        if quality.guarded.len() > GUARDED_SHOWN_MAX {
+            out.push_str("    and more, which `--json` shows\n");
+        }
     }
     if !quality.lacks.is_empty() {
         out.push_str("\n  Readers will miss this ([publish.quality])\n");
@@ -31,7 +45,7 @@ pub(super) fn text(quality: &Quality) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cresset_hub::review::quality::report::{Lack, ListedValue};
+    use cresset_hub::review::quality::report::{GuardedValue, Lack, ListedValue};
 
     #[test]
     fn each_list_and_each_lack_has_a_line() {
@@ -42,7 +56,9 @@ mod tests {
             entry: "8.8.8.8/32".into(),
         };
         let lack = Lack { what: "a title".into(), advice: "set `info`".into(), units: vec![1, 2] };
-        let text = text(&Quality { listed: vec![listed], lacks: vec![lack] });
+        let guarded = GuardedValue { position: 4, value: "co.uk".into(), reason: "a public suffix".into() };
+        let text = text(&Quality { listed: vec![listed], guarded: vec![guarded], lacks: vec![lack] });
+        assert!(text.contains("#4  co.uk  a public suffix"), "{text}");
         assert!(text.contains("#3  attribute ip-dst  Public resolvers: 8.8.8.8/32"), "{text}");
         assert!(text.contains("a title  set `info` (#1-2)"), "{text}");
         assert!(super::text(&Quality::default()).is_empty());

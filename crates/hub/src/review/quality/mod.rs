@@ -5,6 +5,7 @@ mod indicator;
 mod lists;
 pub mod report;
 
+use cresset_interop::benign::Guard;
 use cresset_interop::observable::values_in;
 use cresset_interop::warninglist::WarningLists;
 use cresset_policy::ReleasePlan;
@@ -13,7 +14,7 @@ use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::schema::Schema;
 
 use crate::config::{Demands, Publish};
-use crate::review::quality::report::{ListedValue, Quality};
+use crate::review::quality::report::{GuardedValue, ListedValue, Quality};
 
 pub use lists::ListsError;
 
@@ -42,34 +43,30 @@ impl Checks {
         })
     }
 
-    /// The warning lists.
+    /// The warning lists of the configuration. The guard also has the imported ones.
     pub fn lists(&self) -> &WarningLists {
         &self.lists
     }
 
-    /// The findings for an object. Only released units are checked against the lists.
-    pub fn examine(&self, schema: &dyn Schema, object: &CtiObject, plan: &ReleasePlan) -> Quality {
-        let views = plan.views.iter().filter(|_| !self.lists.is_empty());
-        let mut released: Vec<u32> = views.flat_map(|view| view.units.iter().copied()).collect();
+    /// The findings for an object. Only released units are checked against the guard and its lists.
+    pub fn examine(&self, guard: &Guard, schema: &dyn Schema, object: &CtiObject, plan: &ReleasePlan) -> Quality {
+        let mut released: Vec<u32> = plan.views.iter().flat_map(|view| view.units.iter().copied()).collect();
         released.sort_unstable();
         released.dedup();
-        let units = object.units.numbered(&released);
-        let listed = units.flat_map(|(at, unit)| self.listed(schema, at as usize, &unit)).take(LISTED_MAX);
-        Quality { listed: listed.collect(), lacks: self.demands.lacks(schema, object) }
-    }
-
-    /// Only indicators for detection: context may well name harmless values.
-    fn listed(&self, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
-        if !schema.is_for_detection(unit) {
-            return Vec::new();
+        let mut quality = Quality { lacks: self.demands.lacks(schema, object), ..Quality::default() };
+        for (position, unit) in object.units.numbered(&released) {
+            let (position, unit): (usize, &Unit) = (position as usize, &unit);
+            let listed = listed(guard.warning_lists(), schema, position, unit);
+            if !listed.is_empty() {
+                let room = LISTED_MAX - quality.listed.len();
+                quality.listed.extend(listed.into_iter().take(room));
+            } else if quality.guarded.len() < LISTED_MAX
+                && let Some((value, reason)) = guard.check_unit(schema, unit)
+            {
+                quality.guarded.push(GuardedValue { position, value: value.to_string(), reason: reason.to_string() });
+            }
         }
-        let label = || format!("{} {}", kind_name(unit.kind), unit.type_name);
-        let of_value = |value: String| {
-            let found = self.lists.find(&unit.type_name, &value).into_iter();
-            found.map(|found| (found.list.name.clone(), found.entry)).collect::<Vec<_>>()
-        };
-        let entries = values_in(schema, unit).flat_map(of_value);
-        entries.map(|(list, entry)| ListedValue { position, label: label(), list, entry }).collect()
+        quality
     }
 
     /// The requirements as text, to detect that they changed.
@@ -83,7 +80,7 @@ impl Checks {
         (self.demands.are_required() && !lacks.is_empty()).then(|| lacks.join("; "))
     }
 
-    /// The hold window in seconds; longer if a value is on a list.
+    /// The hold window in seconds; longer if a value is on a warning list. The built-in guard holds nothing: every hub applies it.
     pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a Quality>) -> u64 {
         if objects.any(|quality| !quality.listed.is_empty()) {
             self.hold_s.max(self.hold_listed_s)
@@ -91,6 +88,20 @@ impl Checks {
             self.hold_s
         }
     }
+}
+
+/// Only indicators for detection: context may well name harmless values.
+fn listed(lists: &WarningLists, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
+    if lists.is_empty() || !schema.is_for_detection(unit) {
+        return Vec::new();
+    }
+    let label = || format!("{} {}", kind_name(unit.kind), unit.type_name);
+    let of_value = |value: String| {
+        let found = lists.find(&unit.type_name, &value).into_iter();
+        found.map(|found| (found.list.name.clone(), found.entry)).collect::<Vec<_>>()
+    };
+    let entries = values_in(schema, unit).flat_map(of_value);
+    entries.map(|(list, entry)| ListedValue { position, label: label(), list, entry }).collect()
 }
 
 #[cfg(test)]

@@ -8,6 +8,9 @@ pub struct Quality {
     /// Values that would go out and are on a warning list: likely false positives.
     #[serde(default)]
     pub listed: Vec<ListedValue>,
+    /// Other values that would go out, and that this hub keeps out of block lists and detection streams.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub guarded: Vec<GuardedValue>,
     /// Required fields that the object lacks.
     #[serde(default)]
     pub lacks: Vec<Lack>,
@@ -26,6 +29,17 @@ pub struct ListedValue {
     pub entry: String,
 }
 
+/// A value that must not be blocked. It is still shared, as context.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GuardedValue {
+    /// Position of its unit in the document, from 0.
+    pub position: usize,
+    /// The value in canonical form.
+    pub value: String,
+    /// Why, as a phrase that can follow "is".
+    pub reason: String,
+}
+
 /// A missing field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lack {
@@ -41,6 +55,6 @@ pub struct Lack {
 impl Quality {
     /// Whether there are no findings.
     pub fn is_empty(&self) -> bool {
-        self.listed.is_empty() && self.lacks.is_empty()
+        self.listed.is_empty() && self.guarded.is_empty() && self.lacks.is_empty()
     }
 }

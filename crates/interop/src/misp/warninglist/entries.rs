@@ -54,6 +54,16 @@ impl Entries {
         })
     }
 
+    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+        let texts = if let Self::Whole(texts) | Self::Host(texts) = self { Some(texts) } else { None };
+        texts.into_iter().flatten().map(String::as_str)
+    }
+
+    pub(super) fn networks(&self) -> impl Iterator<Item = IpNet> {
+        let networks = if let Self::Network(networks) = self { Some(&networks.networks) } else { None };
+        networks.into_iter().flatten().copied()
+    }
+
     /// The entry that fits a value.
     pub(super) fn find(&self, value: &Value) -> Option<String> {
         match self {

@@ -10,8 +10,11 @@ mod tests;
 mod value;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use ipnet::IpNet;
 use serde::Deserialize;
+use sha2::{Digest, Sha256};
 use thiserror::Error;
 
 use entries::Entries;
@@ -44,6 +47,7 @@ pub struct WarningList {
     /// How many of them cannot be used: no networks, or expressions that are too large or look around themselves.
     pub unusable: usize,
     entries: Entries,
+    digest: [u8; 32],
 }
 
 /// How the entries of a list are compared with a value.
@@ -127,7 +131,29 @@ impl WarningList {
             len,
             unusable,
             entries,
+            digest: Sha256::digest(json).into(),
         })
+    }
+
+    /// The SHA-256 of the file that it was read from.
+    pub fn digest(&self) -> [u8; 32] {
+        self.digest
+    }
+
+    /// The entries of a list of whole values or host names, in lower case.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.entries.texts()
+    }
+
+    /// The entries of a list of networks.
+    pub(crate) fn networks(&self) -> impl Iterator<Item = IpNet> {
+        self.entries.networks()
+    }
+
+    /// The first of some lists that has a value in canonical form, compared as text.
+    pub(crate) fn first_with_text(lists: &[Arc<Self>], text: String) -> Option<&Self> {
+        let value = Value::text(text);
+        lists.iter().map(Arc::as_ref).find(|list| list.entries.find(&value).is_some())
     }
 
     /// The entry that a value of a MISP attribute is on the list by.
@@ -145,8 +171,8 @@ impl WarningList {
 }
 
 /// Several lists, by name.
-#[derive(Debug, Default)]
-pub struct WarningLists(Vec<WarningList>);
+#[derive(Clone, Debug, Default)]
+pub struct WarningLists(Vec<Arc<WarningList>>);
 
 /// A list that a value is on, and the entry.
 #[derive(Clone, Debug)]
@@ -159,7 +185,12 @@ pub struct Listed<'a> {
 
 impl WarningLists {
     /// Puts lists together. Of two with one name the newer version stays.
-    pub fn new(mut lists: Vec<WarningList>) -> Self {
+    pub fn new(lists: Vec<WarningList>) -> Self {
+        Self::from_shared(lists.into_iter().map(Arc::new).collect())
+    }
+
+    /// [`Self::new`] for lists that are also held elsewhere. Of two with one name and version the first stays.
+    pub fn from_shared(mut lists: Vec<Arc<WarningList>>) -> Self {
         lists.sort_by(|a, b| (&a.name, b.version).cmp(&(&b.name, a.version)));
         lists.dedup_by(|later, first| later.name == first.name);
         Self(lists)
@@ -167,7 +198,12 @@ impl WarningLists {
 
     /// Every list.
     pub fn iter(&self) -> impl Iterator<Item = &WarningList> {
-        self.0.iter()
+        self.0.iter().map(Arc::as_ref)
+    }
+
+    /// Every list, to be held elsewhere.
+    pub fn shared(&self) -> &[Arc<WarningList>] {
+        &self.0
     }
 
     /// Whether there is none.
@@ -177,7 +213,7 @@ impl WarningLists {
 
     /// The lists that a value of a MISP attribute is on.
     pub fn find(&self, type_name: &str, value: &str) -> Vec<Listed<'_>> {
-        let mut lists = self.0.iter().filter(|list| list.is_for(type_name)).peekable();
+        let mut lists = self.iter().filter(|list| list.is_for(type_name)).peekable();
         if lists.peek().is_none() {
             return Vec::new();
         }
@@ -188,7 +224,7 @@ impl WarningLists {
     /// The lists that a value is on whose type nobody knows.
     pub fn find_untyped(&self, value: &str) -> Vec<Listed<'_>> {
         let value = Value::untyped(value);
-        self.0.iter().filter_map(|list| Some(Listed { list, entry: list.entries.find(&value)? })).collect()
+        self.iter().filter_map(|list| Some(Listed { list, entry: list.entries.find(&value)? })).collect()
     }
 }
 

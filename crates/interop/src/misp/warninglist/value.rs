@@ -43,10 +43,15 @@ impl Value {
         Self { texts: [written.to_lowercase(), read.to_string()], written, host, network }
     }
 
+    /// A value in canonical form, without its host or network.
+    pub(super) fn text(text: String) -> Self {
+        Self { texts: [text.to_lowercase(), text], written: String::new(), host: None, network: None }
+    }
+
     /// Its texts, if they are short enough to be looked through.
     pub(super) fn searchable(&self) -> impl Iterator<Item = &str> {
         let texts = self.texts.iter().chain([&self.written]).map(String::as_str);
-        texts.filter(|text| text.len() <= SEARCHED_BYTES_MAX)
+        texts.filter(|text| (1..=SEARCHED_BYTES_MAX).contains(&text.len()))
     }
 }
 

@@ -1,0 +1,48 @@
+//! The names from which the guard learns the constituents' domains.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Account;
+
+/// The names of organisations, of their administrators, and of the oldest account of each.
+///
+/// An operator chose those names. An organisation's administrator chooses the others, and could exempt any domain with one.
+pub(super) fn of<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
+    let mut by_organisation: BTreeMap<[u8; 16], Vec<&Account>> = BTreeMap::new();
+    for account in accounts {
+        by_organisation.entry(account.organisation.uuid.0).or_default().push(account);
+    }
+    let mut names: BTreeSet<&String> = BTreeSet::new();
+    for accounts in by_organisation.values().filter(|accounts| accounts.iter().any(|account| account.is_enabled())) {
+        let oldest = accounts.iter().min_by_key(|account| (account.created.0, !account.administers));
+        for account in accounts.iter().filter(|account| account.administers).chain(oldest) {
+            names.extend([&account.organisation.name, &account.name]);
+        }
+    }
+    names.into_iter().cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+
+    use super::*;
+    use crate::accounts::Organisation;
+
+    fn account(name: &str, organisation: &str, created: u64) -> Account {
+        let uuid = ObjectUuid([organisation.len() as u8; 16]);
+        let organisation = Organisation { uuid, name: organisation.to_owned(), sector: None, public_body: false };
+        Account { created: UnixSeconds(created), ..Account::of_connector(name, organisation) }
+    }
+
+    #[test]
+    fn only_names_that_an_operator_chose_count() {
+        let accounts = [
+            account("late@attacker.example", "Grid", 2),
+            account("soc@Grid.example", "Grid", 1),
+            account("firewall", "bank.example", 1),
+            Account { disabled: Some(UnixSeconds(5)), ..account("soc@former.example", "Former", 1) },
+        ];
+        assert_eq!(of(accounts.iter()), ["Grid", "bank.example", "firewall", "soc@Grid.example"]);
+    }
+}

@@ -1,0 +1,95 @@
+//! What operators add to the guard, as it is stored and shown.
+
+use cresset_interop::benign::is_checked;
+use cresset_interop::observable::Observable;
+use serde::{Deserialize, Serialize};
+
+use crate::error::ServiceError;
+
+/// Longest value.
+const VALUE_BYTES_MAX: usize = 2_048;
+/// Longest reason.
+const REASON_BYTES_MAX: usize = 500;
+
+/// What an entry does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EntryKind {
+    /// Guards a value.
+    Benign,
+    /// Lets a guarded value be listed.
+    Allowed,
+    /// Guards the values of an imported MISP warning list.
+    WarningList,
+}
+
+/// One entry of an operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// What it does.
+    pub kind: EntryKind,
+    /// The value in canonical form, or the name of the list.
+    pub value: String,
+    /// Why it was added.
+    pub reason: String,
+    /// Who added it.
+    pub by: String,
+    /// When, in POSIX seconds.
+    pub added: u64,
+    /// When it stops applying.
+    pub expires: Option<u64>,
+    /// The SHA-256 of a list's file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<String>,
+}
+
+impl Entry {
+    pub(super) fn is_in_force(&self, now: u64) -> bool {
+        self.expires.is_none_or(|end| now < end)
+    }
+
+    /// A value has one entry, whether it is benign or allowed; so has the name of a list.
+    pub(super) fn key(&self) -> (bool, String) {
+        (self.kind == EntryKind::WarningList, self.value.clone())
+    }
+}
+
+/// Who adds entries, why, and for how long.
+#[derive(Clone, Debug)]
+pub struct Terms {
+    /// The operator.
+    pub by: String,
+    /// The reason.
+    pub reason: String,
+    /// Seconds until the entries expire.
+    pub lifetime_s: Option<u64>,
+}
+
+impl Terms {
+    pub(super) fn entry(&self, kind: EntryKind, value: String, now: u64) -> Result<Entry, ServiceError> {
+        let reason = self.reason.trim();
+        if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
+            return Err(ServiceError::usage(format!("the reason must be one line of 1 to {REASON_BYTES_MAX} bytes")));
+        }
+        if self.lifetime_s == Some(0) {
+            return Err(ServiceError::usage("the entry would expire at once").hint("give a duration such as 90d"));
+        }
+        let expires = self.lifetime_s.map(|seconds| now.saturating_add(seconds));
+        Ok(Entry { kind, value, reason: reason.to_owned(), by: self.by.clone(), added: now, expires, sha256: None })
+    }
+}
+
+/// Reads a value that an entry can have. A port is dropped, because block lists have none, and so is the `*.` of a wildcard.
+pub fn parse_value(text: &str) -> Result<Observable, ServiceError> {
+    if text.len() > VALUE_BYTES_MAX {
+        return Err(ServiceError::usage(format!("a value has more than {VALUE_BYTES_MAX} bytes")));
+    }
+    match Observable::read(text.trim().trim_start_matches("*.")) {
+        Observable::Service(host, _) => Ok(host.into()),
+        value if is_checked(&value) => Ok(value),
+        _ => Err(ServiceError::usage(format!(
+            "`{}` is not an address, network, domain, URL, e-mail address or hash",
+            text.escape_debug()
+        ))),
+    }
+}

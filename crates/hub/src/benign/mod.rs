@@ -1,0 +1,214 @@
+//! This hub's guard against blocking benign values: the built-in data, warning lists, own names and operators' entries.
+//!
+//! Entries and imported lists are rows of the database, so backups have them and gateway processes can read them.
+
+mod entry;
+mod stored;
+
+use std::sync::Arc;
+
+use cresset_interop::benign::{Guard, IndexedLists, LocalValues};
+use cresset_interop::observable::Observable;
+use cresset_interop::warninglist::{WarningList, WarningLists};
+use cresset_protocol::membership::roster::HubStatus;
+use cresset_provenance::StoreError;
+use data_encoding::HEXLOWER;
+use parking_lot::{Mutex, RwLock};
+
+use self::stored::Stored;
+use crate::config::Policy;
+use crate::error::ServiceError;
+use crate::log::LocalLog;
+use crate::membership::Snapshot;
+
+pub use entry::{Entry, EntryKind, Terms, parse_value};
+
+/// Gives the names of the constituents: the same allocation for as long as they are unchanged.
+type Constituents = Box<dyn Fn() -> Arc<[String]> + Send + Sync>;
+
+/// Builds the guard, and keeps what operators add to it.
+pub struct Benign {
+    pub(crate) log: Arc<LocalLog>,
+    /// `[publish] warninglists`.
+    configured_lists: WarningLists,
+    /// `[policy] internal_networks` and `internal_domains`.
+    internal: Vec<Observable>,
+    constituents: RwLock<Constituents>,
+    stored: RwLock<Arc<Stored>>,
+    /// Held while the stored state is changed or read again.
+    changing: Mutex<()>,
+    built: Mutex<Option<Built>>,
+}
+
+/// A guard, and what it was built from.
+struct Built {
+    guard: Arc<Guard>,
+    lists: Arc<IndexedLists>,
+    stored: Arc<Stored>,
+    membership: Arc<Snapshot>,
+    constituents: Arc<[String]>,
+    /// When the next entry expires.
+    valid_until: u64,
+}
+
+impl Benign {
+    /// Reads what operators have added.
+    pub(crate) fn open(log: Arc<LocalLog>, lists: WarningLists, policy: &Policy) -> Result<Self, StoreError> {
+        let internal = policy.internal_networks.iter().chain(&policy.internal_domains);
+        let none: Arc<[String]> = Arc::from([]);
+        Ok(Self {
+            stored: RwLock::new(Arc::new(Stored::read(&log.store, &Stored::default())?)),
+            log,
+            configured_lists: lists,
+            internal: internal.map(|text| Observable::read(text.trim_matches('.'))).collect(),
+            constituents: RwLock::new(Box::new(move || none.clone())),
+            changing: Mutex::new(()),
+            built: Mutex::new(None),
+        })
+    }
+
+    /// Sets the source of the constituents' names, of which domains and e-mail addresses count. It must return the same allocation
+    /// for as long as they are unchanged.
+    pub fn follow_constituents(&self, names: impl Fn() -> Arc<[String]> + Send + Sync + 'static) {
+        *self.constituents.write() = Box::new(names);
+    }
+
+    /// The guard as it is now. The first call after a change builds it, which takes seconds for lists of a million names.
+    pub fn guard(&self) -> Arc<Guard> {
+        let mut built = self.built.lock();
+        let (now, membership) = (self.log.now().0, self.log.membership.snapshot());
+        let (stored, constituents) = (self.stored.read().clone(), (*self.constituents.read())());
+        if let Some(built) = built.as_ref()
+            && now < built.valid_until
+            && Arc::ptr_eq(&built.stored, &stored)
+            && Arc::ptr_eq(&built.membership, &membership)
+            && Arc::ptr_eq(&built.constituents, &constituents)
+        {
+            return built.guard.clone();
+        }
+        let imported = stored.lists_in_force(now).chain(self.configured_lists.shared().iter().cloned());
+        let wanted = WarningLists::from_shared(imported.collect());
+        let is_same = |known: &Arc<IndexedLists>| {
+            known.lists().iter().map(WarningList::digest).eq(wanted.iter().map(WarningList::digest))
+        };
+        let known = built.take().map(|built| built.lists).filter(is_same);
+        let lists = known.unwrap_or_else(|| Arc::new(IndexedLists::new(wanted)));
+
+        let in_force = || stored.entries.iter().filter(|entry| entry.is_in_force(now));
+        let of_kind = |kind: EntryKind| -> Vec<Observable> {
+            in_force().filter(|entry| entry.kind == kind).map(|entry| Observable::read(&entry.value)).collect()
+        };
+        let mut values = LocalValues::default();
+        values.own.extend(roster_names(&membership).chain(self.internal.iter().cloned()));
+        values.constituents.extend(constituents.iter().filter_map(|name| domain_in(name)));
+        values.benign.extend(of_kind(EntryKind::Benign));
+        values.allowed.extend(of_kind(EntryKind::Allowed));
+        let valid_until = in_force().filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
+        let guard = Arc::new(Guard::new(lists.clone(), &values));
+        *built = Some(Built { guard: guard.clone(), lists, stored, membership, constituents, valid_until });
+        guard
+    }
+
+    /// The operators' entries that are in force: values in ascending order, then lists.
+    pub fn entries(&self) -> Vec<Entry> {
+        let now = self.log.now().0;
+        self.stored.read().entries.iter().filter(|entry| entry.is_in_force(now)).cloned().collect()
+    }
+
+    /// The lists of `[publish] warninglists`.
+    pub fn configured_lists(&self) -> &WarningLists {
+        &self.configured_lists
+    }
+
+    /// Guards values, or with `is_allowed` lets them be listed. Each replaces an earlier entry for its value. It blocks.
+    pub fn add(&self, values: &[String], is_allowed: bool, terms: &Terms) -> Result<Vec<Entry>, ServiceError> {
+        let (kind, now) = (if is_allowed { EntryKind::Allowed } else { EntryKind::Benign }, self.log.now().0);
+        let entry = |text: &String| terms.entry(kind, parse_value(text)?.to_string(), now);
+        let entries = values.iter().map(entry).collect::<Result<Vec<Entry>, ServiceError>>()?;
+        self.change(None, |stored| stored.put(&entries))?;
+        tracing::info!(by = terms.by, ?kind, count = entries.len(), "entries were added to the guard");
+        Ok(entries)
+    }
+
+    /// Imports a MISP warning list, in place of an imported one with its name. It blocks.
+    pub fn import(&self, json: Vec<u8>, terms: &Terms) -> Result<(Entry, Arc<WarningList>), ServiceError> {
+        let list = Arc::new(WarningList::parse(&json).map_err(|error| {
+            let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
+            ServiceError::usage(format!("cannot import the list: {error}{cause}"))
+        })?);
+        let sha256 = HEXLOWER.encode(&list.digest());
+        let entry = terms.entry(EntryKind::WarningList, list.name.clone(), self.log.now().0)?;
+        let entry = Entry { sha256: Some(sha256.clone()), ..entry };
+        let bytes = json.len();
+        self.change(Some((sha256.clone(), json)), |stored| {
+            stored.lists.insert(sha256, (list.clone(), bytes));
+            stored.put(std::slice::from_ref(&entry))
+        })?;
+        tracing::info!(by = terms.by, list = list.name, entries = list.len, "a warning list was imported");
+        Ok((entry, list))
+    }
+
+    /// Removes the entries for values or names of lists; none if one of them has no entry. It blocks.
+    pub fn remove(&self, values: &[String], by: &str) -> Result<Vec<Entry>, ServiceError> {
+        let mut removed = Vec::new();
+        self.change(None, |stored| {
+            for text in values {
+                let canonical = parse_value(text).map(|value| value.to_string()).unwrap_or_default();
+                let is_named = |entry: &Entry| entry.value == *text || entry.value == canonical;
+                let Some(position) = stored.entries.iter().position(is_named) else {
+                    let error = ServiceError::not_found_text(format!("`{}` has no entry", text.escape_debug()));
+                    return Err(error.hint(
+                        "`cresset benign list` shows the entries; `cresset benign allow` overrides the built-in data",
+                    ));
+                };
+                removed.push(stored.entries.remove(position));
+            }
+            Ok(())
+        })?;
+        tracing::info!(by, count = removed.len(), "entries were removed from the guard");
+        Ok(removed)
+    }
+
+    /// Reads the entries again if another process has changed them. It blocks.
+    pub fn reload(&self) -> Result<(), StoreError> {
+        let _changing = self.changing.lock();
+        let known = self.stored.read().clone();
+        if !known.is_current(&self.log.store)? {
+            let stored = Stored::read(&self.log.store, &known)?;
+            *self.stored.write() = Arc::new(stored);
+        }
+        Ok(())
+    }
+
+    /// Stores a change, with the file of a new list, before it takes effect. Expired entries go with it.
+    fn change(
+        &self,
+        file: Option<(String, Vec<u8>)>,
+        change: impl FnOnce(&mut Stored) -> Result<(), ServiceError>,
+    ) -> Result<(), ServiceError> {
+        let _changing = self.changing.lock();
+        let (mut stored, now) = (Stored::clone(&self.stored.read()), self.log.now().0);
+        stored.entries.retain(|entry| entry.is_in_force(now));
+        change(&mut stored)?;
+        stored.write(&self.log.store, file)?;
+        *self.stored.write() = Arc::new(stored);
+        Ok(())
+    }
+}
+
+/// The domain that a name is, or that of an e-mail address.
+fn domain_in(name: &str) -> Option<Observable> {
+    match Observable::read(name) {
+        Observable::Mailbox(mailbox) => Some(Observable::Domain(mailbox.domain().clone())),
+        domain @ Observable::Domain(_) => Some(domain),
+        _ => None,
+    }
+}
+
+/// The domains and endpoints of the hubs that are members.
+fn roster_names(membership: &Snapshot) -> impl Iterator<Item = Observable> {
+    let hubs = membership.roster.hubs().iter();
+    let members = hubs.filter(|hub| matches!(hub.status, HubStatus::Active | HubStatus::Suspended));
+    let names = members.flat_map(|hub| hub.endpoints.iter().map(|endpoint| &endpoint.host).chain([&hub.domain]));
+    names.map(|name| Observable::read(name))
+}

@@ -1,0 +1,102 @@
+//! The rows with operators' entries and imported lists.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_interop::warninglist::WarningList;
+use cresset_protocol::domain::NATIVE;
+use cresset_provenance::{Store, StoreError};
+
+use super::entry::Entry;
+use crate::error::ServiceError;
+
+/// The entries as JSON.
+const ENTRIES: &str = "benign/entries";
+/// Their digest: a gateway process reads it after every commit of the writer.
+const REVISION: &str = "benign/revision";
+/// Prefix of the files of lists, by their SHA-256.
+const LIST: &str = "benign/list/";
+
+/// Entries of one hub. More values belong in a warning list.
+const ENTRIES_MAX: usize = 10_000;
+/// Bytes of all imported lists.
+const LISTS_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Clone, Default)]
+pub(super) struct Stored {
+    revision: Option<Vec<u8>>,
+    /// In the order of their keys.
+    pub(super) entries: Vec<Entry>,
+    /// Each with the size of its file, by SHA-256.
+    pub(super) lists: BTreeMap<String, (Arc<WarningList>, usize)>,
+}
+
+impl Stored {
+    /// Reads the rows. Lists that `known` has are not parsed again.
+    pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
+        // First, so that a change in between leaves an outdated revision and is read the next time.
+        let revision = store.cursor(REVISION)?;
+        let entries: Vec<Entry> = match store.cursor(ENTRIES)? {
+            Some(row) => serde_json::from_slice(&row).unwrap_or_else(|error| {
+                tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again");
+                Vec::new()
+            }),
+            None => Vec::new(),
+        };
+        let mut lists = BTreeMap::new();
+        for entry in &entries {
+            let Some(sha256) = &entry.sha256 else { continue };
+            let list = match known.lists.get(sha256) {
+                Some(list) => Some(list.clone()),
+                None => store
+                    .cursor(&format!("{LIST}{sha256}"))?
+                    .and_then(|json| Some((Arc::new(WarningList::parse(&json).ok()?), json.len()))),
+            };
+            if let Some(list) = list {
+                lists.insert(sha256.clone(), list);
+            } else {
+                tracing::error!(list = entry.value, "cannot read an imported warning list; import it again");
+            }
+        }
+        Ok(Self { revision, entries, lists })
+    }
+
+    pub(super) fn is_current(&self, store: &Store) -> Result<bool, StoreError> {
+        Ok(store.cursor(REVISION)? == self.revision)
+    }
+
+    pub(super) fn lists_in_force(&self, now: u64) -> impl Iterator<Item = Arc<WarningList>> {
+        let entries = self.entries.iter().filter(move |entry| entry.is_in_force(now));
+        entries.filter_map(|entry| Some(self.lists.get(entry.sha256.as_ref()?)?.0.clone()))
+    }
+
+    /// Adds entries, each in place of an earlier one with its key.
+    pub(super) fn put(&mut self, entries: &[Entry]) -> Result<(), ServiceError> {
+        let all = self.entries.iter().chain(entries).map(|entry| (entry.key(), entry.clone()));
+        let mut by_key = BTreeMap::new();
+        by_key.extend(all);
+        if by_key.len() > ENTRIES_MAX {
+            return Err(ServiceError::usage(format!("the guard takes at most {ENTRIES_MAX} entries"))
+                .hint("write the values as a MISP warning list, and use `cresset benign import`"));
+        }
+        self.entries = by_key.into_values().collect();
+        Ok(())
+    }
+
+    /// Writes the entries and the file of a new list, and deletes the lists that no entry names, all in one batch.
+    pub(super) fn write(&mut self, store: &Store, file: Option<(String, Vec<u8>)>) -> Result<(), ServiceError> {
+        let named: BTreeSet<&String> = self.entries.iter().filter_map(|entry| entry.sha256.as_ref()).collect();
+        let unused = self.lists.keys().filter(|sha256| !named.contains(sha256));
+        let mut rows: Vec<(String, Option<Vec<u8>>)> = unused.map(|sha256| (format!("{LIST}{sha256}"), None)).collect();
+        self.lists.retain(|sha256, _| named.contains(sha256));
+        if self.lists.values().map(|(_, bytes)| bytes).sum::<usize>() > LISTS_BYTES_MAX {
+            return Err(ServiceError::usage(format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20))
+                .hint("remove one with `cresset benign remove NAME`"));
+        }
+        let json = serde_json::to_vec(&self.entries).map_err(|error| ServiceError::internal(error.to_string()))?;
+        self.revision = Some(NATIVE.digest(&[json.as_slice()]).to_vec());
+        rows.extend(file.map(|(sha256, json)| (format!("{LIST}{sha256}"), Some(json))));
+        rows.extend([(ENTRIES.to_owned(), Some(json)), (REVISION.to_owned(), self.revision.clone())]);
+        Ok(store.change_cursors(rows)?)
+    }
+}

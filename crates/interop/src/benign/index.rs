@@ -1,0 +1,173 @@
+//! Guarded names, networks and other values from one source, indexed so that a miss costs one or two lookups.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::reason::{Category, Reason};
+use crate::observable::Observable;
+
+/// How much an entry for a name guards, in ascending order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Scope {
+    /// The name, because an entry lies below it: resolvers, proxies and IDS rules block a domain with its subdomains.
+    Parent,
+    /// The name and its `www`.
+    Host,
+    /// The name and its subdomains, except those of tenants: names below a public suffix or below shared hosting.
+    Site,
+    /// The name and all its subdomains.
+    Tree,
+    /// Like `Tree`, and every URL on them.
+    TreeAndUrls,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Name {
+    scope: Scope,
+    /// Whether its subdomains belong to tenants.
+    is_shared: bool,
+    category: u32,
+}
+
+#[derive(Debug)]
+struct Network {
+    first: IpAddr,
+    last: IpAddr,
+    prefix_len: u8,
+    category: u32,
+}
+
+/// The entries of one source. Call [`Self::finish`] after the last one is added.
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    categories: Vec<Category>,
+    /// Has every parent of its names, so a lookup ends at the first label that is absent.
+    names: HashMap<Box<str>, Name>,
+    /// Ascending and disjoint.
+    networks: Vec<Network>,
+    others: HashMap<Observable, u32>,
+}
+
+/// What the indexes have about a name and its parents.
+#[derive(Default)]
+pub(super) struct Matches<'a> {
+    /// An entry for the name itself; one with [`Scope::Parent`] only if there is no other.
+    pub(super) exact: Option<(Scope, &'a Category)>,
+    /// A parent that guards it in any case.
+    pub(super) parent: Option<(&'a str, &'a Category)>,
+    /// The nearest parent with [`Scope::Site`].
+    pub(super) site: Option<(&'a str, &'a Category)>,
+    /// An entry with [`Scope::TreeAndUrls`] for it or a parent.
+    pub(super) urls: Option<(&'a str, &'a Category)>,
+    /// The length of the nearest parent that is shared hosting, or 0.
+    pub(super) shared_len: usize,
+}
+
+impl Index {
+    /// Sets the category of the entries that follow.
+    pub(super) fn begin(&mut self, category: Category) {
+        self.categories.push(category);
+    }
+
+    /// Adds a value. `scope` applies if it is a name.
+    pub(super) fn add(&mut self, value: &Observable, scope: Scope) {
+        match value {
+            Observable::Address(address) => self.add_network((*address).into()),
+            Observable::Network(network) => self.add_network(*network),
+            Observable::Domain(name) => self.add_name(name.as_str(), scope, false),
+            other => {
+                self.others.insert(other.clone(), self.current());
+            }
+        }
+    }
+
+    /// Adds a name in DNS form, which may be a top-level domain.
+    pub(super) fn add_name(&mut self, name: &str, scope: Scope, is_shared: bool) {
+        let category = self.current();
+        for suffix in suffixes(name) {
+            let (scope, is_shared) =
+                if suffix.len() == name.len() { (scope, is_shared) } else { (Scope::Parent, false) };
+            if let Some(known) = self.names.get_mut(suffix) {
+                known.is_shared |= is_shared;
+                if known.scope < scope {
+                    (known.scope, known.category) = (scope, category);
+                }
+            } else {
+                self.names.insert(suffix.into(), Name { scope, is_shared, category });
+            }
+        }
+    }
+
+    pub(super) fn add_network(&mut self, network: IpNet) {
+        let (first, last, category) = (network.network(), network.broadcast(), self.current());
+        self.networks.push(Network { first, last, prefix_len: network.prefix_len(), category });
+    }
+
+    /// Sorts the networks, and drops those inside others. Two CIDR blocks are either disjoint or nested.
+    pub(super) fn finish(mut self) -> Self {
+        self.networks.sort_by_key(|network| (network.first, network.prefix_len));
+        self.networks.dedup_by(|later, earlier| later.last <= earlier.last);
+        self.networks.shrink_to_fit();
+        self
+    }
+
+    /// Finds an entry that overlaps a network.
+    pub(super) fn network(&self, network: IpNet) -> Option<Reason> {
+        let (first, last) = (network.network(), network.broadcast());
+        let before = self.networks.partition_point(|entry| entry.first <= last).checked_sub(1)?;
+        let entry = self.networks.get(before).filter(|entry| entry.last >= first)?;
+        let category = self.category(entry.category)?;
+        Some(match entry.prefix_len.cmp(&network.prefix_len()) {
+            std::cmp::Ordering::Equal => Reason::same(category.clone()),
+            std::cmp::Ordering::Less => Reason::within(category, format_args!("{}/{}", entry.first, entry.prefix_len)),
+            std::cmp::Ordering::Greater => Reason::contains(category),
+        })
+    }
+
+    /// Adds the entries for a name and its parents to `matches`. Among equals, an earlier index wins.
+    pub(super) fn name<'a>(&'a self, name: &'a str, matches: &mut Matches<'a>) {
+        for suffix in suffixes(name) {
+            let Some(entry) = self.names.get(suffix) else { return };
+            let Some(category) = self.category(entry.category) else { return };
+            if entry.scope == Scope::TreeAndUrls {
+                matches.urls.get_or_insert((suffix, category));
+            }
+            if suffix.len() == name.len() {
+                if matches.exact.is_none_or(|(scope, _)| scope == Scope::Parent && scope < entry.scope) {
+                    matches.exact = Some((entry.scope, category));
+                }
+                return;
+            }
+            if entry.is_shared {
+                matches.shared_len = matches.shared_len.max(suffix.len());
+            }
+            let is_www = entry.scope >= Scope::Host && name.strip_prefix("www.") == Some(suffix);
+            if entry.scope >= Scope::Tree || is_www {
+                matches.parent.get_or_insert((suffix, category));
+            }
+            if entry.scope == Scope::Site && matches.site.is_none_or(|(known, _)| known.len() < suffix.len()) {
+                matches.site = Some((suffix, category));
+            }
+        }
+    }
+
+    /// Finds a value that is neither a name nor a network.
+    pub(super) fn other(&self, value: &Observable) -> Option<Reason> {
+        self.category(*self.others.get(value)?).cloned().map(Reason::same)
+    }
+
+    fn current(&self) -> u32 {
+        self.categories.len().saturating_sub(1) as u32
+    }
+
+    fn category(&self, number: u32) -> Option<&Category> {
+        self.categories.get(number as usize)
+    }
+}
+
+/// The parents of a name from the top-level domain down, and then the name.
+fn suffixes(name: &str) -> impl Iterator<Item = &str> {
+    name.rmatch_indices('.').filter_map(move |(dot, _)| name.get(dot + 1..)).chain([name])
+}

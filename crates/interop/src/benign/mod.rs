@@ -1,0 +1,269 @@
+//! The guard: values that no block list, rule or stream may name, whoever reports them.
+//!
+//! Blocking a domain blocks its subdomains, and blocking a network blocks its addresses. So a value is also guarded if it contains
+//! one that is. A URL with a path, and a tenant's subdomain of shared hosting, block nothing else and are not guarded by their host.
+
+mod builtin;
+mod index;
+mod lists;
+mod reason;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::sync::{Arc, LazyLock};
+
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{MispSchema, Schema, ValueKind, ValueType};
+use ipnet::IpNet;
+use psl::Psl;
+use sha2::{Digest, Sha256};
+
+use self::builtin::BUILT_IN;
+use self::index::{Index, Matches, Scope};
+use crate::indicator::{Indicator, RULE_TYPES};
+use crate::misp::default_category;
+use crate::observable::{Host, Observable, WebAddress, stated, values_in};
+use crate::warninglist::WarningLists;
+
+pub use lists::IndexedLists;
+pub use reason::{Category, Reason, Relation};
+
+/// The widest IPv4 network that may be listed.
+pub const IPV4_PREFIX_MIN: u8 = 16;
+/// The widest IPv6 network that may be listed: what a registry gives to one provider.
+pub const IPV6_PREFIX_MIN: u8 = 29;
+
+static BUILT_IN_DIGEST: LazyLock<[u8; 32]> =
+    LazyLock::new(|| builtin::SOURCES.iter().fold(Sha256::new(), |sum, data| sum.chain_update(data)).finalize().into());
+
+/// What one hub adds to the built-in data and the warning lists.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct LocalValues {
+    /// Names and networks of the consortium and of this hub. A name covers all its subdomains.
+    pub own: Vec<Observable>,
+    /// Domains of constituents. They cover their subdomains, except those of tenants, because one may be a provider's.
+    pub constituents: Vec<Observable>,
+    /// Operators' benign values. A name covers all its subdomains.
+    pub benign: Vec<Observable>,
+    /// Values that may be listed after all. A network covers what is in it, except own and benign addresses; a name only itself.
+    pub allowed: Vec<Observable>,
+}
+
+/// Decides which values detection systems must not act on. The default has only the built-in data.
+#[derive(Debug)]
+pub struct Guard {
+    local: Index,
+    lists: Arc<IndexedLists>,
+    allowed: HashSet<Observable>,
+    allowed_networks: Vec<IpNet>,
+    generation: u64,
+}
+
+impl Default for Guard {
+    fn default() -> Self {
+        Self::new(Arc::default(), &LocalValues::default())
+    }
+}
+
+impl Guard {
+    /// The built-in data with warning lists and a hub's own values.
+    pub fn new(lists: Arc<IndexedLists>, values: &LocalValues) -> Self {
+        let LocalValues { own, constituents, benign, allowed } = values;
+        let mut local = Index::default();
+        for (values, category, scope) in [
+            (benign, Category::Operator, Scope::Tree),
+            (own, Category::Own, Scope::Tree),
+            (constituents, Category::Own, Scope::Site),
+        ] {
+            local.begin(category);
+            values.iter().for_each(|value| local.add(value, scope));
+        }
+        let mut digest = Sha256::new().chain_update(*BUILT_IN_DIGEST).chain_update(lists.digest);
+        for values in [own, constituents, benign, allowed] {
+            values.iter().for_each(|value| digest.update(format!("{value}\n")));
+            digest.update([0_u8]);
+        }
+        let digest: [u8; 32] = digest.finalize().into();
+        let network = |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
+        Self {
+            local: local.finish(),
+            lists,
+            allowed: allowed.iter().cloned().collect(),
+            allowed_networks: IpNet::aggregate(&allowed.iter().filter_map(network).collect::<Vec<_>>()),
+            generation: u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()),
+        }
+    }
+
+    /// The built-in data with warning lists.
+    pub fn with_lists(lists: &WarningLists) -> Self {
+        Self::new(Arc::new(IndexedLists::new(lists.clone())), &LocalValues::default())
+    }
+
+    /// A digest of everything that the guard is built from, for caches. It is the same in every process.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Its warning lists.
+    pub fn warning_lists(&self) -> &WarningLists {
+        self.lists.lists()
+    }
+
+    /// Why a value must not be listed; `None` if it may be.
+    pub fn check(&self, value: &Observable) -> Option<Reason> {
+        let reason = match value {
+            Observable::Address(address) => self.network((*address).into()),
+            Observable::Network(network) => self.network(*network),
+            Observable::Domain(name) => self.name(name.as_str()),
+            Observable::Service(host, _) => self.host(host),
+            Observable::Url(url) => self.other(value).or_else(|| self.url(url)),
+            Observable::Mailbox(mailbox) => self.other(value).or_else(|| self.mail_domain(mailbox.domain().as_str())),
+            Observable::Digest(_) | Observable::FuzzyHash(_) => self.other(value),
+            _ => None,
+        };
+        reason
+            .or_else(|| self.lists.find(value).filter(|_| !self.is_in_allowed_network(value)))
+            .filter(|_| !self.allowed.contains(value))
+    }
+
+    /// Why an indicator must not be acted on as a whole: any of its values is guarded. Detection rules never are.
+    pub fn check_indicator(&self, indicator: &Indicator) -> Option<Reason> {
+        let Indicator { type_name, value, observables, .. } = indicator;
+        let has_only_text = observables.iter().all(|it| !is_checked(it)) && !RULE_TYPES.contains(&type_name.as_str());
+        if has_only_text {
+            return self.lists.find_text(type_name, value);
+        }
+        observables.iter().find_map(|observable| self.check(observable))
+    }
+
+    /// The first guarded value of a unit that is an indicator for detection.
+    pub fn check_unit(&self, schema: &dyn Schema, unit: &Unit) -> Option<(Observable, Reason)> {
+        let role = unit.marking.identifier_role;
+        let is_victim = matches!(role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
+        if is_victim || schema.is_deleted(unit) || !schema.is_for_detection(unit) {
+            return None;
+        }
+        let value = values_in(schema, unit).next()?;
+        let value_type = match default_category(&unit.type_name) {
+            Some(_) => MispSchema::type_named(&unit.type_name),
+            None => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
+        };
+        stated(value_type, &value).into_iter().find_map(|value| self.check(&value).map(|reason| (value, reason)))
+    }
+
+    fn indexes(&self) -> [&Index; 3] {
+        [&*BUILT_IN, &self.local, &self.lists.index]
+    }
+
+    fn other(&self, value: &Observable) -> Option<Reason> {
+        self.indexes().into_iter().find_map(|index| index.other(value))
+    }
+
+    fn host(&self, host: &Host) -> Option<Reason> {
+        self.check(&Observable::from(host.clone())).map(|reason| reason.of_host(host))
+    }
+
+    fn network(&self, network: IpNet) -> Option<Reason> {
+        let shortest = if matches!(network, IpNet::V4(_)) { IPV4_PREFIX_MIN } else { IPV6_PREFIX_MIN };
+        let reason = match network.prefix_len() < shortest {
+            true => Reason::same(Category::WideNetwork),
+            false => self.indexes().into_iter().find_map(|index| index.network(network))?,
+        };
+        if self.allows(network) { self.local.network(network) } else { Some(reason) }
+    }
+
+    fn allows(&self, network: IpNet) -> bool {
+        self.allowed_networks.iter().any(|allowed| allowed.contains(&network))
+    }
+
+    fn is_in_allowed_network(&self, value: &Observable) -> bool {
+        match value {
+            Observable::Address(address) => self.allows((*address).into()),
+            Observable::Network(network) => self.allows(*network),
+            _ => false,
+        }
+    }
+
+    fn matches<'a>(&'a self, name: &'a str) -> Matches<'a> {
+        let mut matches = Matches::default();
+        self.indexes().into_iter().for_each(|index| index.name(name, &mut matches));
+        matches
+    }
+
+    fn name(&self, name: &str) -> Option<Reason> {
+        let suffix_len = suffix_len(name);
+        if suffix_len >= name.len() {
+            return Some(Reason::same(Category::PublicSuffix));
+        }
+        let Matches { exact, parent, site, shared_len, .. } = self.matches(name);
+        let site = site.filter(|(site, _)| site.len() > suffix_len.max(shared_len));
+        match (exact, parent.or(site)) {
+            (Some((scope, category)), _) if scope > Scope::Parent => Some(Reason::same(category.clone())),
+            (_, Some((parent, category))) => Some(Reason::within(category, parent)),
+            (Some((_, category)), None) => Some(Reason::contains(category)),
+            (None, None) => {
+                let suffix = name.strip_prefix("www.").filter(|rest| rest.len() == suffix_len && rest.contains('.'))?;
+                Some(Reason::within(&Category::PublicSuffix, suffix))
+            }
+        }
+    }
+
+    /// A sender is guarded only at own and benign domains: anybody can have a mailbox at a popular one.
+    fn mail_domain(&self, name: &str) -> Option<Reason> {
+        let mut matches = Matches::default();
+        self.local.name(name, &mut matches);
+        let exact = matches.exact.filter(|(scope, _)| *scope >= Scope::Tree).map(|(_, category)| (name, category));
+        exact.or(matches.parent).map(|(entry, category)| Reason::within(category, entry))
+    }
+
+    fn url(&self, url: &WebAddress) -> Option<Reason> {
+        // The URL is canonical, so it can be split without parsing it again.
+        let (_, rest) = url.as_str().split_once("://")?;
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+        let host = match host.strip_prefix('[') {
+            Some(address) => address.split_once(']')?.0,
+            None => host.split_once(':').map_or(host, |(host, _)| host),
+        };
+        let is_root = matches!(path, "" | "/" | "/?");
+        let reason = match builtin::network(host) {
+            Some(address) => {
+                let reason = self.network(address)?;
+                (is_root || reason.category == Category::SpecialPurpose).then_some(reason)?
+            }
+            None if is_root => self.name(host)?,
+            None => {
+                let (entry, category) = self.matches(host).urls?;
+                // A page on a popular host stays listable even if some other list has that host.
+                let mut built_in = Matches::default();
+                BUILT_IN.name(host, &mut built_in);
+                let is_popular =
+                    built_in.site.is_some() || built_in.exact.is_some_and(|(scope, _)| scope > Scope::Parent);
+                (*category == Category::SpecialPurpose || !is_popular).then(|| Reason::within(category, entry))?
+            }
+        };
+        let is_allowed = !self.allowed.is_empty() && self.allowed.contains(&Observable::read(host));
+        (!is_allowed).then(|| reason.of_host(host))
+    }
+}
+
+/// Whether [`Guard::check`] has an opinion on such a value.
+pub fn is_checked(value: &Observable) -> bool {
+    !matches!(
+        value,
+        Observable::FileName(_) | Observable::AutonomousSystem(_) | Observable::Vulnerability(_) | Observable::Text(_)
+    )
+}
+
+/// The length of a name's public suffix; more than that of the name if all its subdomains are public suffixes.
+fn suffix_len(name: &str) -> usize {
+    // Amazon's machines in one region are directly below a wildcard rule, and each is one tenant's.
+    if name.starts_with("ec2-") && name.ends_with(".compute-1.amazonaws.com") {
+        return "compute-1.amazonaws.com".len();
+    }
+    // The extra label lets a rule such as `*.kawasaki.jp` match `kawasaki.jp`.
+    psl::List.find(name.rsplit('.').chain(["_"]).map(str::as_bytes)).len
+}

@@ -1,0 +1,105 @@
+//! Why a value is guarded.
+
+use std::fmt::{self, Display, Formatter};
+use std::sync::Arc;
+
+/// What makes a value benign.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Category {
+    /// A name below which anybody can register others.
+    PublicSuffix,
+    /// Private, local, multicast and reserved addresses and names.
+    SpecialPurpose,
+    /// A network that is too wide to be one attacker's.
+    WideNetwork,
+    /// A root name server.
+    RootServer,
+    /// A public DNS resolver.
+    PublicResolver,
+    /// One of the most used domains.
+    PopularDomain,
+    /// A name or network that many customers share.
+    SharedHosting,
+    /// A name of the EU's institutions.
+    EuInstitution,
+    /// The hash of an empty file.
+    EmptyFile,
+    /// A name or network of the consortium, this hub or a constituent.
+    Own,
+    /// An operator's entry.
+    Operator,
+    /// The warning list with this name.
+    WarningList(Arc<str>),
+}
+
+impl Display for Category {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::PublicSuffix => "a public suffix",
+            Self::SpecialPurpose => "reserved for a special purpose",
+            Self::WideNetwork => "a very wide network",
+            Self::RootServer => "a root name server",
+            Self::PublicResolver => "a public DNS resolver",
+            Self::PopularDomain => "one of the most used domains",
+            Self::SharedHosting => "shared hosting",
+            Self::EuInstitution => "a domain of the EU institutions",
+            Self::EmptyFile => "the hash of an empty file",
+            Self::Own => "the consortium's or a constituent's own",
+            Self::Operator => "marked as benign by an operator",
+            Self::WarningList(name) => return write!(f, "on the warning list `{name}`"),
+        })
+    }
+}
+
+/// How a value relates to the entry that guards it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Relation {
+    /// It is the entry.
+    Same,
+    /// It is a subdomain, address or URL of this entry.
+    Within(String),
+    /// Blocking it would block a guarded name or address too. Which one is not said, because it may be a constituent's.
+    Contains,
+}
+
+/// Why detection systems must not act on a value. It is displayed as a phrase that can follow "is".
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reason {
+    /// What the entry is.
+    pub category: Category,
+    /// How the value relates to it.
+    pub relation: Relation,
+}
+
+impl Reason {
+    pub(super) fn same(category: Category) -> Self {
+        Self { category, relation: Relation::Same }
+    }
+
+    pub(super) fn within(category: &Category, entry: impl Display) -> Self {
+        Self { category: category.clone(), relation: Relation::Within(entry.to_string()) }
+    }
+
+    pub(super) fn contains(category: &Category) -> Self {
+        Self { category: category.clone(), relation: Relation::Contains }
+    }
+
+    /// The reason for a URL, port or mailbox whose host is guarded for this one.
+    pub(super) fn of_host(self, host: impl Display) -> Self {
+        if self.relation == Relation::Same { Self::within(&self.category, host) } else { self }
+    }
+}
+
+impl Display for Reason {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let category = &self.category;
+        match &self.relation {
+            Relation::Same => category.fmt(f),
+            Relation::Within(entry) => write!(f, "part of {entry}, which is {category}"),
+            Relation::Contains => write!(f, "too broad: part of it is {category}"),
+        }
+    }
+}

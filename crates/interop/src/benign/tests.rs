@@ -1,0 +1,135 @@
+//! The built-in data, warning lists and a hub's own values.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::{Category, Guard, IndexedLists, LocalValues};
+use crate::observable::Observable;
+use crate::warninglist::{WarningList, WarningLists};
+
+fn reason(guard: &Guard, value: &str) -> Option<String> {
+    guard.check(&Observable::read(value)).map(|reason| reason.to_string())
+}
+
+fn assert_guarded(guard: &Guard, values: &str) {
+    let passed = Vec::from_iter(values.split_whitespace().filter(|value| reason(guard, value).is_none()));
+    assert!(passed.is_empty(), "not guarded: {passed:?}");
+}
+
+fn assert_listable(guard: &Guard, values: &str) {
+    let guarded = Vec::from_iter(values.split_whitespace().filter_map(|value| Some((value, reason(guard, value)?))));
+    assert!(guarded.is_empty(), "guarded: {guarded:?}");
+}
+
+fn list(name: &str, kind: &str, entries: &[&str]) -> WarningList {
+    WarningList::parse(json!({ "name": name, "type": kind, "list": entries }).to_string().as_bytes()).unwrap()
+}
+
+fn values(texts: &str) -> Vec<Observable> {
+    texts.split_whitespace().map(Observable::read).collect()
+}
+
+#[test]
+fn each_built_in_category_gives_its_reason() {
+    let guard = Guard::default();
+    for (value, expected) in [
+        ("co.uk", "a public suffix"),
+        ("github.io", "a public suffix"),
+        ("192.168.1.1", "part of 192.168.0.0/16, which is reserved for a special purpose"),
+        ("52.0.0.0/8", "a very wide network"),
+        ("198.41.0.4", "a root name server"),
+        ("198.41.0.0/24", "too broad: part of it is a root name server"),
+        ("8.8.8.8", "a public DNS resolver"),
+        ("Google[.]com", "one of the most used domains"),
+        ("hxxps://google.com:443", "part of google.com, which is one of the most used domains"),
+        ("sharepoint.com", "shared hosting"),
+        ("europa.eu", "a domain of the EU institutions"),
+        ("D41D8CD98F00B204E9800998ECF8427E", "the hash of an empty file"),
+    ] {
+        assert_eq!(reason(&guard, value).as_deref(), Some(expected), "{value}");
+    }
+}
+
+#[test]
+fn other_spellings_and_neighbours_of_benign_values_are_guarded() {
+    assert_guarded(
+        &Guard::default(),
+        "0.0.0.0 0.0.0.0/0 ::/0 ::1 fe80::1 fd00::5 100.64.3.4 169.254.1.1 255.255.255.255 ::ffff:8.8.8.8 104.16.0.0/13 2a00::/16
+         104.16.1.1 8.8.8.0/24 8.8.4.4:53 [2001:4860:4860::8888]:53 2001:7fd::1 a.root-servers.net dns.quad9.net gv.at www.gv.at
+         kawasaki.jp in-addr.arpa 10.in-addr.arpa localhost.localdomain ec.europa.eu download.windowsupdate.com www.google.com
+         google.com:443 https://www.google.com/ http://user@google.com:8080/ http://8.8.8.8/ http://192.168.1.1/admin
+         http://localhost/x http://[::1]:80/x s3.amazonaws.com www.wordpress.com example.com
+         e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
+    );
+}
+
+#[test]
+fn pages_tenants_and_documentation_values_are_listable() {
+    assert_listable(
+        &Guard::default(),
+        "https://docs.google.com/forms/d/abc https://github.com/a/b/raw/x.exe https://www.google.com/?q=x http://104.16.1.1/gate.php
+         https://google.com@evil.example/ m06-tenant.github.io m06-tenant.duckdns.org m06-tenant.sharepoint.com
+         m06-tenant.s3.amazonaws.com ec2-203-0-113-7.compute-1.amazonaws.com a.m06-tenant.wordpress.com m06-tenant.co.uk
+         google.com.evil.example not-google-m06.com sender@gmail.com evil.example evil.test evil.example.com
+         192.0.2.1 198.51.100.0/24 203.0.113.7 2001:db8::/32 0cc175b9c0f1b6a831c399e269772661",
+    );
+}
+
+#[test]
+fn the_generated_data_is_read_to_its_end() {
+    let mut text = String::new();
+    let mut data = flate2::read::GzDecoder::new(super::builtin::SOURCES[1]);
+    std::io::Read::read_to_string(&mut data, &mut text).unwrap();
+    let lines = Vec::from_iter(text.lines().filter(|line| !line.starts_with('[')));
+    assert!(lines.len() > 50_000);
+    assert_guarded(&Guard::default(), &lines.join(" "));
+}
+
+#[test]
+fn warning_lists_guard_their_hosts_without_hiding_pages_and_tenants() {
+    let guard = Guard::with_lists(&WarningLists::new(vec![
+        list("Top 3 sites", "hostname", &["shop.example", "pages.example"]),
+        list("Top hosts", "string", &["api.cdn.example", "198.51.100.9", "0cc175b9c0f1b6a831c399e269772661"]),
+        list("Known dynamic DNS domains", "hostname", &[".pages.example", ".dyn.example"]),
+        list("Partners", "hostname", &["partner.example", "github.com"]),
+        list("Resolvers", "cidr", &["203.0.113.8/29"]),
+        list("Abuse desks", "regex", &["/^abuse@/"]),
+    ]));
+    assert_guarded(
+        &guard,
+        "shop.example a.shop.example https://shop.example/ pages.example dyn.example www.dyn.example api.cdn.example cdn.example
+         198.51.100.9 0cc175b9c0f1b6a831c399e269772661 a.partner.example https://a.partner.example/login 203.0.113.9
+         203.0.113.0/24 abuse@evil.example",
+    );
+    assert_listable(
+        &guard,
+        "https://shop.example/phish tenant.pages.example tenant.dyn.example other.cdn.example https://github.com/a/b 203.0.113.16
+         sales@evil.example",
+    );
+    assert_eq!(reason(&guard, "cdn.example").unwrap(), "too broad: part of it is on the warning list `Top hosts`");
+}
+
+#[test]
+fn own_values_are_guarded_with_their_parents_and_exceptions_are_narrow() {
+    let local = LocalValues {
+        own: values("at.hub.example 198.18.7.0/24"),
+        constituents: values("grid.example duckdns.org"),
+        benign: values("203.0.113.53 https://files.example/tool.exe"),
+        allowed: values("old.grid.example 198.18.0.0/15 8.8.4.4"),
+    };
+    let guard = Guard::new(Arc::new(IndexedLists::default()), &local);
+    assert_guarded(
+        &guard,
+        "at.hub.example api.at.hub.example hub.example cert@at.hub.example vpn.grid.example 203.0.113.53 203.0.113.0/24
+         https://files.example/tool.exe 198.18.7.1 8.8.8.8 a.old.grid.example",
+    );
+    assert_listable(
+        &guard,
+        "ee.hub.example https://grid.example/phish m06-tenant.duckdns.org old.grid.example https://old.grid.example/ 198.18.0.0/15
+         198.18.9.1 8.8.4.4 8.8.4.4:53 files.example",
+    );
+    assert_eq!(guard.check(&Observable::read("203.0.113.53")).unwrap().category, Category::Operator);
+    assert_eq!(guard.generation(), Guard::new(Arc::default(), &local).generation());
+    assert_ne!(guard.generation(), Guard::default().generation());
+}
