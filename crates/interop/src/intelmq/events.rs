@@ -1,7 +1,6 @@
 //! Reads events as bots and files have them: one, an array or ND-JSON, flat or nested. An invalid event fails alone.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 
 use cresset_protocol::ids::Country;
 use cresset_protocol::object::marking::Tlp;
@@ -193,7 +192,6 @@ fn flatten(prefix: &str, fields: &[(Cow<'_, str>, Value<'_>)], flat: &mut Object
 #[derive(Default)]
 pub(super) struct ObjectWriter {
     text: String,
-    added: HashSet<String>,
 }
 
 impl ObjectWriter {
@@ -205,14 +203,6 @@ impl ObjectWriter {
 
     pub(super) fn put_text(&mut self, key: &str, text: &str) {
         self.put(key, &quoted(text));
-    }
-
-    /// Like [`Self::put`], unless this key was added in the same way before.
-    pub(super) fn put_once(&mut self, key: String, json: &str) {
-        if !self.added.contains(&key) {
-            self.put(&key, json);
-            self.added.insert(key);
-        }
     }
 
     pub(super) fn finish(self) -> String {

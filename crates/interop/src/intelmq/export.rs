@@ -1,6 +1,4 @@
 //! Any object as IntelMQ events: its own if it is a batch, else one for each indicator.
-//!
-//! IntelMQ's JSON parser gives up on a whole download at the first field that it does not know, so such fields move to `extra`.
 
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{PathStep, UnitKind};
@@ -10,14 +8,15 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
 use super::batch::EVENTS;
-use super::events::{ObjectWriter, fields_of, quoted};
-use super::harmonization::{FEED, FieldType, HUB, OBJECT, Source, TAGS, TYPE};
+use super::events::{fields_of, quoted};
+use super::harmonization::{FEED, HUB, OBJECT, TAGS, TYPE};
 use super::labels::write_labels;
+use super::line::{Line, extra_key};
 use super::schema::INTELMQ_MEDIA_TYPE;
 use crate::fields::texts;
 use crate::format::RebuildError;
 use crate::indicator::{Indicator, indicators};
-use crate::json::{self, Member, Value};
+use crate::json::{self, Member};
 use crate::labels::{condition_tags, four_colours};
 use crate::observable::Observable;
 use crate::registry::Formats;
@@ -34,7 +33,7 @@ pub fn export(
     hub: Option<&str>,
     mut emit: impl FnMut(String),
 ) -> Result<usize, RebuildError> {
-    let mut finish = |mut event: ObjectWriter| {
+    let mut finish = |mut event: Line| {
         event.put_text(OBJECT, &view.share().uuid.hyphenated());
         hub.inspect(|hub| event.put_text(HUB, hub));
         emit(event.finish());
@@ -63,23 +62,18 @@ pub fn export(
     Ok(skipped)
 }
 
-fn of_member(member: &Member, is_notification: bool) -> Result<ObjectWriter, RebuildError> {
-    let (stored, mut event) =
-        (json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?, ObjectWriter::default());
+fn of_member(member: &Member, is_notification: bool) -> Result<Line, RebuildError> {
+    let (stored, mut event) = (json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?, Line::default());
     for (key, value) in fields_of(&stored) {
-        let served = if is_readable(key, value) { None } else { Some(extra_key(key)) };
-        match served.as_deref().unwrap_or(key) {
-            "tlp" | OBJECT | HUB => {}
-            key if key.starts_with("extra.") => event.put_once(key.to_owned(), value.raw),
-            key => event.put(key, value.raw),
+        // These are the hub's to write.
+        if key != "tlp" && ![OBJECT, HUB].contains(&extra_key(key).as_str()) {
+            event.put(key, value.raw);
         }
     }
     for (path, form, token) in &member.generalised {
         let Some(PathStep::Key(key)) = path.first() else { continue };
         let (key, token) = generalised(key, *form, token);
-        if stored.get(&key).is_none() {
-            event.put_once(key, &token);
-        }
+        event.put(&key, &token);
     }
     event.put_text("tlp", colour(&member.marking, is_notification));
     Ok(event)
@@ -89,24 +83,6 @@ fn of_member(member: &Member, is_notification: bool) -> Result<ObjectWriter, Reb
 fn colour(marking: &Marking, is_notification: bool) -> &'static str {
     let is_plain = marking.tlp == Tlp::Amber && marking.groups.is_none() && marking.releasable_to_hubs.is_none();
     if is_notification && is_plain { four_colours(marking.tlp) } else { write_labels(marking).labels }
-}
-
-/// Whether IntelMQ takes a field as it is.
-fn is_readable(key: &str, value: &Value<'_>) -> bool {
-    match key {
-        "__type" => value.raw == "\"Event\"",
-        TYPE => value.text().is_some_and(|name| Source::of(&name).is_some()),
-        _ if key.starts_with("extra.") => extra_key(key) == key,
-        _ => FieldType::of(key).is_some_and(|of_key| of_key.check(value).is_ok()),
-    }
-}
-
-/// A key below `extra` in the characters that IntelMQ allows.
-fn extra_key(key: &str) -> String {
-    let allowed = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
-    let parts = key.strip_prefix("extra.").unwrap_or(key).split('.');
-    let parts = parts.map(|part| if part.is_empty() { "_".to_owned() } else { part.chars().map(allowed).collect() });
-    parts.fold("extra".to_owned(), |key, part| key + "." + &part)
 }
 
 /// The field for a value of which only a coarser form is shown.
@@ -119,12 +95,12 @@ fn generalised(key: &str, form: CoarserForm, token: &str) -> (String, String) {
     }
 }
 
-fn of_indicator(indicator: &Indicator) -> Option<ObjectWriter> {
+fn of_indicator(indicator: &Indicator) -> Option<Line> {
     let fields: Vec<_> = indicator.observables.iter().flat_map(fields_for).collect();
     if fields.is_empty() || !indicator.to_detect {
         return None;
     }
-    let (marking, mut event) = (&indicator.marking, ObjectWriter::default());
+    let (marking, mut event) = (&indicator.marking, Line::default());
     let classification = match fields.iter().all(|(key, _)| key.starts_with("malware.")) {
         _ if marking.exercise => "test",
         true => "malware",
@@ -132,7 +108,7 @@ fn of_indicator(indicator: &Indicator) -> Option<ObjectWriter> {
     };
     event.put_text("__type", "Event");
     event.put_text(TYPE, classification);
-    fields.into_iter().for_each(|(key, json)| event.put_once(key.to_owned(), &json));
+    fields.into_iter().for_each(|(key, json)| event.put(key, &json));
     let seen = indicator.first_seen.or(Some(indicator.modified));
     for (key, seconds) in [("time.source", seen), ("extra.valid_until", indicator.valid_until)] {
         let time = seconds.and_then(|seconds| Timestamp::from_second(seconds.try_into().ok()?).ok());

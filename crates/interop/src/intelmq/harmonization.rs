@@ -100,7 +100,7 @@ impl FieldType {
 }
 
 /// IntelMQ also takes names of one label, such as `localhost`.
-fn is_host_name(text: &str) -> bool {
+pub(super) fn is_host_name(text: &str) -> bool {
     let is_plain = |label: &str| (1..64).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_graphic());
     let is_plain = text.trim_matches('.').split('.').all(is_plain) && !text.contains([':', '/', '?', '#']);
     if text.is_ascii() { is_plain && text.parse::<IpAddr>().is_err() } else { DomainName::read(text).is_some() }

@@ -6,6 +6,7 @@ mod export;
 mod format;
 mod harmonization;
 mod labels;
+mod line;
 mod schema;
 #[cfg(test)]
 mod tests;

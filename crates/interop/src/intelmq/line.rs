@@ -1,0 +1,204 @@
+//! One served event, written so that IntelMQ 3.5 parses it.
+//!
+//! IntelMQ's JSON parser gives up on a whole download at the first key or value that it refuses. Every field therefore passes
+//! through [`Line::put`], which moves such a field to `extra`, where IntelMQ takes anything.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use data_encoding::BASE64;
+use jiff::Timestamp;
+use unicode_normalization::UnicodeNormalization;
+
+use super::events::{ObjectWriter, quoted};
+use super::harmonization::{FieldType, Source, TYPE, is_empty, is_host_name};
+use crate::fields::seconds;
+use crate::json;
+
+/// Python refuses to read a longer integer.
+const DIGITS_MAX: usize = 4_300;
+/// Arrays and objects in the text of `output`, which Python parses recursively.
+const OUTPUT_BRACKETS_MAX: usize = 500;
+/// With the spellings of IntelMQ 2, which IntelMQ 3 still reads.
+const TAXONOMIES: &str = "abusive-content,abusive content,availability,fraud,information-content-security,\
+    information-gathering,information gathering,intrusion-attempts,intrusion attempts,intrusions,malicious-code,\
+    malicious code,other,test,vulnerable";
+const REGISTRIES: &str = "afrinic,apnic,arin,lacnic,ripe,ripencc,ripe-ncc";
+const TRANSPORTS: &str = "tcp,udp,icmp,ip,igmp,ggp,ipencap,st2,cbt,egp,igp,bbn-rcc,nvp,nvp-ii,pup,argus,emcon,xnet,\
+    chaos,mux,dcn,hmp,prm,xns-idp,trunk-1,trunk-2,leaf-1,leaf-2,rdp,irtp,iso-tp4,netblt,mfe-nsp,merit-inp,sep,3pc,idpr,\
+    xtp,ddp,idpr-cmtp,tp++,il,ipv6,sdrp,ipv6-route,ipv6-frag,idrp,rsvp,gre,mhrp,bna,esp,ah,i-nlsp,swipe,narp,mobile,\
+    tlsp,skip,ipv6-icmp,ipv6-nonxt,ipv6-opts,cftp,sat-expak,kryptolan,rvd,ippc,sat-mon,visa,ipcv,cpnx,cphb,wsn,pvp,\
+    br-sat-mon,sun-nd,wb-mon,wb-expak,iso-ip,vmtp,secure-vmtp,vines,ttp,nsfnet-igp,dgp,tcf,eigrp,ospf,sprite-rpc,larp,\
+    mtp,ax.25,ipip,micp,scc-sp,etherip,encap,gmtp,ifmp,pnni,pim,aris,scps,qnx,a/n,ipcomp,snp,compaq-peer,ipx-in-ip,vrrp,\
+    pgm,l2tp,ddx,iatp,st,srp,uti,smp,sm,ptp,isis,fire,crtp,crdup,sscopmce,iplt,sps,pipe,sctp,fc,divert";
+
+/// An event that is being written. Of two fields with one key, the first counts.
+#[derive(Default)]
+pub(super) struct Line {
+    fields: ObjectWriter,
+    keys: HashSet<String>,
+}
+
+impl Line {
+    /// Adds a field, given as a JSON text.
+    pub(super) fn put(&mut self, key: &str, json: &str) {
+        let has_long_number = !json.starts_with('"')
+            && json.as_bytes().split(|byte| !byte.is_ascii_digit()).any(|digits| digits.len() > DIGITS_MAX);
+        let json = if has_long_number { Cow::Owned(quoted(json)) } else { Cow::Borrowed(json) };
+        let (key, json) = match harmonised(key, &json) {
+            Some(json) => (key.to_owned(), json),
+            None => (extra_key(key), Cow::Borrowed(&*json)),
+        };
+        if !self.keys.contains(&key) {
+            self.fields.put(&key, &json);
+            self.keys.insert(key);
+        }
+    }
+
+    pub(super) fn put_text(&mut self, key: &str, text: &str) {
+        self.put(key, &quoted(text));
+    }
+
+    /// The text, without any character at which Python's `splitlines` splits.
+    pub(super) fn finish(self) -> String {
+        let mut line = self.fields.finish();
+        // Strings have their control characters escaped, so `\n` and `\r` can only be white space.
+        let breaks =
+            [('\n', " "), ('\r', " "), ('\u{85}', "\\u0085"), ('\u{2028}', "\\u2028"), ('\u{2029}', "\\u2029")];
+        for (character, replacement) in breaks {
+            if line.contains(character) {
+                line = line.replace(character, replacement);
+            }
+        }
+        line
+    }
+}
+
+/// A key below `extra` in the characters that IntelMQ allows.
+pub(super) fn extra_key(key: &str) -> String {
+    let allowed = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
+    let parts = key.strip_prefix("extra.").unwrap_or(key).split('.');
+    let parts = parts.map(|part| if part.is_empty() { "_".to_owned() } else { part.chars().map(allowed).collect() });
+    parts.fold("extra".to_owned(), |key, part| key + "." + &part)
+}
+
+/// The JSON text that IntelMQ takes for a field outside `extra`; `None` if there is none.
+fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
+    let field_type = FieldType::of(key).filter(|_| !key.starts_with("extra."))?;
+    let value = json::parse(json.as_bytes()).ok()?;
+    let unchanged = |is_valid: bool| is_valid.then_some(Cow::Borrowed(json));
+    match key {
+        "__type" => return unchanged(json == "\"Event\""),
+        _ if field_type == FieldType::Any => return unchanged(json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX),
+        _ if is_empty(&value) => return unchanged(true),
+        _ => field_type.check(&value).ok()?,
+    }
+    let (text, name) = (value.text_or_number().unwrap_or_default(), key.rsplit('.').next().unwrap_or_default());
+    let respelled = |new: String| if new == text { Cow::Borrowed(json) } else { Cow::Owned(quoted(&new)) };
+    match field_type {
+        FieldType::Address => unchanged(text.parse::<IpAddr>().is_ok_and(|address| address != Ipv4Addr::UNSPECIFIED)),
+        // Unlike the `ipnet` crate, Python refuses leading zeros.
+        FieldType::Network => unchanged(text.split('/').next().is_some_and(|it| it.parse::<IpAddr>().is_ok())),
+        FieldType::Domain => host_name(&text).map(respelled),
+        FieldType::Url => unchanged(is_url(&text)),
+        FieldType::Country => unchanged(json.starts_with('"') && text.bytes().all(|byte| byte.is_ascii_alphanumeric())),
+        FieldType::Time => time(&text).map(respelled),
+        FieldType::Integer if name == "asn" => unchanged(text.parse::<u32>().is_ok_and(|number| number > 0)),
+        FieldType::Integer if name == "port" => unchanged(text.len() <= 5),
+        FieldType::Number if name == "accuracy" => {
+            unchanged(text.parse::<f64>().is_ok_and(|percent| (0.0..=100.0).contains(&percent)))
+        }
+        FieldType::Text if !is_valid_text(key, name, &text) => None,
+        // IntelMQ makes no text of the number 0, and no lower-case text of any number.
+        FieldType::Text if !json.starts_with('"') => Some(Cow::Owned(quoted(&text))),
+        _ => unchanged(true),
+    }
+}
+
+/// The lengths and patterns of IntelMQ's `harmonization.conf`. `name` is the last part of the key.
+fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
+    let is_among = |words: &str| words.split(',').any(|word| word.eq_ignore_ascii_case(text));
+    let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+    match (key, name) {
+        (TYPE, _) => Source::of(text).is_some(),
+        ("classification.taxonomy", _) => is_among(TAXONOMIES),
+        ("protocol.transport", _) => is_among(TRANSPORTS),
+        ("protocol.application", _) => is_printable && text.len() <= 100,
+        ("malware.name" | "malware.version", _) => is_printable,
+        ("feed.code", _) => text.chars().count() <= 100,
+        ("event_hash", _) => text.len() <= 40 && text.chars().all(|c| c.is_ascii_hexdigit() || "./".contains(c)),
+        ("raw", _) => BASE64.decode(text.replace(['\r', '\n'], "").as_bytes()).is_ok(),
+        (_, "md5" | "sha1" | "sha256") => is_printable && text.len() <= 200,
+        (_, "attribute_uuid" | "event_uuid") => text.len() == 36 && uuid::Uuid::try_parse(text).is_ok(),
+        (_, "registry") => is_among(REGISTRIES),
+        (_, "domain_suffix") => text.is_ascii() && host_name(text).is_some(),
+        _ => true,
+    }
+}
+
+/// In Punycode, because IntelMQ's own conversion follows IDNA 2003 and fails on newer names.
+fn host_name(text: &str) -> Option<String> {
+    let name = if text.is_ascii() { text.to_owned() } else { idna::domain_to_ascii(text).ok()? };
+    is_host_name(name.trim_matches('.')).then_some(name)
+}
+
+/// Whether Python's `urlsplit` finds a host, and no fault in it.
+fn is_url(text: &str) -> bool {
+    let Some((scheme, rest)) = text.split_once("://") else { return false };
+    let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+        && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let is_host = match authority.strip_prefix('[').and_then(|inner| inner.split_once(']')) {
+        Some((address, port)) => {
+            let is_port = |port: &str| port.strip_prefix(':').is_some_and(|digits| digits.parse::<u16>().is_ok());
+            address.parse::<Ipv6Addr>().is_ok() && (port.is_empty() || is_port(port))
+        }
+        None if authority.is_empty() => scheme == "file",
+        None => {
+            !authority.contains(|c: char| c.is_control() || "[]".contains(c))
+                && !authority.chars().filter(|c| !c.is_ascii()).nfkc().any(|c| "/?#@:".contains(c))
+        }
+    };
+    is_scheme && is_host
+}
+
+/// A time in UTC stays as it is. Any other spelling becomes that, since IntelMQ reads some of them differently or not at all.
+fn time(text: &str) -> Option<String> {
+    let moment = Timestamp::from_second(seconds(text)?.try_into().ok()?).ok()?;
+    let utc = moment.strftime("%Y-%m-%dT%H:%M:%S").to_string();
+    let fraction = text.strip_prefix(&utc).and_then(|rest| rest.strip_suffix("+00:00").or(rest.strip_suffix('Z')));
+    let is_digits = |digits: &str| digits.len() <= 9 && digits.parse::<u32>().is_ok() && !digits.starts_with('+');
+    let is_utc = fraction.is_some_and(|it| it.is_empty() || it.strip_prefix('.').is_some_and(is_digits));
+    Some(if is_utc { text.to_owned() } else { utc + "+00:00" })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    /// `make test-clients` gives the same fields to IntelMQ.
+    #[test]
+    fn a_field_that_intelmq_refuses_is_respelled_or_moved() {
+        for case in include_str!("../../../../testnet/fixtures/intelmq-fields.ndjson").lines() {
+            let (case, mut line) = (serde_json::from_str::<Value>(case).unwrap(), Line::default());
+            for (key, value) in case["given"].as_object().unwrap() {
+                line.put(key, &value.to_string());
+            }
+            let line = line.finish();
+            assert!(!line.contains(['\n', '\u{85}', '\u{2028}', '\u{2029}']), "{line}");
+            assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), case["served"]);
+        }
+    }
+
+    #[test]
+    fn a_line_has_no_repeated_key_line_break_or_endless_number() {
+        let (mut line, digits) = (Line::default(), "1".repeat(DIGITS_MAX + 1));
+        line.put("extra.a", "[1,\n2]");
+        line.put("extra.A", "3");
+        line.put("extra.b", &digits);
+        assert_eq!(line.finish(), format!(r#"{{"extra.a":[1, 2],"extra.b":"{digits}"}}"#));
+    }
+}
