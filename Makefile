@@ -66,9 +66,11 @@ test-install: package ## lintian, then the packages under systemd in a fresh Deb
 	lintian --fail-on error dist/*.deb
 	deploy/package/test-install dist $(OLDER)
 
-test-monitoring: ## the alert rules and their tests (promtool, from Debian's prometheus)
+test-monitoring: ## the alert rules, also on a hub whose connectors lose their peers (promtool, from Debian's prometheus)
 	promtool check rules deploy/prometheus/rules.yml
 	promtool test rules deploy/prometheus/rules-test.yml
+	@$(MAKE) --no-print-directory programs
+	python3 -B testnet/clients/connector_outages.py
 
 test: $(if $(P),setup,build softtoken) ## all tests, the demo and one scenario in rotation; P=hub tests one crate, T=TEXT the tests so named
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),$(WITH_TOKEN) ./.ci/test)

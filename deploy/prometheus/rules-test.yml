@@ -1,3 +1,4 @@
+# testnet/clients/connector_outages.py checks that a real hub exports these series, and that every rule is tested here.
 rule_files: [rules.yml]
 evaluation_interval: 5m
 tests:
@@ -24,7 +25,9 @@ tests:
       - {series: 'cresset_last_backup_timestamp_seconds', values: 90000+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 0+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 0+0x3000}
-      - {series: 'cresset_targets_failing', values: 0+0x3000}
+      - {series: 'cresset_target_failing{kind="misp",name="national"}', values: 0+0x3000}
+      - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 0+0x3000}
+      - {series: 'cresset_database_unusable', values: 0+0x3000}
       - {series: 'cresset_review_overdue', values: 0+0x3000}
       - {series: 'cresset_withdrawals_awaiting_confirmation', values: 0+0x3000}
       - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
@@ -57,7 +60,9 @@ tests:
       - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 1+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 1+0x3000}
-      - {series: 'cresset_targets_failing', values: 1+0x3000}
+      - {series: 'cresset_target_failing{kind="misp",name="national"}', values: 1+0x3000}
+      - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 1+0x3000}
+      - {series: 'cresset_database_unusable', values: 1+0x3000}
       - {series: 'cresset_review_overdue', values: 1+0x3000}
       - {series: 'cresset_withdrawals_awaiting_confirmation', values: 1+0x3000}
       - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
@@ -69,6 +74,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="CressetDown"}', value: 1}
           - {labels: '{alertname="CressetNotReady"}', value: 1}
+          - {labels: '{alertname="CressetDatabaseUnusable"}', value: 1}
           - {labels: '{alertname="CressetNotSigning"}', value: 1}
           - {labels: '{alertname="CressetDiskTrouble"}', value: 1}
           - {labels: '{alertname="CressetObjectsUnreadable"}', value: 1}
@@ -82,7 +88,48 @@ tests:
           - {labels: '{alertname="CressetErasureIncomplete"}', value: 1}
           - {labels: '{alertname="CressetTimeStampsFailing"}', value: 1}
           - {labels: '{alertname="CressetDeliveryFailing"}', value: 1}
+          - {labels: '{alertname="CressetSourceFailing"}', value: 1}
           - {labels: '{alertname="CressetReviewOverdue"}', value: 1}
           - {labels: '{alertname="CressetWithdrawalNeedsPerson"}', value: 1}
           - {labels: '{alertname="CressetUpgradeNeeded"}', value: 1}
           - {labels: '{alertname="CressetReleasesStopped"}', value: 1}
+  - name: each connector raises one alert while its peer is stopped, and none for a short outage
+    # The peers are stopped from minute 10 to 14, and from minute 25 to 69.
+    interval: 1m
+    input_series:
+      - {series: 'cresset_target_failing{kind="misp",name="national"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="feed",name="osint"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="taxii",name="partner"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="csaf",name="vendor"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="siem",name="soc"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="notify",name="duty"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="timestamps",name="authority"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_time_stamps_failing', values: '0x9 1x4 0x9 1x44 0x20'}
+    promql_expr_test:
+      - expr: count(count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname, kind, name) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="CressetSourceFailing",kind="misp",name="national"}', value: 1}
+          - {labels: '{alertname="CressetSourceFailing",kind="feed",name="osint"}', value: 1}
+          - {labels: '{alertname="CressetSourceFailing",kind="taxii",name="partner"}', value: 1}
+          - {labels: '{alertname="CressetSourceFailing",kind="csaf",name="vendor"}', value: 1}
+          - {labels: '{alertname="CressetDeliveryFailing",kind="lake",name="tables"}', value: 1}
+          - {labels: '{alertname="CressetDeliveryFailing",kind="siem",name="soc"}', value: 1}
+          - {labels: '{alertname="CressetDeliveryFailing",kind="notify",name="duty"}', value: 1}
+          - {labels: '{alertname="CressetTimeStampsFailing"}', value: 1}
+      - expr: count by (alertname, kind, name) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
+  - name: a hub on PostgreSQL that never ran `cresset backup` raises nothing
+    interval: 1h
+    input_series:
+      - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x60}
+      - {series: 'cresset_database_epoch', values: 3+0x60}
+    promql_expr_test:
+      - expr: count(count_over_time(ALERTS[3h]))
+        eval_time: 52h
+        exp_samples: []

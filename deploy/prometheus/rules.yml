@@ -105,14 +105,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The time-stamp authority gives no tokens; auditors will see a gap."
-          description: "The hub's log has the cause. Check `[timestamps]` in the configuration."
+          description: "`cresset status` has the cause. Check `[timestamps]` in the configuration."
       - alert: CressetDeliveryFailing
-        expr: cresset_targets_failing > 0
+        expr: cresset_target_failing{kind=~"notify|lake|siem"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Delivery to a mail server, webhook, lake or SIEM fails."
-          description: "`cresset status` names it, with cause and backlog. The hub keeps trying."
+          summary: "Delivery to {{ $labels.kind }} `{{ $labels.name }}` fails."
+          description: "`cresset status` has the cause and the backlog. The hub keeps trying."
+      # Every kind that has no rule above, so that a new kind is covered from the start.
+      - alert: CressetSourceFailing
+        expr: cresset_target_failing{kind!~"notify|lake|siem|timestamps"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The exchange with {{ $labels.kind }} `{{ $labels.name }}` fails."
+          description: "`cresset status` has the cause. The hub keeps trying, and resumes where it stopped."
       - alert: CressetReviewOverdue
         expr: cresset_review_overdue > 0
         for: 15m
