@@ -1,22 +1,31 @@
 //! The indicators of an object in any format, read by the roles of its fields.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
 use cresset_protocol::object::view::VerifiedView;
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::fields::{seconds, text};
+use crate::intelmq::INTELMQ_MEDIA_TYPE;
 use crate::json::keys;
-use crate::misp::default_category;
-use crate::misp::server::moment::in_seconds;
+use crate::misp::server::moment::{in_seconds, timestamp};
+use crate::misp::server::{Fields, is_true};
+use crate::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::observable::{Host, Observable, stated};
 
 /// Types of unit that hold a detection rule, named as in MISP and in STIX's `pattern_type`.
 pub const RULE_TYPES: [&str; 4] = ["yara", "sigma", "snort", "suricata"];
+
+const FIRST_SEEN: [&str; 2] = ["first_seen", "time.source"];
+const VALID_UNTIL: [&str; 2] = ["valid_until", "extra.valid_until"];
+/// `time.observation` comes last: it is when a collector fetched the feed, however old the event is.
+const LAST_SEEN: [&str; 4] = ["last_seen", "extra.last_seen", "time.source", "time.observation"];
 
 /// One value, or one detection rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,11 +44,11 @@ pub struct Indicator {
     pub to_detect: bool,
     /// When it was last changed, in POSIX seconds; by default the version of the object.
     pub modified: u64,
-    /// When it was first seen.
+    /// When it was first seen, or becomes valid.
     pub first_seen: Option<u64>,
     /// When it was last seen.
     pub last_seen: Option<u64>,
-    /// When it stops being valid: a field with the key `valid_until`.
+    /// When it stops being valid: a field with the key `valid_until`, or IntelMQ's `extra.valid_until`.
     pub valid_until: Option<u64>,
     /// A remark on it.
     pub comment: Option<String>,
@@ -47,7 +56,94 @@ pub struct Indicator {
 
 /// The indicators of a view, in the order of its units. Deleted ones and those shown only in a generalised form are skipped.
 pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl Iterator<Item = Indicator> + 'v {
-    view.units().iter().filter_map(move |unit| of_unit(schema, view, &unit))
+    let media_type = view.share().media_type.as_str();
+    let (is_misp, is_intelmq) = (media_type == MISP_MEDIA_TYPE, media_type == INTELMQ_MEDIA_TYPE);
+    // A MISP object and an IntelMQ event state times for the values in them, whose units follow their own.
+    let mut enclosing = HashMap::<PathStep, Times>::new();
+    view.units().iter().filter_map(move |unit| {
+        let (indicator, place) = (of_unit(schema, view, &unit), place_of(&unit).filter(|_| is_misp || is_intelmq));
+        let Some(place) = place else { return indicator };
+        let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
+        if is_enclosing {
+            enclosing.insert(place.clone(), Times::of(&unit));
+            return indicator;
+        }
+        let around = enclosing.get(place).copied().unwrap_or_default();
+        indicator.map(|indicator| around.complete(indicator))
+    })
+}
+
+/// The MISP object or IntelMQ event that a unit is, or is in.
+fn place_of(unit: &Unit) -> Option<&PathStep> {
+    let mut steps = unit.attributes.first()?.path.iter().skip_while(|step| !is_list_of_elements(step));
+    steps.nth(1)
+}
+
+fn is_list_of_elements(step: &PathStep) -> bool {
+    matches!(step, PathStep::Key(key) if matches!(key.as_str(), "Object" | "events"))
+}
+
+/// The times that a unit states under the keys of MISP and IntelMQ.
+#[derive(Clone, Copy, Default)]
+struct Times {
+    first_seen: Option<u64>,
+    last_seen: Option<u64>,
+    valid_until: Option<u64>,
+}
+
+impl Times {
+    fn of(unit: &Unit) -> Self {
+        let last_seen = time_under(unit, &LAST_SEEN);
+        // Some feeds give the time of their export as `time.source`.
+        let first_seen = time_under(unit, &FIRST_SEEN).map(|first| last_seen.map_or(first, |last| first.min(last)));
+        Self { first_seen, last_seen, valid_until: time_under(unit, &VALID_UNTIL) }
+    }
+
+    /// Fills in what an indicator does not state itself.
+    fn complete(self, indicator: Indicator) -> Indicator {
+        Indicator {
+            first_seen: indicator.first_seen.or(self.first_seen),
+            last_seen: indicator.last_seen.or(self.last_seen),
+            valid_until: indicator.valid_until.or(self.valid_until),
+            ..indicator
+        }
+    }
+}
+
+/// The time under the first of these keys that has one.
+fn time_under(unit: &Unit, names: &[&str]) -> Option<u64> {
+    names.iter().find_map(|name| {
+        let field = unit.attributes.iter().find(|field| keys(field).next_back() == Some(*name))?;
+        seconds(&text(field)?)
+    })
+}
+
+impl Indicator {
+    /// An attribute of a served MISP event, with the object that it is in. Its marking is the default one, not the attribute's.
+    pub fn of_misp_attribute(object: Option<&Fields>, attribute: &Fields) -> Option<Self> {
+        let text = |key: &str| attribute.get(key).and_then(Value::as_str);
+        let time = |key: &str| attribute.get(key).and_then(timestamp).or_else(|| timestamp(object?.get(key)?));
+        let (type_name, value) = (text("type")?, text("value")?);
+        Some(Self {
+            uuid: ObjectUuid::parse_hyphenated(text("uuid")?).ok()?,
+            type_name: type_name.to_owned(),
+            value: value.to_owned(),
+            observables: observables_of(type_name, MispSchema::type_named(type_name), value),
+            marking: Marking::unlabelled(),
+            to_detect: is_true(attribute.get("to_ids")),
+            modified: time("timestamp").unwrap_or_default(),
+            first_seen: time("first_seen"),
+            last_seen: time("last_seen"),
+            valid_until: time("valid_until"),
+            comment: text("comment").filter(|comment| !comment.is_empty()).map(str::to_owned),
+        })
+    }
+}
+
+fn observables_of(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
+    let mut observables = if RULE_TYPES.contains(&type_name) { Vec::new() } else { stated(value_type, value) };
+    observables.retain(|observable| !matches!(observable, Observable::Text(_)));
+    observables
 }
 
 /// The indicator that a unit of a view is.
@@ -68,12 +164,18 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
         true => MispSchema::type_named(&unit.type_name),
         false => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
     };
-    let mut observables = if is_rule { Vec::new() } else { stated(value_type, &value) };
-    observables.retain(|observable| !matches!(observable, Observable::Text(_)));
+    let observables = observables_of(&unit.type_name, value_type, &value);
     let type_name = if is_misp_type { unit.type_name.as_str() } else { observables.first().map_or("text", misp_type) };
     let time = |role| first(role).and_then(|text| seconds(&text));
     let share = view.share();
-    let expiry = unit.attributes.iter().find(|field| keys(field).next_back() == Some("valid_until"));
+    let Times { first_seen, last_seen, valid_until } = match share.media_type == INTELMQ_MEDIA_TYPE {
+        true => Times::of(unit),
+        false => Times {
+            first_seen: time(FieldRoles::FIRST_SEEN),
+            last_seen: time(FieldRoles::LAST_SEEN),
+            valid_until: time_under(unit, &VALID_UNTIL),
+        },
+    };
     let is_protected = matches!(unit.marking.identifier_role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
     Some(Indicator {
         uuid: unit.uuid.unwrap_or_else(|| derived_uuid(&share.uuid, &format!("{type_name} {value}"))),
@@ -83,9 +185,9 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
         marking: unit.marking.clone(),
         to_detect: (!is_listed || schema.is_for_detection(unit)) && !is_protected,
         modified: time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
-        first_seen: time(FieldRoles::FIRST_SEEN),
-        last_seen: time(FieldRoles::LAST_SEEN),
-        valid_until: expiry.and_then(text).and_then(|text| seconds(&text)),
+        first_seen,
+        last_seen,
+        valid_until,
         comment: first(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
     })
 }
@@ -157,5 +259,24 @@ mod tests {
         let observables = |at: usize| Vec::from_iter(found[at].observables.iter().map(Observable::to_string));
         assert_eq!(observables(0), ["evil.example", "192.0.2.1"]);
         assert_eq!(observables(1), ["https://evil.example/a"]);
+    }
+
+    fn times(format: &dyn Format, document: &Value) -> Vec<[Option<u64>; 2]> {
+        let object = format.parse(document.to_string().as_bytes()).unwrap();
+        let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([3; 32])).unwrap();
+        indicators(format.schema(), &view).map(|it| [it.last_seen, it.valid_until]).collect()
+    }
+
+    #[test]
+    fn attributes_have_the_times_of_their_object() {
+        let attributes = json!([
+            { "type": "ip-dst", "value": "192.0.2.1" },
+            { "type": "ip-dst", "value": "192.0.2.2", "last_seen": "1970-01-03T00:00:00Z", "valid_until": "1970-01-04T00:00:00Z" },
+        ]);
+        let event = json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "x",
+            "Object": [{ "name": "ip-port", "Attribute": attributes, "last_seen": "1970-01-02T00:00:00Z" }],
+        }});
+        assert_eq!(times(&MispFormat, &event), [[Some(86_400), None], [Some(172_800), Some(259_200)]]);
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct FileOptions {
     /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
     #[arg(long, requires = "format")]
     pub(crate) not_inspected: bool,
-    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, first-seen, last-seen, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
+    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
     #[arg(long = "column", value_name = "NAME=MEANING", value_parser = column)]
     pub(crate) columns: Vec<String>,
 }

@@ -195,11 +195,26 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
 }
 
 fn attribute(indicator: Indicator, place: &[PathStep], purpose: Purpose) -> Unit {
-    let Indicator { uuid, type_name, value, marking, to_detect, modified, first_seen, last_seen, comment, .. } =
-        indicator;
+    let Indicator {
+        uuid,
+        type_name,
+        value,
+        marking,
+        to_detect,
+        modified,
+        first_seen,
+        last_seen,
+        valid_until,
+        comment,
+        ..
+    } = indicator;
     let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
-    let optional =
-        [("first_seen", first_seen.and_then(time)), ("last_seen", last_seen.and_then(time)), ("comment", comment)];
+    let optional = [
+        ("first_seen", first_seen.and_then(time)),
+        ("last_seen", last_seen.and_then(time)),
+        ("comment", comment),
+        ("valid_until", valid_until.filter(|_| purpose == Purpose::Reading).and_then(time)),
+    ];
     let fields = [
         ("uuid", uuid.hyphenated().into()),
         ("type", type_name.as_str().into()),

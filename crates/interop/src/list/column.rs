@@ -28,12 +28,13 @@ pub(super) enum Meaning {
     Victim,
     FirstSeen,
     LastSeen,
+    ValidUntil,
     /// Not shared: it may hold anything.
     Ignore,
 }
 
 /// The name of each meaning in `--column`, and its headers in small letters without spaces and punctuation.
-const MEANINGS: [(Meaning, &str, &str); 11] = [
+const MEANINGS: [(Meaning, &str, &str); 12] = [
     (Meaning::Type, "type", "type typ tipo indicatortype ioctype entitytype observabletype valuetype attributetype"),
     (
         Meaning::Comment,
@@ -47,10 +48,12 @@ const MEANINGS: [(Meaning, &str, &str); 11] = [
     (Meaning::Benign, "benign", "benign isbenign falsepositive fp whitelisted allowlisted allowed deleted revoked"),
     (Meaning::Victim, "victim", ""),
     (Meaning::FirstSeen, "first-seen", "firstseen firstobserved firstseendate datefirstseen validfrom gültigab"),
+    (Meaning::LastSeen, "last-seen", "lastseen lastobserved lastseendate datelastseen lastonline"),
     (
-        Meaning::LastSeen,
-        "last-seen",
-        "lastseen lastobserved lastseendate datelastseen lastonline validuntil validto expires expiry expiration gültigbis",
+        Meaning::ValidUntil,
+        "valid-until",
+        "validuntil validto validtill validthrough expires expireson expiresat expiry expirydate expiration expirationdate \
+         expirationtime expirationdatetime gültigbis ablaufdatum",
     ),
     (Meaning::RangeEnd, "range-end", "endip ipend lastip toip ipto rangeend endaddress netmask mask subnetmask"),
     (Meaning::Ignore, "ignore", ""),
@@ -119,7 +122,7 @@ impl FromStr for ColumnChoice {
 
     fn from_str(text: &str) -> Result<Self, IntakeError> {
         const HINT: &str = "write NAME=MEANING with indicator, type, comment, label, victim, detection, benign, reference, \
-                            first-seen, last-seen, range-end, ignore, or a type such as domain or ip-src";
+                            first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain or ip-src";
         let invalid = |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", printable(text)), HINT);
         let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;
         let known = MEANINGS.iter().find(|(_, name, _)| meaning.trim().eq_ignore_ascii_case(name));
@@ -167,12 +170,12 @@ impl Column {
     }
 
     pub(super) fn report(&self, at: usize) -> ColumnUse {
-        use Meaning::{Comment, FirstSeen, LastSeen, RangeEnd, Type, Values};
+        use Meaning::{Comment, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
         ColumnUse {
             number: at + 1,
             name: short(&self.header),
             meaning: self.meaning.name(),
-            shared: matches!(self.meaning, Values(_) | RangeEnd | Type | Comment | FirstSeen | LastSeen),
+            shared: matches!(self.meaning, Values(_) | RangeEnd | Type | Comment | FirstSeen | LastSeen | ValidUntil),
             decided_by: self.decided_by,
         }
     }

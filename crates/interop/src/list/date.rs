@@ -28,6 +28,14 @@ pub(super) fn read(cell: &str) -> Option<Timestamp> {
     time.filter(|time: &Timestamp| *time >= Timestamp::UNIX_EPOCH)
 }
 
+/// The last moment that a cell with this time covers: a day without a time of day is meant whole.
+pub(super) fn end(cell: &str, time: Timestamp) -> Timestamp {
+    const DAY_S: i64 = 86_400;
+    let is_epoch = cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit());
+    let is_day = !is_epoch && !cell.contains(':') && time.as_second() % DAY_S == 0;
+    if is_day { Timestamp::from_second(time.as_second() + DAY_S - 1).unwrap_or(time) } else { time }
+}
+
 fn day(cell: &str) -> Option<Date> {
     let mut parts = cell.split(['-', '/', '.', ',', ' ']).filter(|part| !part.is_empty());
     let (a, b, c) = (parts.next()?, parts.next()?, parts.next()?);

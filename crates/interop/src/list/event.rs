@@ -36,6 +36,7 @@ pub(super) struct Row {
     pub(super) is_benign: bool,
     pub(super) first_seen: Option<Timestamp>,
     pub(super) last_seen: Option<Timestamp>,
+    pub(super) valid_until: Option<Timestamp>,
 }
 
 impl Row {
@@ -63,6 +64,7 @@ struct Attribute {
     comment: String,
     labels: Labels,
     seen: [Option<Timestamp>; 2],
+    valid_until: Option<Timestamp>,
     /// Where the report has its line.
     reported: usize,
 }
@@ -177,8 +179,10 @@ impl Event {
     fn insert(&mut self, row: Row, labels: Labels, reported: usize) -> Result<(), IntakeError> {
         let to_ids = row.to_ids;
         let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
-        let is_in_order = row.first_seen.zip(row.last_seen).is_none_or(|(first, last)| first <= last);
-        let seen = if is_in_order { [row.first_seen, row.last_seen] } else { [None; 2] };
+        // MISP has no field for the end of validity, and its own import from STIX puts it here.
+        let (valid_until, last_seen) = (row.valid_until, row.last_seen.or(row.valid_until));
+        let is_in_order = row.first_seen.zip(last_seen).is_none_or(|(first, last)| first <= last);
+        let seen = if is_in_order { [row.first_seen, last_seen] } else { [None; 2] };
         for entry in row.entries {
             let at = *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
             self.paragraph.0.push(at);
@@ -188,6 +192,7 @@ impl Event {
                 earlier.to_ids = if to_ids == Some(false) { to_ids } else { earlier.to_ids };
                 earlier.entry.is_announced |= entry.is_announced || entry.is_defanged;
                 earlier.seen = [earlier.seen[0].into_iter().chain(seen[0]).min(), earlier.seen[1].max(seen[1])];
+                earlier.valid_until = earlier.valid_until.zip(valid_until).map(|(one, other)| one.max(other));
                 self.repeated += 1;
                 continue;
             }
@@ -197,7 +202,15 @@ impl Event {
                     format!("it has more than {ENTRIES_MAX} indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
                 return Err(IntakeError::new(cause, "publish it in parts"));
             }
-            self.attributes.push(Attribute { entry, to_ids, comment: comment.to_owned(), labels, seen, reported });
+            self.attributes.push(Attribute {
+                entry,
+                to_ids,
+                comment: comment.to_owned(),
+                labels,
+                seen,
+                valid_until,
+                reported,
+            });
         }
         Ok(())
     }
@@ -243,8 +256,8 @@ impl Event {
         notes.extend(stated.map(|labels| format!("the whole list is restricted: {labels}")));
         let repeated = (self.repeated > 0).then(|| format!("repeated indicators, each shared once: {}", self.repeated));
         notes.extend(repeated);
-        let written =
-            self.attributes.into_iter().map(|Attribute { entry, to_ids, comment, labels, seen, .. }| Written {
+        let written = self.attributes.into_iter().map(
+            |Attribute { entry, to_ids, comment, labels, seen, valid_until, .. }| Written {
                 to_ids: !entry.is_victim() && to_ids.unwrap_or(entry.is_for_detection()),
                 type_name: entry.type_name,
                 value: entry.value,
@@ -252,8 +265,10 @@ impl Event {
                 distribution: labels.distribution.map(|level| level.to_string()),
                 first_seen: seen[0].map(|time| time.to_string()),
                 last_seen: seen[1].map(|time| time.to_string()),
+                valid_until: valid_until.map(|time| time.to_string()),
                 tags: labels.tags(Some(whole)),
-            });
+            },
+        );
         let event = Fields { info: title, published: true, tags: whole.tags(None), attributes: written.collect() };
         (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
     }
@@ -307,6 +322,8 @@ struct Written {
     first_seen: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_seen: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    valid_until: Option<String>,
     #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
     tags: Vec<Tag>,
 }

@@ -231,9 +231,12 @@ impl Table {
                     remarks.push("victim".to_owned())
                 }
                 Meaning::Victim => victims.extend(victim(cell)),
-                Meaning::FirstSeen | Meaning::LastSeen => match date::read(cell) {
+                Meaning::FirstSeen | Meaning::LastSeen | Meaning::ValidUntil => match date::read(cell) {
                     None if cell.contains(|c: char| c.is_ascii_digit()) => unread = unread.or(Some(cell.clone())),
                     time if meaning(at) == Meaning::FirstSeen => row.first_seen = time,
+                    time if meaning(at) == Meaning::ValidUntil => {
+                        row.valid_until = time.map(|time| date::end(cell, time))
+                    }
                     time => row.last_seen = row.last_seen.into_iter().chain(time).min(),
                 },
                 Meaning::Type | Meaning::Ignore | Meaning::Label

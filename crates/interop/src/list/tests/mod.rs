@@ -29,7 +29,7 @@ fn import(file: &[u8], columns: &[&str]) -> Result<Listed, IntakeError> {
         |of: &Value| of["Tag"].as_array().into_iter().flatten().map(|tag| text(&tag["name"])).collect::<Vec<_>>();
     let attributes = event["Attribute"].as_array().unwrap().iter().map(|it| {
         let name = format!("{}{}", if it["to_ids"] == true { "" } else { "~" }, text(&it["type"]));
-        let fields = ["distribution", "first_seen", "last_seen"];
+        let fields = ["distribution", "first_seen", "last_seen", "valid_until"];
         let fields = fields.into_iter().filter_map(|key| Some(format!("{key}={}", text(it.get(key)?))));
         let comment = it.get("comment").map(|comment| format!("({})", text(comment)));
         [name, text(&it["value"])]

@@ -71,7 +71,8 @@ fn tables_are_read_as_vendors_write_them() {
         ("203.0.113.1,ipaddress,Scanner\na.zip,hostname,C2\n", "ip-dst 203.0.113.1; domain a.zip"),
         (
             "IOC,Valid From,Valid Until\na.example,2020-01-01T01:00:00+01:00,31.01.2020\nb.example,01/02/2020,\nc.example,43831,\n",
-            "domain a.example first_seen=2020-01-01T00:00:00Z last_seen=2020-01-31T00:00:00Z; domain b.example; \
+            "domain a.example first_seen=2020-01-01T00:00:00Z last_seen=2020-01-31T23:59:59Z valid_until=2020-01-31T23:59:59Z; \
+             domain b.example; \
              domain c.example first_seen=2020-01-01T00:00:00Z",
         ),
     ]);
