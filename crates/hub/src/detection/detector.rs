@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cresset_interop::blocklist::is_false_positive;
+use cresset_interop::benign::{Guard, Reason};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::Observable;
 use cresset_protocol::domain::NATIVE;
@@ -36,13 +36,14 @@ pub struct Decision {
     /// The state of its value. Other objects count in full only [with scores](Detector::with_scores).
     pub assessment: Assessment,
     /// What the guard says, if it knows the value as benign.
-    pub benign: Option<String>,
+    pub benign: Option<Reason>,
 }
 
 /// Decides for one reader at one time. It caches what it reads, so make one for each request or pass.
 pub struct Detector<'a> {
     reader: Reader<'a>,
     sightings: &'a Sightings,
+    guard: Arc<Guard>,
     now: u64,
     min_score: u8,
     has_scores: bool,
@@ -90,6 +91,7 @@ impl<'a> Detector<'a> {
         let mut detector = Self {
             reader: reader.of_all_formats(),
             sightings,
+            guard: sightings.publisher.benign.guard(),
             now: sightings.log.now().0,
             min_score: 0,
             has_scores: false,
@@ -152,10 +154,11 @@ impl<'a> Detector<'a> {
         Ok(&self.disputes()?.objects)
     }
 
-    /// A number that changes when sightings or the minimum score may change a decision on an object. It is the same after a restart.
+    /// A number that changes when sightings, the guard or the minimum score may change a decision on an object. It is the same after a restart.
     pub fn inputs(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
         let disputes = self.disputes()?.digests.get(&handle.object.uuid).copied().unwrap_or(0);
-        let mut bytes = [disputes.to_be_bytes().as_slice(), &[self.min_score]].concat();
+        let mut bytes: Vec<u8> =
+            [disputes, self.guard.generation(), self.min_score.into()].map(u64::to_be_bytes).concat();
         for (uuid, it) in BTreeMap::from_iter(self.sightings.summaries(&self.reader, handle)?) {
             bytes.extend(uuid.0);
             bytes.extend([it.seen, it.confirmed, it.false_positive, it.expired].into_iter().flat_map(u32::to_be_bytes));
@@ -170,7 +173,7 @@ impl<'a> Detector<'a> {
         // Another report of the value does not extend this one's validity. A composite value is as good as its weaker half.
         let weakest = of_values.clone().min_by_key(|it| (it.exclusion(0).is_none(), it.score()));
         let assessment = weakest.filter(|_| report.is_valid(self.now)).unwrap_or(alone);
-        let benign = indicator.to_detect.then(|| self.benign(indicator)).flatten();
+        let benign = indicator.to_detect.then(|| self.guard.check_indicator(indicator)).flatten();
         let exclusion = match (indicator.to_detect, &benign) {
             (false, _) => Some(Exclusion::NotForDetection),
             (true, Some(_)) => Some(Exclusion::Benign),
@@ -179,11 +182,6 @@ impl<'a> Detector<'a> {
         let turns = of_values.chain([assessment]).map(|it| it.changes_at(self.min_score));
         let changes_at = turns.chain([alone.changes_at(0)]).flatten().min().filter(|_| indicator.to_detect);
         Decision { exclusion, score: assessment.score(), changes_at, assessment, benign }
-    }
-
-    fn benign(&self, indicator: &Indicator) -> Option<String> {
-        let is_benign = is_false_positive(indicator, self.sightings.publisher.warning_lists());
-        is_benign.then(|| "a local address, or on a warning list".to_owned())
     }
 
     fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
