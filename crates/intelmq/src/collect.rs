@@ -13,6 +13,7 @@ use cresset_gateway::limits::pad_search;
 use cresset_gateway::storage::Storage;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
 use cresset_hub::access::{Access, Reader};
+use cresset_hub::detection::{self, Detector};
 use cresset_hub::duration;
 use cresset_policy::Surface;
 use serde::Deserialize;
@@ -20,7 +21,7 @@ use tokio::time::Instant;
 use utoipa::IntoParams;
 
 use crate::consumers::{Consumer, Progress};
-use crate::page::{Page, Pager, Position};
+use crate::page::{Filter, Page, Pager, Position};
 
 const LIMIT_DEFAULT: usize = 10_000;
 const LIMIT_MAX: usize = 100_000;
@@ -44,8 +45,11 @@ pub(crate) struct Options {
     #[serde(default)]
     #[param(required = false)]
     overlap: bool,
-    /// Leave out what the hub stored longer ago than this, for example `24h` or `7d`.
+    /// Leave out what the hub stored longer ago than this, and indicators that were last seen longer ago, for example `24h` or `7d`.
     last: Option<String>,
+    /// Leave out indicators with a lower score, from 0 to 100. 30 is recommended for blocking.
+    #[param(value_type = Option<u8>, maximum = 100)]
+    min_score: Option<String>,
     /// New events in a response: 10,000 by default, 100,000 at most.
     limit: Option<usize>,
 }
@@ -53,6 +57,7 @@ pub(crate) struct Options {
 /// IntelMQ events, one per line, oldest first.
 ///
 /// Detection indicators of other formats come as events of type `blacklist` or `malware`. A new version of an object is sent whole.
+/// Indicators that are benign, not valid now, or reported as false positives are left out.
 #[utoipa::path(
     get,
     path = "/intelmq/events",
@@ -61,7 +66,7 @@ pub(crate) struct Options {
     responses((status = 200, description = "The events; empty if there are none.", content_type = "application/x-ndjson", body = String, headers(
         ("X-Next-Cursor" = String, description = "Where to continue, now or later."),
         ("X-More" = bool, description = "Whether there is more already."),
-        ("X-Skipped-Elements-Count" = u64, description = "Indicators that are not for detection, or that IntelMQ has no field for.")
+        ("X-Skipped-Elements-Count" = u64, description = "Indicators that are not fit for detection, or that IntelMQ has no field for.")
     )))
 )]
 pub(crate) async fn get(
@@ -94,7 +99,11 @@ pub(crate) async fn get(
 
 impl Collector {
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        let pager = Pager { hub: context.hub.clone(), formats: context.access.formats().clone() };
+        let pager = Pager {
+            hub: context.hub.clone(),
+            formats: context.access.formats().clone(),
+            sightings: context.sightings.clone(),
+        };
         Self { access: context.access.clone(), storage: context.storage.clone(), pager }
     }
 
@@ -113,8 +122,12 @@ impl Collector {
         }
         let span = options.last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?;
         let since = span.map_or(0, |span| self.pager.hub.now().0.saturating_sub(span));
+        let min_score =
+            options.min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
+        let detector = Detector::new(reader, &self.pager.sightings)?.with_min_score(min_score.unwrap_or(0));
+        let filter = Filter { detector, since };
         let page_at = |cursor: &str, limit| match cursor.parse() {
-            Ok(position) => self.pager.page(reader, &position, limit, since),
+            Ok(position) => self.pager.page(reader, &position, limit, &filter),
             Err(()) => Ok(None),
         };
         let before = consumer.map(Consumer::progress).transpose()?.flatten().filter(|_| options.cursor.is_none());

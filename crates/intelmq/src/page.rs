@@ -1,12 +1,17 @@
 //! A page of the events that an account may export, in the order in which the hub stored their objects.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use cresset_gateway::{HttpError, HubInfo};
 use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::detection::{Decision, Detector, Exclusion};
+use cresset_hub::sightings::Sightings;
 use cresset_interop::Formats;
-use cresset_interop::intelmq::export;
+use cresset_interop::intelmq::export_identified;
+use cresset_protocol::ids::ObjectUuid;
 
 /// A page ends with the event that takes it beyond this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
@@ -18,7 +23,7 @@ const PAGE_OBJECTS_MAX: usize = 5_000;
 pub(crate) struct Position {
     /// The reader's cursor after the last object that is complete.
     after: Option<String>,
-    /// The version that comes next, and how many of its events were sent.
+    /// The version that comes next, and how many of its events were sent or left out.
     within: Option<(String, usize)>,
 }
 
@@ -50,7 +55,7 @@ impl FromStr for Position {
 pub(crate) struct Page {
     pub(crate) text: String,
     pub(crate) events: usize,
-    /// Indicators that IntelMQ cannot express.
+    /// Indicators that IntelMQ cannot express, or that are not fit for detection.
     pub(crate) skipped: usize,
     pub(crate) next: Position,
     pub(crate) more: bool,
@@ -60,25 +65,44 @@ pub(crate) struct Page {
 pub(crate) struct Pager {
     pub(crate) hub: HubInfo,
     pub(crate) formats: Formats,
+    pub(crate) sightings: Arc<Sightings>,
+}
+
+/// Which events a request wants.
+pub(crate) struct Filter<'a> {
+    pub(crate) detector: Detector<'a>,
+    /// Nothing that was stored or last seen before this time.
+    pub(crate) since: u64,
+}
+
+impl Filter<'_> {
+    /// An event that is no indicator, such as one about a victim, is not blocked by anybody, and always passes.
+    fn leaves_out(&self, decision: &Decision) -> bool {
+        match decision.exclusion {
+            Some(Exclusion::NotForDetection) => false,
+            Some(_) => true,
+            None => decision.assessment.recent < self.since,
+        }
+    }
 }
 
 impl Pager {
-    /// Up to `limit` events after a position, of objects that were stored at `since` or later. `None` if the position is invalid.
+    /// Up to `limit` events after a position. `None` if the position is invalid.
     pub(crate) fn page(
         &self,
         reader: &Reader<'_>,
         from: &Position,
         limit: usize,
-        since: u64,
+        filter: &Filter<'_>,
     ) -> Result<Option<Page>, HttpError> {
         let Some(objects) = reader.stored_after(from.after.as_deref())? else { return Ok(None) };
         let (mut page, mut opened) = (Page { next: from.clone(), ..Page::default() }, 0);
         for object in objects {
             let (cursor, listed) = object?;
-            if listed.handle.stored.0 >= since {
+            if listed.handle.stored.0 >= filter.since {
                 opened += 1;
                 page.more = opened > PAGE_OBJECTS_MAX || page.is_full(limit);
-                if page.more || !self.add(reader, &listed.handle, limit, &mut page)? {
+                if page.more || !self.add(reader, &listed.handle, limit, filter, &mut page)? {
                     page.more = true;
                     break;
                 }
@@ -94,6 +118,7 @@ impl Pager {
         reader: &Reader<'_>,
         handle: &ObjectHandle,
         limit: usize,
+        filter: &Filter<'_>,
         page: &mut Page,
     ) -> Result<bool, HttpError> {
         let Some(authorised) = reader.open(handle)? else { return Ok(true) };
@@ -101,11 +126,21 @@ impl Pager {
         let before = page.next.within.take().filter(|(begun, _)| *begun == version).map_or(0, |(_, sent)| sent);
         let hub = self.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());
         let (mut total, mut sent) = (0, before);
-        let exported = export(&self.formats, authorised.view(), hub.as_deref(), |event| {
+        let decided = filter.detector.decide(&authorised)?.into_iter();
+        let unfit: HashSet<ObjectUuid> =
+            decided.filter(|(_, decision)| filter.leaves_out(decision)).map(|(indicator, _)| indicator.uuid).collect();
+        let exported = export_identified(&self.formats, authorised.view(), hub.as_deref(), |indicator, event| {
+            // Events that are left out have a position too, so that a cursor stays right when a decision changes.
             total += 1;
-            if total > before && !page.is_full(limit) {
+            if total <= before || page.is_full(limit) {
+                return;
+            }
+            sent = total;
+            if indicator.is_some_and(|uuid| unfit.contains(&uuid)) {
+                page.skipped += 1;
+            } else {
                 page.text.extend([event.as_str(), "\n"]);
-                (page.events, sent) = (page.events + 1, total);
+                page.events += 1;
             }
         });
         match exported {

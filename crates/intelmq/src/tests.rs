@@ -304,3 +304,32 @@ async fn an_erasure_takes_only_the_subjects_events_out_of_the_spool() {
     hub.release().await;
     assert_eq!(ports(&hub.get("").await), [1, 3]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_indicators_that_are_fit_for_detection_are_served() {
+    let hub = Hub::start().await;
+    let with = |port: u64, key: &str, value: &str| {
+        let mut event = scanner(port);
+        event["source.ip"] = format!("203.0.113.{port}").into();
+        event[key] = value.into();
+        event
+    };
+    let events = json!([
+        with(1, "extra.valid_until", "2020-02-01T00:00:00+00:00"),
+        with(2, "time.source", "2016-05-01T00:00:00+00:00"),
+        with(3, "source.ip", "8.8.8.8"),
+        with(4, "extra.valid_until", "2099-01-01T00:00:00+00:00"),
+        with(5, "extra.last_seen", "2016-05-01T00:00:00+00:00"),
+    ]);
+    assert_eq!(hub.post("", events).await.json()["accepted"], 5);
+    assert_eq!(hub.release().await, 1);
+    let all = hub.get("").await;
+    assert_eq!((ports(&all), all.header("x-skipped-elements-count")), (vec![2, 4, 5], "2"));
+    for query in ["?last=1d", "?min_score=30"] {
+        assert_eq!(ports(&hub.get(query).await), [4], "{query}");
+    }
+    for port in [2, 4, 5] {
+        assert_eq!(ports(&hub.get("?consumer=slow&limit=1").await), [port]);
+    }
+    assert_eq!(hub.get("?min_score=101").await.status, StatusCode::BAD_REQUEST);
+}

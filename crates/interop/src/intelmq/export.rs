@@ -1,5 +1,6 @@
 //! Any object as IntelMQ events: its own if it is a batch, else one for each indicator.
 
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{PathStep, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -33,17 +34,33 @@ pub fn export(
     hub: Option<&str>,
     mut emit: impl FnMut(String),
 ) -> Result<usize, RebuildError> {
-    let mut finish = |mut event: Line| {
+    export_identified(formats, view, hub, |_, event| emit(event))
+}
+
+/// [`export`], which also gives the UUID of the [`Indicator`] that an event is about, if it has one.
+///
+/// # Errors
+/// As [`export`].
+pub fn export_identified(
+    formats: &Formats,
+    view: &VerifiedView,
+    hub: Option<&str>,
+    mut emit: impl FnMut(Option<ObjectUuid>, String),
+) -> Result<usize, RebuildError> {
+    let mut finish = |indicator: Option<ObjectUuid>, mut event: Line| {
         event.put_text(OBJECT, &view.share().uuid.hyphenated());
         hub.inspect(|hub| event.put_text(HUB, hub));
-        emit(event.finish());
+        emit(indicator, event.finish());
     };
     let (schema, container) =
         (formats.schema(&view.share().media_type), view.units().of_kind(UnitKind::Container).next());
     if view.share().media_type == INTELMQ_MEDIA_TYPE {
         let notify = [PathStep::Key("notify".into())];
         let is_notification = container.is_some_and(|unit| unit.attributes.iter().any(|field| field.path == notify));
-        let visit = |member| of_member(&member, is_notification).map(&mut finish);
+        let visit = |member: Member| {
+            let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
+            of_member(&member, is_notification).map(|event| finish(uuid, event))
+        };
         return json::each_member(view.units(), &[EVENTS], visit).map(|()| 0);
     }
     // Only the container's: a title in a unit of its own can be stricter than the label that an event gets.
@@ -57,7 +74,7 @@ pub fn export(
         };
         title.as_ref().inspect(|title| event.put_text("event_description.text", title));
         creator.as_ref().inspect(|creator| event.put_text(FEED, creator));
-        finish(event);
+        finish(Some(indicator.uuid), event);
     }
     Ok(skipped)
 }
