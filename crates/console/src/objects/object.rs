@@ -8,7 +8,9 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
+use cresset_hub::detection::Detector;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::short_name;
 use cresset_interop::sightings::SightingKind;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
@@ -115,11 +117,13 @@ impl Details {
                 versions.push(version);
             }
         }
+        let mut rows = units::rows(context, shown, pager.range());
+        add_scores(context, reader, shown, &mut rows)?;
         Ok(Self {
             title: units::heading(context, shown),
             tlp: grant.strictest_tlp(),
             limits: units::object_limits(context, shown),
-            units: units::rows(context, shown, pager.range()),
+            units: rows,
             pager,
             format: short_name(&shown.view().share().media_type).to_uppercase(),
             creator: source_name(units::schema(context, shown), shown.view().units()),
@@ -135,6 +139,31 @@ impl Details {
     fn sightings_of(&self, unit: &UnitRow) -> Tally {
         unit.uuid.and_then(|uuid| self.sightings.by_unit.get(&uuid).copied()).unwrap_or_default()
     }
+}
+
+/// Says below each value for detection what its score is, or why it is not used.
+fn add_scores(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    shown: &AuthorisedView,
+    rows: &mut [UnitRow],
+) -> Result<(), PageError> {
+    let mut rows: BTreeMap<ObjectUuid, &mut UnitRow> =
+        rows.iter_mut().filter_map(|row| Some((row.uuid?, row))).collect();
+    let all = indicators(units::schema(context, shown), shown.view());
+    let on_page: Vec<Indicator> = all.filter(|it| it.to_detect && rows.contains_key(&it.uuid)).collect();
+    let detector = Detector::new(reader, &context.sightings)?.with_scores();
+    for (indicator, decision) in on_page.iter().zip(detector.decide_each(Some(shown.handle()), &on_page)?) {
+        let remark = match (decision.is_fit(), decision.assessment.hubs) {
+            (false, _) => format!("not for detection: {decision}"),
+            (true, 0 | 1) => format!("score {}", decision.score),
+            (true, hubs) => format!("score {}, from {hubs} hubs", decision.score),
+        };
+        if let Some(row) = rows.get_mut(&indicator.uuid) {
+            row.remarks.push(remark);
+        }
+    }
+    Ok(())
 }
 
 fn anchoring(summary: AnchoringSummary) -> (Tone, String) {
