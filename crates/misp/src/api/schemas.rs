@@ -81,6 +81,18 @@ pub(super) struct Filters {
     /// `json`, `csv`, `text`, `suricata` or `stix2`.
     #[schema(required = false, rename = "returnFormat")]
     return_format: String,
+    /// In `restSearch`: give each attribute a `decay_score`.
+    #[schema(required = false, rename = "includeDecayScore")]
+    include_decay_score: bool,
+    /// In `restSearch`: leave out attributes whose score is below the threshold.
+    #[schema(required = false, rename = "excludeDecayed")]
+    exclude_decayed: bool,
+    /// In `restSearch`: that threshold, from 0 to 100; 30 by default.
+    #[schema(required = false)]
+    score: u8,
+    /// In `restSearch`: `lifetime` in days, `decay_speed`, `threshold` and `default_base_score`.
+    #[schema(required = false, rename = "modelOverrides")]
+    model_overrides: Value,
 }
 
 /// How one event is shown.

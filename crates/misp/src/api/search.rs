@@ -1,6 +1,7 @@
 //! `restSearch`: events, attributes and objects, in MISP's own JSON and in the forms that other tools read.
 
 mod detail;
+mod detection;
 pub(super) mod download;
 mod form;
 mod matches;
@@ -20,9 +21,11 @@ use cresset_hub::access::Query;
 use cresset_interop::misp::server::{Criteria, Feature, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, Shared};
+use cresset_provenance::StoreError;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use self::detection::Screen;
 use self::form::{Form, Format};
 use self::results::{Position, Results};
 use super::error::ApiError;
@@ -95,7 +98,9 @@ async fn search(
         let reader = &reader.with_other_formats();
         let query = reader.query(&selection)?;
         let guard = publisher.benign.guard();
-        let search = Search { reader, query: &query, criteria: &criteria, form: &form, lists: guard.warning_lists() };
+        let screen = Screen::new(reader, &criteria, &form)?;
+        let (lists, screen) = (guard.warning_lists(), screen.as_ref());
+        let search = Search { reader, query: &query, criteria: &criteria, form: &form, lists, screen };
         let page = search.run()?;
         let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
         out.headers = form.headers(page.count, page.skipped, is_emptied_by_pap);
@@ -117,6 +122,7 @@ struct Search<'r, 'a> {
     criteria: &'r Criteria,
     form: &'r Form,
     lists: &'r WarningLists,
+    screen: Option<&'r Screen<'r>>,
 }
 
 impl Search<'_, '_> {
@@ -179,7 +185,7 @@ impl Search<'_, '_> {
     fn look_into(&self, event: &EventView, page: &mut Results) -> Result<bool, ContributionError> {
         let Self { criteria, form, .. } = *self;
         if form.scope == Scope::Events {
-            if !event.readable().any(|portion| criteria.accept_event(&self.without_listed(portion))) {
+            if !self.is_found(event)? {
                 return Ok(true);
             }
             if matches!(form.format, Format::Json | Format::Stix) {
@@ -188,7 +194,7 @@ impl Search<'_, '_> {
         }
         let mut sightings = self.sightings(event)?;
         for portion in event.readable() {
-            let mut portion = self.without_listed(portion);
+            let mut portion = self.screened(portion)?;
             if form.with_sightings {
                 portion.to_mut().add_sightings(&mut sightings);
             }
@@ -197,6 +203,16 @@ impl Search<'_, '_> {
             }
         }
         Ok(true)
+    }
+
+    /// Whether an event matches by what is left of it.
+    fn is_found(&self, event: &EventView) -> Result<bool, StoreError> {
+        for portion in event.readable().filter(|portion| self.criteria.accept_event(portion)) {
+            if self.criteria.accept_event(&*self.screened(portion)?) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Adds a whole event; a large one is rendered only when it is written.
@@ -210,19 +226,25 @@ impl Search<'_, '_> {
             }
             // Writing to memory cannot fail.
             (Position::On, EventView::Small(_)) => {
-                Ok(self.write_event(event, self.sightings(event)?, &mut page.shared, &mut page.text).is_ok())
+                Ok(self.write_event(event, self.sightings(event)?, &mut page.shared, &mut page.text)?.is_ok())
             }
         }
     }
 
+    /// The outer error is the store's, and the inner one the writer's.
     fn write_event(
         &self,
         event: &EventView,
         mut sightings: SightingsByAttribute,
         shared: &mut Shared,
         out: &mut dyn Write,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Result<(), ApiError>, StoreError> {
+        let mut failure = None;
         let change = |portion: &mut ServedEvent| {
+            if let Some(Err(error)) = self.screen.map(|screen| screen.apply(portion)) {
+                portion.retain(|_| false);
+                failure = Some(error);
+            }
             portion.add_sightings(&mut sightings);
             if self.form.without_listed {
                 self.leave_out_listed(portion);
@@ -233,10 +255,11 @@ impl Search<'_, '_> {
             }
             self.form.detail.event(portion, self.lists);
         };
-        match self.form.format {
+        let written = match self.form.format {
             Format::Stix => write_stix(event, change, shared, out),
             _ => write(event, change, &Fields::new(), out),
-        }
+        };
+        failure.map_or(Ok(written), Err)
     }
 
     fn write(&self, mut page: Results, out: &mut ResponseWriter) -> Result<(), ApiError> {
@@ -255,7 +278,7 @@ impl Search<'_, '_> {
             // With a slow client this runs much later, so the current version and policy apply. If the event is gone, the response fails
             // and a retry omits it.
             let event = self.reader.refreshed().listed(self.listing(), *uuid)?.ok_or_else(ApiError::interrupted)?;
-            self.write_event(&event, self.sightings(&event)?, &mut page.shared, out)?;
+            self.write_event(&event, self.sightings(&event)?, &mut page.shared, out)??;
         }
         out.write_all(&page.text).map_err(write_failed)
     }
@@ -265,11 +288,14 @@ impl Search<'_, '_> {
         Ok(seen.into_iter().collect())
     }
 
-    fn without_listed<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Cow<'e, ServedEvent> {
+    fn screened<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Result<Cow<'e, ServedEvent>, StoreError> {
         if self.form.without_listed {
             self.leave_out_listed(portion.to_mut());
         }
-        portion
+        match self.screen {
+            Some(screen) => screen.applied(portion),
+            None => Ok(portion),
+        }
     }
 
     fn leave_out_listed(&self, portion: &mut ServedEvent) {

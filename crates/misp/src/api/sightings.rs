@@ -22,7 +22,7 @@ use super::error::ApiError;
 use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
 use super::{ApiState, params, schemas};
-use crate::reader::{EventReader, EventView};
+use crate::reader::{EventReader, EventView, Reporters};
 
 /// Largest list of sightings that a server pushes at once.
 const PUSHED_BYTES_MAX: usize = 8 << 20;
@@ -47,6 +47,7 @@ pub(super) async fn add(
     let report = SightingReport::read(&params.fields, &params.subject, api.hub.now().0)?;
     let started = Instant::now();
     let added = with_reader(api.clone(), caller, Surface::Misp, move |reader| {
+        let reader = reader.with_other_formats();
         let attributes = match &report.subject {
             Sighted::Attribute(name) => reader.attribute(*name)?.into_iter().collect(),
             Sighted::Values(values) => reader.attributes_with(values)?,
@@ -247,7 +248,7 @@ async fn find(
 ) -> Result<Vec<Found>, ApiError> {
     let started = Instant::now();
     let found = with_reader(api, caller, Surface::Misp, move |reader| {
-        let reader = &if is_pull { reader.without_embargoed() } else { reader.clone() };
+        let reader = &if is_pull { reader.without_embargoed() } else { reader.with_other_formats() };
         let (mut found, mut bytes) = (Vec::new(), 0);
         let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
         let mut add = |event: EventView, attribute: Option<ObjectUuid>| {
@@ -377,7 +378,7 @@ pub(super) async fn take(
     let taken = of_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
         let seen = seen.map_err(|_| ApiError::bad_request("The body is no list of sightings."))?;
-        Ok(reader.import_sightings(event, seen)?)
+        Ok(reader.import_sightings(event, seen, Reporters::Any)?)
     });
     Ok(Json(match taken.await? {
         0 => json!({ "saved": false, "success": "No sightings added." }),

@@ -15,7 +15,7 @@ use super::server::{Listed, Server};
 use super::source::Source;
 use super::sync_state::Marks;
 use super::{Connector, ConnectorError, SyncState};
-use crate::reader::Fingerprint;
+use crate::reader::{Fingerprint, Reporters};
 
 /// Sightings in one request.
 const BATCH_MAX: usize = 1_000;
@@ -136,7 +136,7 @@ pub(super) async fn pull(
         };
         if !seen.is_empty() {
             let added = connector.read(move |reader| match reader.event(EventName::Uuid(event))? {
-                Some(event) => reader.import_sightings(&event, seen),
+                Some(event) => reader.import_sightings(&event, seen, Reporters::Local),
                 None => Ok(0),
             });
             state.count_sightings(added.await?);

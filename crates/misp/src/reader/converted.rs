@@ -31,7 +31,7 @@ pub(super) fn is_converted(handle: &ObjectHandle) -> bool {
 }
 
 impl EventReader<'_> {
-    /// Also reads objects of other formats that show an indicator. Not for requests that change anything.
+    /// Also reads objects of other formats that show an indicator. Not for requests that change an event.
     pub(crate) fn with_other_formats(&self) -> Self {
         Self { objects: self.objects.of_all_formats(), ..self.clone() }
     }

@@ -22,6 +22,7 @@ pub(crate) use drafts::{Drafts, OVERTAKEN};
 pub(crate) use etags::Tagged;
 pub use events::{EventReader, Events};
 pub(crate) use listing::Listing;
+pub(crate) use sightings::Reporters;
 pub(crate) use sync::{EventContext, Fingerprint, KnownElements};
 pub(crate) use timestamps::Fetches;
 pub(crate) use view::EventView;

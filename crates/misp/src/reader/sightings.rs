@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, Term};
+use cresset_hub::detection::Detector;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, portable_uuid,
@@ -30,7 +31,27 @@ pub(crate) struct AttributeRef {
     pub(crate) attribute: ObjectUuid,
 }
 
+/// Whose sightings a MISP server hands over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reporters {
+    /// Only those of its local organisations, which count as the account's own.
+    Local,
+    /// Also those that it got from other servers. Their false positives take nothing out of detection.
+    Any,
+}
+
 impl EventReader<'_> {
+    /// Decides which indicators are fit for detection, by all that the account sees.
+    pub(crate) fn detector(&self) -> Result<Detector<'_>, StoreError> {
+        Detector::new(&self.objects, &self.events.sightings)
+    }
+
+    /// The published version of an event, unless it is hidden.
+    pub(crate) fn visible_handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
+        let Some(handle) = self.handle(event)? else { return Ok(None) };
+        Ok(self.objects.visibility(&handle)?.grant().map(|_| handle))
+    }
+
     /// The visible sightings of a published event.
     pub(crate) fn sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
         let Some(handle) = self.handle(event)? else { return Ok(Vec::new()) };
@@ -70,6 +91,10 @@ impl EventReader<'_> {
 
     /// The sightings of an event for a server that others read, too: without sources, and with hubs as the only reporters.
     pub(crate) fn sightings_for_others(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
+        if self.handle(event)?.as_ref().is_some_and(is_converted) {
+            // Its attributes have other UUIDs on servers.
+            return Ok(Vec::new());
+        }
         let (host, snapshot) = (host(&self.events.hub), self.events.hub.membership());
         let hubs: HashSet<ObjectUuid> = snapshot.roster.body().hubs.iter().map(|hub| hub_uuid(&hub.id)).collect();
         let mut seen = self.sightings(event)?;
@@ -148,6 +173,7 @@ impl EventReader<'_> {
         &self,
         event: &EventView,
         mut pushed: Vec<(Sighting, String)>,
+        reporters: Reporters,
     ) -> Result<usize, StoreError> {
         if self.handle(event.uuid())?.as_ref().is_some_and(is_converted) {
             // Its attributes exist on servers only.
@@ -159,7 +185,12 @@ impl EventReader<'_> {
         pushed.retain_mut(|(sighting, _)| {
             stored.get(&portable_uuid(&sighting.attribute)).map(|stored| sighting.attribute = *stored).is_some()
         });
-        Ok(self.add(pushed)?.len())
+        let added = match reporters {
+            Reporters::Local => self.events.sightings.report(self.objects.principal(), pushed)?,
+            Reporters::Any => self.events.sightings.relay(self.objects.principal(), pushed)?,
+        };
+        self.events.ids.register(&added.iter().map(|one| one.sighting.uuid).collect::<Vec<_>>());
+        Ok(added.len())
     }
 
     /// Removes a sighting that the account's organisation reported; returns whether there was one.

@@ -163,6 +163,11 @@ impl Criteria {
         self.attribute.to_ids.is_none_or(|flag| flag.accepts(true)) && self.attribute.deleted.accepts(false)
     }
 
+    /// Whether only attributes that are marked for detection are asked for.
+    pub fn asks_for_indicators(&self) -> bool {
+        self.attribute.to_ids.is_some_and(|flag| !flag.accepts(false))
+    }
+
     /// Whether only published events are asked for.
     pub fn asks_for_published(&self) -> bool {
         self.event.published.is_some_and(|flag| !flag.accepts(false))

@@ -70,13 +70,15 @@ impl SightingReport {
             (_, _, Some(timestamp)) if !timestamp.is_null() => moment::seconds(timestamp, now),
             _ => Some(now),
         };
-        Ok(Self {
-            subject,
-            seen: UnixSeconds(seen.ok_or_else(|| CriteriaError::Time("timestamp".to_owned()))?.min(now)),
-            kind: kind_of(&text("type")).ok_or(CriteriaError::Number("type"))?,
-            source: source_of(&text("source")),
-        })
+        let seen = seen.ok_or_else(|| CriteriaError::Time("timestamp".to_owned()))?;
+        let kind = kind_of(&text("type")).ok_or(CriteriaError::Number("type"))?;
+        Ok(Self { subject, seen: possible_time(kind, seen, now), kind, source: source_of(&text("source")) })
     }
+}
+
+/// Nothing was seen in the future, but an expiry can be scheduled.
+fn possible_time(kind: SightingKind, stated: u64, now: u64) -> UnixSeconds {
+    UnixSeconds(stated.min(if kind == SightingKind::Expired { u32::MAX.into() } else { now }))
 }
 
 fn kind_of(number: &str) -> Option<SightingKind> {
@@ -98,12 +100,13 @@ pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json:
         _ => serde_json::from_slice::<Vec<Pushed>>(body)?,
     };
     let sighting = |pushed: Pushed| {
+        let kind = kind_of(&pushed.kind.0)?;
         let sighting = Sighting {
             uuid: ObjectUuid::parse_hyphenated(&pushed.uuid.0).ok()?,
             event,
             attribute: ObjectUuid::parse_hyphenated(&pushed.attribute_uuid.0).ok()?,
-            seen: UnixSeconds(pushed.date_sighting.0.parse::<u64>().ok()?.min(now)),
-            kind: kind_of(&pushed.kind.0)?,
+            seen: possible_time(kind, pushed.date_sighting.0.parse().ok()?, now),
+            kind,
         };
         Some((sighting, source_of(&pushed.source.0)))
     };

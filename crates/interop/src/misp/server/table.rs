@@ -52,6 +52,9 @@ const FURTHER: [&str; 11] = [
     "event_timestamp",
 ];
 
+/// Columns that a search for scores adds.
+const DECAY: [&str; 2] = ["decay_score_score", "decay_score_decayed"];
+
 impl Table {
     /// The columns that are asked for, by name, or MISP's own; with or without those of the event. Unknown names are left out.
     pub fn new(asked: Option<&Value>, with_context: bool) -> Self {
@@ -80,6 +83,14 @@ impl Table {
         Ok(Self::new(asked, with_context))
     }
 
+    /// The same with the columns of an attribute's `decay_score`.
+    #[must_use]
+    pub fn with_decay_score(mut self) -> Self {
+        let missing: Vec<&'static str> = DECAY.into_iter().filter(|name| !self.0.contains(name)).collect();
+        self.0.extend(missing);
+        self
+    }
+
     /// The first line.
     pub fn heading(&self) -> String {
         format!("{}\n", self.0.join(","))
@@ -102,7 +113,7 @@ fn requested(asked: Option<&Value>) -> Vec<&str> {
 
 fn column(name: &str) -> Option<&'static str> {
     let name = name.replace('-', "_");
-    COLUMNS.into_iter().chain(CONTEXT).chain(FURTHER).find(|column| *column == name)
+    COLUMNS.into_iter().chain(CONTEXT).chain(FURTHER).chain(DECAY).find(|column| *column == name)
 }
 
 fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
@@ -110,7 +121,10 @@ fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Field
     let of_object = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
     let organisation =
         |key: &str| event.get(key).and_then(Value::as_object).map(|of| text(of, "name")).unwrap_or_default();
+    let decay = |key: &str| attribute.get("decay_score").and_then(|scores| scores.get(0)?.get(key));
     match column {
+        "decay_score_score" => decay("score").and_then(Value::as_f64).map(|it| format!("{it:.2}")).unwrap_or_default(),
+        "decay_score_decayed" => decay("decayed").map(|it| u8::from(is_true(Some(it))).to_string()).unwrap_or_default(),
         "to_ids" | "deleted" | "disable_correlation" => u8::from(is_true(attribute.get(column))).to_string(),
         "value" => {
             let value = text(attribute, "value");

@@ -171,7 +171,7 @@ fn a_search_finds_what_it_asks_for() {
 #[test]
 fn what_cannot_be_searched_is_refused() {
     let read = |asked: Value| Criteria::read(asked.as_object().unwrap(), Scope::Events, 0).err();
-    assert_eq!(read(json!({"excludeDecayed": 1})), Some(CriteriaError::Unsupported("excludeDecayed")));
+    assert_eq!(read(json!({"sharinggroup": 1})), Some(CriteriaError::Unsupported("sharinggroup")));
     assert_eq!(read(json!({"enforceWarninglist": 0, "excludeDecayed": false, "sharinggroup": null})), None);
     assert_eq!(read(json!({"timestamp": "soon"})), Some(CriteriaError::Time("timestamp".to_owned())));
     assert_eq!(read(json!({"limit": "many"})), Some(CriteriaError::Number("limit")));

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::detail;
 use super::detail::Detail;
+use super::detection::{self, Decay};
 use crate::api::error::ApiError;
 
 const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
@@ -77,6 +78,7 @@ pub(super) struct Form {
     pub(super) format: Format,
     pub(super) table: Table,
     pub(super) detail: Detail,
+    pub(super) decay: Decay,
     pub(super) with_sightings: bool,
     /// Leave out values that are on a warning list.
     pub(super) without_listed: bool,
@@ -85,11 +87,17 @@ pub(super) struct Form {
 
 impl Form {
     pub(super) fn of(params: &Fields, scope: Scope) -> Result<Self, ApiError> {
-        refuse_unknown(params, &[PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS].concat())?;
+        refuse_unknown(
+            params,
+            &[PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &detection::PARAMETERS].concat(),
+        )?;
+        let decay = Decay::of(params)?;
+        let table = Table::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;
         Ok(Self {
             scope,
             format: Format::of(params)?,
-            table: Table::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?,
+            table: if decay.is_shown { table.with_decay_score() } else { table },
+            decay,
             detail: Detail::of(params),
             without_listed: is_true(params.get("enforceWarninglist")),
             with_sightings: is_true(params.get("includeSightings")),

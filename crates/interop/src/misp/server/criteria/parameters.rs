@@ -61,27 +61,21 @@ const FILTERS: [&str; 50] = [
 ];
 
 /// MISP's parameters that need what this server does not have.
-pub(super) const UNSUPPORTED: [&str; 22] = [
+pub(super) const UNSUPPORTED: [&str; 16] = [
     "attackGalaxy",
-    "decayingModel",
     "email",
-    "excludeDecayed",
     "extended",
     "extensionList",
     "hasproposal",
     "includeCorrelations",
-    "includeDecayScore",
     "includeFeedCorrelations",
-    "includeFullModel",
     "includeGranularCorrelations",
     "includeRelatedTags",
     "includeScoresOnEvent",
     "includeServerCorrelations",
     "includeSightingdb",
-    "modelOverrides",
     "org.local",
     "protected",
-    "score",
     "sharing_group_id",
     "sharinggroup",
 ];
