@@ -3,6 +3,7 @@
 mod account;
 mod alert;
 mod backup;
+mod benign;
 mod client;
 mod config;
 mod consent;
@@ -181,6 +182,9 @@ pub(crate) enum Command {
     Marking(MarkingArguments),
     /// Find objects that contain an address, network, domain, URL or hash.
     Search(SearchArguments),
+    /// Keep benign values out of block lists and detection streams.
+    #[command(subcommand)]
+    Benign(benign::BenignCommand),
     /// List the objects that arrived or were published, newest first.
     List(ListArguments),
     /// Show an object with its content and its place in the log.
@@ -294,6 +298,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Marking(arguments) => marking::run(arguments, output),
         Command::List(arguments) => list::run(&client(config)?, arguments, output),
         Command::Search(arguments) => search::run(&client(config)?, arguments, output),
+        Command::Benign(command) => benign::run(&client(config)?, command, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
             LogCommand::Fsck(arguments) => fsck::run(&Config::load(config)?, arguments, output),

@@ -4,12 +4,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_hub::catalog::unreadable;
+use cresset_hub::detection;
 use cresset_provenance::unreadable::Unreadable;
+use serde::Serialize;
 
 use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, search};
 use super::{CommandError, Outcome, block_on, files};
+use crate::control::listing::{Explanation, ListingAnswer, ListingOrder};
 use crate::control::search::{SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
 
 /// Largest list.
@@ -26,6 +29,24 @@ pub(crate) struct SearchArguments {
     /// At most this many objects for each value.
     #[arg(long)]
     pub(crate) limit: Option<usize>,
+    /// Say why each value is in the block lists, or is not.
+    #[arg(long)]
+    pub(crate) explain: bool,
+    /// Explain the lists of this account [default: those of a system of your own organisation].
+    #[arg(long, value_name = "NAME", requires = "explain")]
+    pub(crate) account: Option<String>,
+    /// Explain the lists that are requested with this `min_score`.
+    #[arg(long, value_name = "SCORE", requires = "explain", value_parser = detection::min_score)]
+    pub(crate) min_score: Option<u8>,
+}
+
+/// What the command prints.
+#[derive(Serialize)]
+struct Printed {
+    #[serde(flatten)]
+    response: SearchResponse,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    explanations: Vec<Explanation>,
 }
 
 pub(crate) fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
@@ -36,7 +57,7 @@ pub(crate) fn run(client: &Client, arguments: &SearchArguments, output: Output) 
         values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
     }
     let mut answer = SearchAnswer { values: Vec::new(), indexing: false };
-    let mut unreadable_objects = 0;
+    let (mut unreadable_objects, mut explanations) = (0, Vec::new());
     for values in values.chunks(VALUES_MAX) {
         let order = SearchOrder { values: values.to_vec(), limit: arguments.limit };
         let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
@@ -45,6 +66,13 @@ pub(crate) fn run(client: &Client, arguments: &SearchArguments, output: Output) 
         let part = response.found;
         answer.values.extend(part.values);
         answer.indexing |= part.indexing;
+        if arguments.explain {
+            let (account, min_score) = (arguments.account.clone(), arguments.min_score.unwrap_or(0));
+            let order = ListingOrder { values: order.values, limit: order.limit, account, min_score };
+            let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
+            let listing: ListingAnswer = block_on(client.post("/v1/search/explain", Query::default(), body))?;
+            explanations.extend(listing.explanations);
+        }
     }
     if answer.indexing {
         eprintln!(
@@ -56,7 +84,10 @@ pub(crate) fn run(client: &Client, arguments: &SearchArguments, output: Output) 
     let warning =
         loss.map(|loss| format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n")).unwrap_or_default();
     let response = SearchResponse { found: answer, unreadable_objects };
-    output.print(&response, |response| format!("{}{warning}", search::text(&response.found)));
+    output.print(&Printed { response, explanations }, |printed| {
+        let explained: String = printed.explanations.iter().map(search::explanation).collect();
+        format!("{}{explained}{warning}", search::text(&printed.response.found))
+    });
     Ok(match (is_found, unreadable_objects) {
         (true, _) => ExitCode::Ok,
         (false, 0) => ExitCode::NotFound,

@@ -4,6 +4,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod alerts;
+pub(crate) mod benign;
 pub(crate) mod connectors;
 pub(crate) mod consent;
 mod console;
@@ -20,6 +21,7 @@ pub(crate) mod lake;
 pub(crate) mod leaving;
 pub(crate) mod legal_holds;
 pub(crate) mod list;
+pub(crate) mod listing;
 pub(crate) mod log;
 pub(crate) mod notify;
 pub(crate) mod objects;
@@ -52,6 +54,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::startup::Services;
 use cresset_misp::contributions::Contributions;
 
+use self::benign::BenignValues;
 use self::consent::Consents;
 use self::contacts::Contacts;
 use self::contributions::Submissions;
@@ -64,6 +67,7 @@ use self::impact::ImpactReports;
 use self::leaving::Leave;
 use self::legal_holds::LegalHolds;
 use self::list::ObjectList;
+use self::listing::Listing;
 use self::log::Logs;
 use self::objects::Objects;
 use self::orders::Orders;
@@ -107,6 +111,7 @@ pub(crate) struct Control {
     pub(crate) pending: Arc<PendingPlans>,
     pub(crate) renewal: Renewal,
     pub(crate) search: Search,
+    pub(crate) benign: BenignValues,
 }
 
 impl Control {
@@ -263,6 +268,11 @@ impl Control {
             objects: objects.clone(),
             disk: disk.clone(),
         };
+        let benign = BenignValues {
+            benign: services.publisher.benign.clone(),
+            uploads: uploads.clone(),
+            orders: orders.clone(),
+        };
         Self {
             orders,
             logs,
@@ -289,6 +299,7 @@ impl Control {
             pending: Arc::default(),
             renewal,
             search,
+            benign,
         }
     }
 
@@ -322,6 +333,8 @@ impl Control {
             .merge(plans::routes(self.plans.clone()))
             .merge(renewal::routes(self.renewal.clone()))
             .merge(search::routes(self.search.clone()))
+            .merge(listing::routes(Listing { search: self.search.clone(), context: gateways.context.clone() }))
+            .merge(benign::routes(self.benign.clone()))
             .merge(subject::routes(subject::SubjectRequests::new(gateways, self.pending.clone(), self.orders.clone())))
             .merge(console::routes(gateways.console.clone()))
             .merge(accounts::routes(Arc::new(admin)))

@@ -23,7 +23,7 @@ use super::log::{Anchoring, Logs};
 use super::objects::{ObjectSummary, Objects, label};
 
 /// A thousand long URLs.
-const ORDER_BYTES_MAX: usize = 4 << 20;
+pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
 
 /// `GET /v1/search?q=&limit=`.
 #[derive(Clone, Debug, Serialize, Deserialize)]

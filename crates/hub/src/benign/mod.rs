@@ -126,7 +126,6 @@ impl Benign {
         let entry = |text: &String| terms.entry(kind, parse_value(text)?.to_string(), now);
         let entries = values.iter().map(entry).collect::<Result<Vec<Entry>, ServiceError>>()?;
         self.change(None, |stored| stored.put(&entries))?;
-        tracing::info!(by = terms.by, ?kind, count = entries.len(), "entries were added to the guard");
         Ok(entries)
     }
 
@@ -144,12 +143,11 @@ impl Benign {
             stored.lists.insert(sha256, (list.clone(), bytes));
             stored.put(std::slice::from_ref(&entry))
         })?;
-        tracing::info!(by = terms.by, list = list.name, entries = list.len, "a warning list was imported");
         Ok((entry, list))
     }
 
     /// Removes the entries for values or names of lists; none if one of them has no entry. It blocks.
-    pub fn remove(&self, values: &[String], by: &str) -> Result<Vec<Entry>, ServiceError> {
+    pub fn remove(&self, values: &[String]) -> Result<Vec<Entry>, ServiceError> {
         let mut removed = Vec::new();
         self.change(None, |stored| {
             for text in values {
@@ -165,7 +163,6 @@ impl Benign {
             }
             Ok(())
         })?;
-        tracing::info!(by, count = removed.len(), "entries were removed from the guard");
         Ok(removed)
     }
 

@@ -7,6 +7,7 @@ use cresset_hub::text::{clean, time};
 use super::publish::short_tlp;
 use super::table::Table;
 use super::views::anchoring;
+use crate::control::listing::Explanation;
 use crate::control::search::{FoundObject, SearchAnswer, SoughtValue};
 
 /// The whole answer.
@@ -15,6 +16,23 @@ pub(crate) fn text(answer: &SearchAnswer) -> String {
         [one] => in_full(one),
         many => overview(many),
     }
+}
+
+/// Whether a value is in the block lists, with a line for each report.
+pub(crate) fn explanation(explanation: &Explanation) -> String {
+    let verdict = match (&explanation.guard, explanation.listed, explanation.reports.is_empty()) {
+        (Some(reason), ..) => format!("is kept out of the block lists: it is {}", clean(reason)),
+        (None, true, _) => "is in the block lists".to_owned(),
+        (None, false, true) => "is not in the block lists: no object has it as an indicator to block".to_owned(),
+        (None, false, false) => "is not in the block lists".to_owned(),
+    };
+    let mut table = Table::new(2);
+    for report in &explanation.reports {
+        let listed = if report.listed { "listed" } else { "not listed" };
+        table.row([&report.country, &format!("{} in {}", report.value, report.object)]);
+        table.row(["", &format!("{listed}: {}", report.reason)]);
+    }
+    format!("\n{} {verdict}\n{}", clean(&explanation.value), table.render())
 }
 
 fn in_full(value: &SoughtValue) -> String {

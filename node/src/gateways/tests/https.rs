@@ -2,6 +2,7 @@
 
 mod annotations;
 mod authors;
+mod benign;
 mod canary;
 mod clusters;
 mod described;

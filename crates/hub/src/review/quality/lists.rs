@@ -12,20 +12,25 @@ const LISTS_MAX: usize = 1_000;
 /// Bytes of all of them.
 const BYTES_MAX: usize = 512 << 20;
 
-/// Reads `lists/NAME/list.json`, `NAME/list.json` and `NAME.json`.
-pub(super) fn read(folder: &Path) -> Result<WarningLists, ListsError> {
+/// The files of a folder that are named like warning lists: `lists/NAME/list.json`, `NAME/list.json` and `NAME.json`.
+pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let inner = folder.join("lists");
-    let folder = if inner.is_dir() { inner } else { folder.to_owned() };
+    let entries = std::fs::read_dir(if inner.is_dir() { inner.as_path() } else { folder })?;
+    let mut paths: Vec<PathBuf> = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
+    paths.sort();
+    Ok(paths.into_iter().filter_map(list_at).collect())
+}
+
+/// Reads the [`list_files`] of a folder.
+pub(super) fn read(folder: &Path) -> Result<WarningLists, ListsError> {
+    let folder = folder.to_owned();
     let at = |path: &Path| {
         let path = path.to_owned();
         move |source| ListsError::Read { path, source }
     };
-    let entries = std::fs::read_dir(&folder).map_err(at(&folder))?;
-    let mut paths: Vec<PathBuf> =
-        entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>().map_err(at(&folder))?;
-    paths.sort();
+    let paths = list_files(&folder).map_err(at(&folder))?;
     let (mut lists, mut bytes) = (Vec::new(), 0);
-    for path in paths.into_iter().filter_map(list_at) {
+    for path in paths {
         let json = read_file(&path).map_err(at(&path))?;
         bytes += json.len();
         if bytes > BYTES_MAX || lists.len() >= LISTS_MAX {

@@ -16,7 +16,7 @@ use cresset_protocol::object::schema::Schema;
 use crate::config::{Demands, Publish};
 use crate::review::quality::report::{GuardedValue, ListedValue, Quality};
 
-pub use lists::ListsError;
+pub use lists::{ListsError, list_files};
 
 /// The most listed values reported per object.
 const LISTED_MAX: usize = 1_000;
