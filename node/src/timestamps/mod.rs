@@ -31,7 +31,7 @@ outbound_section! {
     #[serde(deny_unknown_fields)]
     pub(crate) struct TimestampConfig {
         /// The authority's URL, HTTP or HTTPS.
-        url: String,
+        pub(crate) url: String,
         /// Seconds between time stamps.
         #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
         every: u64,
