@@ -6,8 +6,11 @@ use cresset_interop::observable::{Host, Observable};
 
 use crate::record::{Content, Record, Stamp};
 
-/// One line. The header has no text from outside.
-pub(crate) fn line(record: &Record, stamp: Stamp) -> String {
+/// The keys that a line that is too long loses, in this order. The value stays in `cs2`.
+const DISPENSABLE: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
+
+/// One line of at most `bytes_max`, if its value fits. The header has no text from outside.
+pub(crate) fn line(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<String> {
     let (name, severity) = if record.content.is_some() { ("Threat indicator", 5) } else { ("Indicator withdrawn", 1) };
     let mut extension = Extension::default();
     extension.add("rt", milliseconds(stamp.time));
@@ -19,7 +22,15 @@ pub(crate) fn line(record: &Record, stamp: Stamp) -> String {
         extension.add_content(content);
     }
     let (version, action) = (env!("CARGO_PKG_VERSION"), record.action());
-    format!("CEF:0|Cresset|Hub|{version}|{action}|{name}|{severity}|{}", extension.0.join(" "))
+    let mut dispensable = DISPENSABLE.into_iter();
+    loop {
+        let line = format!("CEF:0|Cresset|Hub|{version}|{action}|{name}|{severity}|{}", extension.0.join(" "));
+        if line.len() <= bytes_max {
+            return Some(line);
+        }
+        let key = dispensable.next()?;
+        extension.0.retain(|pair| !pair.starts_with(key));
+    }
 }
 
 #[derive(Default)]

@@ -26,6 +26,9 @@ outbound_section! {
         /// The strictest label that is sent.
         #[serde(default = "strictest_exported", deserialize_with = "label")]
         pub(crate) tlp: Tlp,
+        /// Indicators with a lower score are not sent. With 0, none ages out.
+        #[serde(default, deserialize_with = "min_score")]
+        pub(crate) min_score: u8,
         /// The index of a search engine.
         #[serde(default)]
         pub(crate) index: Option<String>,
@@ -97,4 +100,8 @@ fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
     let options = cresset_hub::publish::submit::options(Some(&String::deserialize(deserializer)?), None);
     let label = options.map_err(serde::de::Error::custom)?.label.filter(|label| *label != Tlp::Red);
     label.ok_or_else(|| serde::de::Error::custom("TLP:RED is never sent to a SIEM"))
+}
+
+fn min_score<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u8, D::Error> {
+    cresset_hub::detection::min_score(&i64::deserialize(deserializer)?.to_string()).map_err(serde::de::Error::custom)
 }

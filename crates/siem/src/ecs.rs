@@ -10,6 +10,31 @@ use crate::record::{Content, Record, Stamp};
 
 /// The first version with `threat.indicator.name`.
 const ECS_VERSION: &str = "8.9.0";
+/// Elastic's indicator-match rules read only documents whose module is `threatintel` or begins with `ti_`.
+const MODULE: &str = "ti_cresset";
+/// What a document that is too long loses, in this order. The value stays in `threat.indicator.name`.
+const DISPENSABLE: [(&str, &str); 5] = [
+    ("/threat/indicator/url", "original"),
+    ("/threat/indicator", "description"),
+    ("/threat/indicator", "url"),
+    ("/threat/indicator", "file"),
+    ("/threat/indicator", "email"),
+];
+
+/// The document in at most `bytes_max`, if its value fits.
+pub(crate) fn text(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<String> {
+    let (mut document, mut dispensable) = (document(record, stamp), DISPENSABLE.into_iter());
+    loop {
+        let text = document.to_string();
+        if text.len() <= bytes_max {
+            return Some(text);
+        }
+        let (parent, field) = dispensable.next()?;
+        if let Some(Value::Object(fields)) = document.pointer_mut(parent) {
+            fields.remove(field);
+        }
+    }
+}
 
 /// A withdrawal has no `threat` fields, so that no detection rule matches it.
 pub(crate) fn document(record: &Record, stamp: Stamp) -> Value {
@@ -19,6 +44,7 @@ pub(crate) fn document(record: &Record, stamp: Stamp) -> Value {
         ("event.id", json!(record.id())),
         ("event.sequence", json!(stamp.revision)),
         ("event.action", json!(record.action())),
+        ("event.module", json!(MODULE)),
         ("event.dataset", json!("cresset.indicator")),
         ("cresset.object", json!(record.object.hyphenated())),
     ];
@@ -65,6 +91,9 @@ fn indicator(content: &Content) -> Value {
         Observable::Domain(_) => fields.push(("url.domain", json!(text))),
         // No `url.domain`: rules would match everything on a shared host.
         Observable::Url(_) => fields.extend([("url.full", json!(text)), ("url.original", json!(text))]),
+        Observable::Digest(_) if content.type_name.ends_with("imphash") => {
+            fields.push(("file.pe.imphash", json!(text)))
+        }
         Observable::Digest(_) | Observable::FuzzyHash(_) => {
             fields.extend(hash_field.as_deref().map(|field| (field, json!(text))))
         }

@@ -1,5 +1,8 @@
 //! Why a stream does not deliver.
 
+use std::time::Duration;
+
+use cresset_gateway::connector::Failure;
 use cresset_gateway::outbound::{OutboundError, SecretError};
 use cresset_provenance::StoreError;
 use reqwest::StatusCode;
@@ -38,13 +41,30 @@ pub enum SiemError {
         status: StatusCode,
         /// The server's type of error. Its reason is left out, because that quotes documents.
         kind: Option<String>,
+        /// How long the server asks to be left alone.
+        retry_after: Option<Duration>,
     },
+    /// The index exists with field types on which rules do not match.
+    #[error(
+        "the index has another mapping, so rules can miss indicators: {0}\nhint: delete the index, and the hub creates and fills it again"
+    )]
+    Mapping(String),
     /// The response is not one of OpenSearch or Elasticsearch.
     #[error("invalid response\nhint: `url` must be the REST API of OpenSearch or Elasticsearch, usually port 9200")]
     Response,
     /// The syslog server did not read to the end.
     #[error("the syslog server ended the connection early: {0}\nhint: it may want a client `certificate`")]
     Interrupted(String),
+}
+
+impl SiemError {
+    pub(crate) fn for_runner(&self) -> Failure {
+        let retry_after = match self {
+            Self::Refused { retry_after, .. } => *retry_after,
+            _ => None,
+        };
+        Failure::new(self).with_retry_after(retry_after)
+    }
 }
 
 fn hint(status: StatusCode) -> &'static str {

@@ -2,67 +2,51 @@
 
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
 use cresset_protocol::ids::ObjectUuid;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::config::SiemConfig;
 use crate::ledger::Ledger;
-use crate::status::{StreamList, StreamStatus};
+use crate::status::{SharedStatus, StreamList};
 use crate::stream::Stream;
 
 /// Runs one stream for each `[[siem]]` entry. It has no HTTPS routes.
 pub struct SiemGateway {
     context: GatewayContext,
-    entries: Vec<(SiemConfig, Arc<Mutex<StreamStatus>>)>,
+    entries: Vec<(SiemConfig, SharedStatus)>,
 }
 
 impl SiemGateway {
     /// For a running hub. An entry with invalid settings shows in the status and does not stop the hub.
     pub fn new(context: &GatewayContext, configs: &[SiemConfig]) -> Self {
-        let entry = |config: &SiemConfig| {
-            let (name, account, destination) = (config.name.clone(), config.account.clone(), config.destination());
-            let status = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
-            (config.clone(), Arc::new(Mutex::new(status)))
-        };
+        let entry = |config: &SiemConfig| (config.clone(), SharedStatus::new(&context.hub, config));
         Self { context: context.clone(), entries: configs.iter().map(entry).collect() }
     }
 
     /// How each stream is doing. It does not block.
     pub fn status(&self) -> StreamList {
-        StreamList { streams: self.entries.iter().map(|(_, status)| status.lock().clone()).collect() }
+        StreamList { streams: self.entries.iter().map(|(_, status)| status.get()).collect() }
     }
 
-    pub(crate) fn streams(&self) -> Vec<Stream> {
-        self.entries.iter().map(|(config, status)| Stream::new(config.clone(), &self.context, status.clone())).collect()
+    pub(crate) fn streams(&self) -> Vec<(connector::Handle, Stream)> {
+        let stream = |(config, status): &(SiemConfig, SharedStatus)| {
+            (status.handle.clone(), Stream::new(config.clone(), &self.context, status.clone()))
+        };
+        self.entries.iter().map(stream).collect()
     }
 }
 
 impl Gateway for SiemGateway {
-    fn routes(self: Arc<Self>) -> OpenApiRouter {
-        OpenApiRouter::new()
-    }
-
     fn targets(&self) -> Vec<TargetStatus> {
-        self.status().streams.iter().map(StreamStatus::target).collect()
+        self.entries.iter().map(|(_, status)| status.handle.status()).collect()
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let mut tasks: JoinSet<()> = self.streams().into_iter().map(Stream::run).collect();
-            // A stream ends only by a panic, which must not go unnoticed: the node stops when a gateway ends.
-            tokio::select! {
-                () = stop.cancelled() => {}
-                Some(ended) = tasks.join_next() => tracing::error!(?ended, "a SIEM stream ended"),
-            }
-            tasks.shutdown().await;
-        })
+        Box::pin(async move { connector::run(self.streams(), stop).await })
     }
 }
 

@@ -1,10 +1,14 @@
 //! The durable state of a stream. Nothing in it is derived from a value, so an erasure leaves nothing to remove here.
 
+use std::collections::BTreeSet;
+
 use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::placement::Placement;
 
 const PROGRESS: &str = "progress";
 const OBJECTS: &str = "object/";
@@ -36,7 +40,7 @@ pub(crate) struct Progress {
 }
 
 /// What a target has of one object.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Entry {
     /// Ids below this may hold a value. It is raised before sending, so that an interrupted delivery can be withdrawn too.
@@ -46,10 +50,19 @@ pub(crate) struct Entry {
     pub(crate) rejected: u64,
     /// Digest of all that the selection depends on; `None` until the delivery is complete.
     pub(crate) inputs: Option<u64>,
-    /// Digest of the version, the policy's verdict and the positions of the selected indicators; `None` likewise.
+    /// The values that the target is known to have.
+    pub(crate) placement: Option<Placement>,
+    /// What version 0.2 stored in place of that: a digest of the version and the positions of the indicators that it sent in order.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selection: Option<u64>,
-    /// When the first of its indicators stops being valid.
+    /// When the clock alone may next change the selection.
     pub(crate) expires: Option<u64>,
+    /// From when an index gets all its records again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) refresh: Option<u64>,
+    /// From when the scores are computed again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rescore: Option<u64>,
 }
 
 /// When the target should next drop replaced records from its disk, in POSIX seconds.
@@ -94,6 +107,21 @@ impl Ledger {
     fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
         let row = self.0.get(name)?.map(|row| serde_json::from_slice(&row)).transpose();
         row.map_err(|_| StoreError::Inconsistent { what: "state of a SIEM stream" })
+    }
+}
+
+impl Entry {
+    /// The slots that may hold a value.
+    pub(crate) fn occupied(&self) -> BTreeSet<u64> {
+        match self.placement.as_ref().filter(|_| self.inputs.is_some()) {
+            Some(placement) => placement.slots().into_values().collect(),
+            None => (0..self.slots).collect(),
+        }
+    }
+
+    /// Whether time has passed after which the object must be read again.
+    pub(crate) fn is_due(&self, now: u64) -> bool {
+        [self.expires, self.refresh, self.rescore].into_iter().flatten().any(|time| time <= now)
     }
 }
 

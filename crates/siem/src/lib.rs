@@ -1,6 +1,6 @@
 //! Indicator streams to OpenSearch, Elasticsearch and syslog.
 //!
-//! A stream keeps a target equal to what one account may use for detection. It stores no queue and no content, only how many records the
+//! A stream keeps a target equal to what one account may use for detection. It stores no queue and no content, only which records the
 //! target has of each object. Every attempt reads the objects anew, so a withdrawal also reaches what waited for a target that was away.
 //!
 //! The crate is internal to the node: its API may change in any release.
@@ -14,6 +14,8 @@ mod ecs;
 mod error;
 mod gateway;
 mod ledger;
+mod mapping;
+mod placement;
 mod record;
 mod search;
 mod sink;

@@ -16,7 +16,7 @@ const TIME_MAX: u64 = 253_402_000_000;
 /// The new state of one id at a target.
 pub(crate) struct Record {
     pub(crate) object: ObjectUuid,
-    /// Its position among the records of the object.
+    /// Its number among the records of the object, which it keeps while it is unchanged.
     pub(crate) slot: u64,
     /// `None` withdraws what the id had.
     pub(crate) content: Option<Content>,
@@ -37,6 +37,9 @@ pub(crate) struct Content {
     pub(crate) valid_until: Option<u64>,
 }
 
+/// What makes two records the same. The time of modification is left out: by default it is that of the whole object.
+pub(crate) type Identity<'a> = (&'a Observable, &'a str, Tlp, Option<&'a str>, Option<&'a str>, [Option<u64>; 3]);
+
 /// When records are sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stamp {
@@ -47,7 +50,7 @@ pub(crate) struct Stamp {
 }
 
 impl Record {
-    /// The id is positional. One that was derived from the value would outlive an erasure, and confirm a guess of that value.
+    /// The id is a number. One that was derived from the value would outlive an erasure, and confirm a guess of that value.
     pub(crate) fn id(&self) -> String {
         format!("{}_{}", self.object.hyphenated(), self.slot)
     }
@@ -86,6 +89,11 @@ impl Content {
             last_seen: time(indicator.last_seen),
             valid_until: time(indicator.valid_until),
         })
+    }
+
+    pub(crate) fn identity(&self) -> Identity<'_> {
+        let times = [self.first_seen, self.last_seen, self.valid_until];
+        (&self.value, self.type_name.as_str(), self.tlp, self.provider.as_deref(), self.comment.as_deref(), times)
     }
 
     /// The algorithm, if the value is the digest of a file's content. JA3 and certificate fingerprints look the same, but are not.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cresset_gateway::connector::retry_after;
 use cresset_gateway::outbound::{OutboundError, Remote, Response, read_secret};
 use data_encoding::BASE64;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
@@ -14,9 +15,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::config::SiemConfig;
-use crate::ecs;
 use crate::error::SiemError;
 use crate::record::{Record, Stamp};
+use crate::{ecs, mapping};
 
 /// Settings and mappings of the index.
 const TEMPLATE: &str = include_str!("template.json");
@@ -120,6 +121,17 @@ impl SearchEngine {
         self.index_id().await?.ok_or(SiemError::Response)
     }
 
+    /// The fields that the index maps so that rules cannot match them. `None` also without an index, or without the right to ask.
+    pub(crate) async fn mapping_problem(&self) -> Result<Option<String>, SiemError> {
+        let request = self.request(Method::GET, &format!("{}/_mapping", self.index), None);
+        let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
+        if matches!(response.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
+            return Ok(None);
+        }
+        let indices: BTreeMap<String, Value> = parse("read the mapping of the index", &response)?;
+        Ok(indices.values().find_map(|index| mapping::problem(index.get("mappings")?)))
+    }
+
     /// Indexes records, and returns those that the mapping rejects. Their ids are emptied, since they may hold an older value.
     pub(crate) async fn send<'r>(&self, records: &'r [Record], stamp: Stamp) -> Result<Vec<&'r Record>, SiemError> {
         let mut rejected = Vec::new();
@@ -175,7 +187,7 @@ impl SearchEngine {
                     StatusCode::BAD_REQUEST if is_rejected && record.content.is_some() => rejected.push(record),
                     StatusCode::TOO_MANY_REQUESTS if retries < BUSY_RETRIES_MAX => busy.push((record, lines)),
                     // Also a version conflict: to accept it might lose a withdrawal.
-                    _ => return Err(SiemError::Refused { action: ACTION, status, kind }),
+                    _ => return Err(SiemError::Refused { action: ACTION, status, kind, retry_after: None }),
                 }
             }
             if busy.is_empty() {
@@ -207,7 +219,8 @@ fn parse<'a, T: Deserialize<'a>>(action: &'static str, response: &'a Response) -
         return serde_json::from_slice(&response.body).map_err(|_| SiemError::Response);
     }
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    Err(SiemError::Refused { action, status: response.status, kind: body.get("error").and_then(error_type) })
+    let kind = body.get("error").and_then(error_type);
+    Err(SiemError::Refused { action, status: response.status, kind, retry_after: retry_after(&response.headers) })
 }
 
 fn error_type(error: &Value) -> Option<String> {

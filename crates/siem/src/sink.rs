@@ -11,10 +11,13 @@ pub fn check(config: &SiemConfig) -> Result<(), SiemError> {
     Sink::new(config, None).map(drop)
 }
 
-/// Checks that the server of an entry answers and accepts the credentials. Nothing changes there.
+/// Checks that the server of an entry answers, accepts the credentials and has no unsuitable index. Nothing changes there.
 pub async fn probe(config: &SiemConfig) -> Result<(), SiemError> {
     match Sink::new(config, None)? {
-        Sink::Search(engine) => engine.index_id().await.map(drop),
+        Sink::Search(engine) => {
+            engine.index_id().await?;
+            engine.mapping_problem().await?.map_or(Ok(()), |problem| Err(SiemError::Mapping(problem)))
+        }
         Sink::Syslog(server) => server.probe().await,
     }
 }
@@ -39,6 +42,14 @@ impl Sink {
         match self {
             Self::Search(engine) => engine.prepare().await,
             Self::Syslog(server) => server.probe().await.map(|()| config.destination()),
+        }
+    }
+
+    /// The fields that an index maps so that rules cannot match them.
+    pub(crate) async fn mapping_problem(&self) -> Result<Option<String>, SiemError> {
+        match self {
+            Self::Search(engine) => engine.mapping_problem().await,
+            Self::Syslog(_) => Ok(None),
         }
     }
 

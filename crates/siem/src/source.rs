@@ -1,100 +1,232 @@
 //! Compares what an account may use for detection with what its target has.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
-use cresset_hub::access::{AuthorisedView, Grant, ObjectHandle, Reader};
+use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
+use cresset_hub::detection::{Decision, Detector};
 use cresset_interop::Formats;
-use cresset_interop::blocklist::{is_false_positive, listed_tlp};
-use cresset_interop::indicator::indicators;
-use cresset_interop::warninglist::WarningLists;
+use cresset_interop::blocklist::listed_tlp;
+use cresset_interop::indicator::{Indicator, indicators};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
+use crate::config::SiemConfig;
 use crate::ledger::Entry;
-use crate::record::{Content, Record};
+use crate::placement::{Placement, Slots};
+use crate::record::{Content, Identity, Record};
+
+const DAY_S: u64 = 86_400;
+/// Elastic's indicator-match rules ignore documents older than 30 days. An index gets each again after one to two such periods, spread
+/// by object, which leaves two weeks for an outage.
+const REFRESH_DAYS: u64 = 7;
+/// Documents of version 0.2 lack `event.module`. They are refreshed by the first daily sweep, not all at once during the upgrade.
+const UPGRADE_REFRESH_S: u64 = 3_600;
+/// Nothing tells which scores a withdrawn object supported, so the daily sweep computes all again.
+const RESCORE_S: u64 = DAY_S / 2;
 
 /// Selects indicators as the block lists do.
 pub(crate) struct Source<'a> {
-    /// `None` without a usable account: then nothing is visible.
-    pub(crate) reader: Option<&'a Reader<'a>>,
+    pub(crate) reader: &'a Reader<'a>,
+    pub(crate) detector: &'a Detector<'a>,
     pub(crate) hub: &'a HubInfo,
     pub(crate) formats: &'a Formats,
-    pub(crate) warnings: &'a WarningLists,
-    /// See [`warnings_digest`].
-    pub(crate) warnings_digest: u64,
-    /// The strictest label that is sent.
-    pub(crate) tlp: Tlp,
+    pub(crate) config: &'a SiemConfig,
     /// Identifies the contents of the target.
     pub(crate) target: &'a str,
 }
 
-/// Changes when a warning list does.
-pub(crate) fn warnings_digest(warnings: &WarningLists) -> u64 {
-    let lists: String = warnings.iter().map(|list| format!("{} {} {}\n", list.name, list.version, list.len)).collect();
-    digest(&[lists.as_bytes()])
+/// How to bring the target up to date with one object.
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// The entry once the records are delivered.
+    pub(crate) after: Option<Entry>,
+    /// The values that the target has whether or not they are.
+    pub(crate) kept: Option<Placement>,
+    pub(crate) records: Vec<Record>,
+    /// Whether a value may leave the target.
+    pub(crate) removes: bool,
+    /// Objects whose scores may have changed with this one.
+    pub(crate) related: BTreeSet<ObjectUuid>,
+}
+
+/// A value of a view, whether or not it is sent.
+struct Value {
+    /// The position of its indicator.
+    indicator: usize,
+    content: Content,
+}
+
+impl Plan {
+    /// For an object that is gone or hidden.
+    pub(crate) fn withdrawal(object: ObjectUuid, before: &Entry) -> Self {
+        let records: Vec<_> =
+            before.occupied().into_iter().map(|slot| Record { object, slot, content: None }).collect();
+        Self { removes: !records.is_empty(), records, ..Self::default() }
+    }
 }
 
 impl Source<'_> {
-    /// The entry that an object should have, and the records that bring the target from `before` to that.
-    pub(crate) fn compare(
-        &self,
-        object: ObjectUuid,
-        before: &Entry,
-    ) -> Result<(Option<Entry>, Vec<Record>), StoreError> {
-        let withdrawals = |from: u64| (from..before.slots).map(move |slot| Record { object, slot, content: None });
-        let hidden = || Ok((None, withdrawals(0).collect()));
-        let Some(reader) = self.reader else { return hidden() };
-        let Some(handle) = reader.current(&object)? else { return hidden() };
-        let Some(grant) = reader.visibility(&handle)?.grant() else { return hidden() };
+    /// With `is_stale`, the object is read even if nothing of its own has changed.
+    pub(crate) fn compare(&self, object: ObjectUuid, before: &Entry, is_stale: bool) -> Result<Plan, StoreError> {
+        let hidden = || Ok(Plan::withdrawal(object, before));
+        let Some(handle) = self.reader.current(&object)? else { return hidden() };
+        let Some(grant) = self.reader.visibility(&handle)?.grant() else { return hidden() };
 
-        let (now, version) = (self.hub.now().0, self.version(&handle, &grant));
-        let inputs =
-            Some(digest(&[version.as_bytes(), &self.warnings_digest.to_be_bytes(), self.tlp.label().as_bytes()]));
-        if before.inputs == inputs && before.expires.is_none_or(|end| now < end) {
-            return Ok((Some(*before), Vec::new()));
+        let (now, version) = (self.hub.now().0, self.version(&handle, grant.digest()));
+        let decided_by = self.detector.inputs(&handle)?.to_be_bytes();
+        let inputs = Some(digest(&[version.as_bytes(), &decided_by, self.config.tlp.label().as_bytes()]));
+        if before.inputs == inputs && !before.is_due(now) && !is_stale {
+            return Ok(Plan { after: Some(before.clone()), ..Plan::default() });
         }
-        let Some(authorised) = reader.open(&handle)? else { return hidden() };
-        let (contents, positions) = self.select(&authorised, now);
-        let selection = Some(digest(&[version.as_bytes(), &positions]));
-        // For example, a warning list changed that says nothing about this object.
-        if before.selection == selection {
-            return Ok((Some(Entry { inputs, ..*before }), Vec::new()));
+        let Some(authorised) = self.reader.open(&handle)? else { return hidden() };
+        let decided = self.detector.decide(&authorised)?;
+        let mut plan = self.plan(&authorised, &decided, before, now)?;
+        let is_scored = self.config.min_score > 0 && decided.iter().any(|(indicator, _)| self.may_send(indicator));
+        if let Some(after) = &mut plan.after {
+            (after.inputs, after.rescore) = (inputs, is_scored.then_some(now + RESCORE_S));
         }
-        let (slots, expires) = (contents.len() as u64, contents.iter().filter_map(|content| content.valid_until).min());
-        let records =
-            contents.into_iter().zip(0..).map(|(content, slot)| Record { object, slot, content: Some(content) });
-        let after = Entry { slots, indicators: slots, rejected: 0, inputs, selection, expires };
-        Ok((Some(after), records.chain(withdrawals(slots)).collect()))
+        if self.config.min_score > 0 && before.inputs != inputs {
+            plan.related = self.detector.objects_sharing_values(decided.iter().map(|(indicator, _)| indicator))?;
+            plan.related.remove(&object);
+        }
+        Ok(plan)
     }
 
-    /// The values to send, and the positions of their indicators in the view.
-    fn select(&self, authorised: &AuthorisedView, now: u64) -> (Vec<Content>, Vec<u8>) {
-        let view = authorised.view();
-        let origin = Some(&authorised.handle().origin).filter(|_| !authorised.grant().is_anonymous());
-        let provider: Option<Arc<str>> = origin.and_then(|hub| self.hub.name_of(hub)).map(Arc::from);
-        let (mut contents, mut positions) = (Vec::new(), Vec::new());
-        for (indicator, position) in indicators(self.formats.schema(&view.share().media_type), view).zip(0_u64..) {
-            let tlp = listed_tlp(&indicator);
-            let is_wanted = indicator.to_detect
-                && tlp <= self.tlp
-                && !indicator.marking.exercise
-                && indicator.valid_until.is_none_or(|end| now < end)
-                && !is_false_positive(&indicator, self.warnings);
-            if is_wanted {
-                contents.extend(Content::of(&indicator, tlp, provider.as_ref()));
-                positions.extend(position.to_be_bytes());
+    /// Leaves each value that the target has in its slot, puts new ones into free slots, and empties the rest.
+    fn plan(
+        &self,
+        authorised: &AuthorisedView,
+        decided: &[(Indicator, Decision)],
+        before: &Entry,
+        now: u64,
+    ) -> Result<Plan, StoreError> {
+        let stored = &authorised.handle().object;
+        let (object, version) = (stored.uuid, stored.version.0);
+        let is_sent = |(indicator, decision): &(Indicator, Decision)| self.may_send(indicator) && decision.is_fit();
+        let sent: BTreeSet<usize> =
+            decided.iter().enumerate().filter(|(_, it)| is_sent(it)).map(|(at, _)| at).collect();
+        let values = self.values(authorised, decided.iter().map(|(indicator, _)| indicator));
+        let view = self.view(authorised, &values);
+
+        let kept = self.kept(authorised, &values, &sent, before)?;
+        let kept_slots: BTreeSet<u64> = kept.values().copied().collect();
+        let is_refresh = before.refresh.is_some_and(|time| time <= now);
+        let (mut placed, mut records) = (Slots::new(), Vec::new());
+        let mut free = (0..).filter(|slot| !kept_slots.contains(slot));
+        for (position, value) in values.into_iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator)) {
+            let Some(slot) = kept.get(&position).copied().or_else(|| free.next()) else { break };
+            placed.insert(position, slot);
+            if is_refresh || !kept_slots.contains(&slot) {
+                records.push(Record { object, slot, content: Some(value.content) });
             }
         }
-        (contents, positions)
+        let (occupied, filled) = (before.occupied(), placed.values().copied().collect::<BTreeSet<u64>>());
+        records.extend(occupied.difference(&filled).map(|&slot| Record { object, slot, content: None }));
+
+        let refresh = if is_refresh || kept.is_empty() {
+            let spread = u64::from(object.0.last().copied().unwrap_or(0)) % REFRESH_DAYS;
+            now + (REFRESH_DAYS + spread) * DAY_S
+        } else {
+            before.refresh.unwrap_or(now + UPGRADE_REFRESH_S)
+        };
+        let eligible = decided.iter().filter(|(indicator, _)| self.may_send(indicator));
+        let after = Entry {
+            slots: filled.last().map_or(0, |last| last + 1),
+            indicators: filled.len() as u64,
+            placement: (!placed.is_empty()).then(|| Placement::new(version, view, &placed)),
+            expires: eligible.filter_map(|(_, decision)| decision.changes_at).min(),
+            refresh: (!placed.is_empty() && !self.config.is_syslog()).then_some(refresh),
+            ..Entry::default()
+        };
+        Ok(Plan {
+            after: Some(after),
+            kept: Some(Placement::new(version, view, &kept)),
+            records,
+            removes: !occupied.is_subset(&kept_slots),
+            related: BTreeSet::new(),
+        })
+    }
+
+    /// The slots of those values to send that the target has already.
+    fn kept(
+        &self,
+        authorised: &AuthorisedView,
+        values: &[Value],
+        sent: &BTreeSet<usize>,
+        before: &Entry,
+    ) -> Result<Slots, StoreError> {
+        let wanted = values.iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator));
+        // Nothing says which values were rejected.
+        if before.rejected > 0 {
+            return Ok(Slots::new());
+        }
+        let Some(placement) = &before.placement else {
+            let version = self.version(authorised.handle(), authorised.grant().digest());
+            let positions: Vec<u8> = sent.iter().flat_map(|position| (*position as u64).to_be_bytes()).collect();
+            let is_same = before.selection == Some(digest(&[version.as_bytes(), &positions]));
+            return Ok(wanted.filter(|_| is_same).map(|(position, _)| position).zip(0..).collect());
+        };
+        let slots = placement.slots();
+        if placement.view == self.view(authorised, values) {
+            return Ok(wanted.filter_map(|(position, _)| Some((position, *slots.get(&position)?))).collect());
+        }
+        let earlier = self.earlier_values(&authorised.handle().object.uuid, placement)?;
+        let mut held = BTreeMap::<Identity<'_>, Vec<u64>>::new();
+        for (position, slot) in slots.into_iter().rev() {
+            if let Some(value) = earlier.get(position) {
+                held.entry(value.content.identity()).or_default().push(slot);
+            }
+        }
+        let mut kept = Slots::new();
+        for (position, value) in wanted {
+            kept.extend(held.get_mut(&value.content.identity()).and_then(Vec::pop).map(|slot| (position, slot)));
+        }
+        Ok(kept)
+    }
+
+    /// The values that a placement refers to; none if that version was erased, or looks different today.
+    fn earlier_values(&self, object: &ObjectUuid, placement: &Placement) -> Result<Vec<Value>, StoreError> {
+        for handle in self.reader.versions(object)?.iter().filter(|it| it.object.version.0 == placement.version) {
+            let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
+            let view = authorised.view();
+            let all: Vec<Indicator> = indicators(self.formats.schema(&view.share().media_type), view).collect();
+            let values = self.values(&authorised, all.iter());
+            if self.view(&authorised, &values) == placement.view {
+                return Ok(values);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// They depend on the view alone, so that a position means the same value at any time and under any setting.
+    fn values<'i>(&self, authorised: &AuthorisedView, all: impl Iterator<Item = &'i Indicator>) -> Vec<Value> {
+        let origin = Some(&authorised.handle().origin).filter(|_| !authorised.grant().is_anonymous());
+        let provider: Option<Arc<str>> = origin.and_then(|hub| self.hub.name_of(hub)).map(Arc::from);
+        let mut values = Vec::new();
+        for (position, indicator) in all.enumerate().filter(|(_, indicator)| indicator.to_detect) {
+            let contents = Content::of(indicator, listed_tlp(indicator), provider.as_ref());
+            values.extend(contents.map(|content| Value { indicator: position, content }));
+        }
+        values
+    }
+
+    fn may_send(&self, indicator: &Indicator) -> bool {
+        indicator.to_detect && !indicator.marking.exercise && listed_tlp(indicator) <= self.config.tlp
+    }
+
+    /// The number of values guards against a later release that reads others from the same version.
+    fn view(&self, authorised: &AuthorisedView, values: &[Value]) -> u64 {
+        let version = self.version(authorised.handle(), authorised.grant().digest());
+        digest(&[version.as_bytes(), &(values.len() as u64).to_be_bytes()])
     }
 
     /// Names what the account sees of a version, for this target.
-    fn version(&self, handle: &ObjectHandle, grant: &Grant) -> String {
+    fn version(&self, handle: &ObjectHandle, grant: u64) -> String {
         let object = &handle.object;
-        format!("{} {} {} {} {}\n", self.target, object.version.0, object.log, object.index.0, grant.digest())
+        format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)
     }
 }
 

@@ -1,7 +1,17 @@
 //! What the operator sees of the streams.
 
-use cresset_gateway::TargetStatus;
+use std::sync::Arc;
+
+use cresset_gateway::connector::{Handle, Schedule};
+use cresset_gateway::{Direction, HubInfo};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+
+use crate::config::SiemConfig;
+use crate::error::SiemError;
+
+const POLL_S: u64 = 1;
+const RETRY_MAX_S: u64 = 30;
 
 /// `GET /v1/siem`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,6 +41,17 @@ pub struct StreamStatus {
     pub last_success: Option<u64>,
     /// Why the last attempt failed.
     pub error: Option<String>,
+    /// The fields that the index maps so that rules cannot match them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mapping: Option<String>,
+}
+
+/// The status of a stream, as the stream, the runner and the gateway share it.
+#[derive(Clone)]
+pub(crate) struct SharedStatus {
+    pub(crate) handle: Handle,
+    /// Without what the handle knows.
+    own: Arc<Mutex<StreamStatus>>,
 }
 
 impl StreamStatus {
@@ -42,11 +63,28 @@ impl StreamStatus {
                 self.rejected
             )
         };
-        self.error.clone().or_else(|| (self.rejected > 0).then(rejected))
+        let mapping = || Some(SiemError::Mapping(self.mapping.clone()?).to_string());
+        self.error.clone().or_else(|| (self.rejected > 0).then(rejected)).or_else(mapping)
+    }
+}
+
+impl SharedStatus {
+    pub(crate) fn new(hub: &HubInfo, config: &SiemConfig) -> Self {
+        let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let (name, account, destination) = (config.name.clone(), config.account.clone(), config.destination());
+        let own = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
+        Self { handle: Handle::new(hub, "siem", &config.name, Direction::Push, schedule), own: Arc::new(own.into()) }
     }
 
-    pub(crate) fn target(&self) -> TargetStatus {
-        let Self { name, backlog, last_success, .. } = self.clone();
-        TargetStatus { kind: "siem".to_owned(), name, backlog, last_success, error: self.problem() }
+    pub(crate) fn get(&self) -> StreamStatus {
+        let own = self.own.lock().clone();
+        StreamStatus { last_success: self.handle.status().last_success, error: self.handle.failure(), ..own }
+    }
+
+    pub(crate) fn update(&self, change: impl FnOnce(&mut StreamStatus)) {
+        let mut own = self.own.lock();
+        change(&mut own);
+        self.handle.set_backlog(own.backlog);
+        self.handle.set_problem(own.problem());
     }
 }

@@ -1,15 +1,15 @@
-//! Keeps one target up to date.
+//! The connector that keeps one target up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
+use cresset_gateway::connector::{self, AccountPin, Connector, Failure, Trigger};
 use cresset_hub::access::Principal;
+use cresset_hub::detection::Detector;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
-use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
 use crate::config::SiemConfig;
@@ -17,9 +17,9 @@ use crate::error::SiemError;
 use crate::ledger::{Entry, Ledger, Progress};
 use crate::record::{Record, Stamp};
 use crate::sink::Sink;
-use crate::source::{Source, warnings_digest};
-use crate::status::StreamStatus;
-use crate::sweep::Sweep;
+use crate::source::{Plan, Source};
+use crate::status::SharedStatus;
+use crate::sweep::{Change, Sweep};
 
 /// Changes that are handled at a time.
 const FEED_PAGE: usize = 1_024;
@@ -27,8 +27,6 @@ const FEED_PAGE: usize = 1_024;
 const COUNT_PAGE: usize = 16_384;
 /// A batch is full at this many records. It always has whole objects.
 const BATCH_RECORDS: usize = 5_000;
-const POLL_PAUSE: Duration = Duration::from_secs(1);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often the target is checked, so that wrong credentials and a deleted index show while there is nothing to send.
 const CHECK_INTERVAL_S: u64 = 60;
 
@@ -37,9 +35,8 @@ pub(crate) struct Stream {
     config: SiemConfig,
     context: GatewayContext,
     ledger: Ledger,
-    status: Arc<Mutex<StreamStatus>>,
+    status: SharedStatus,
     sweep: Sweep,
-    warnings_digest: u64,
     /// `None` at the start and after a failure, so that key files are read again.
     target: Option<Target>,
     backlog: u64,
@@ -54,65 +51,72 @@ struct Target {
     checked: u64,
 }
 
-/// Records, and the entries of their objects before and after delivery.
+/// Records, and the changes to the entries of their objects.
 #[derive(Default)]
 struct Batch {
     records: Vec<Record>,
+    /// The entries while the records are under way.
+    in_doubt: Vec<(ObjectUuid, Option<Entry>)>,
+    /// The entries before and after delivery.
     entries: BTreeMap<ObjectUuid, (Entry, Option<Entry>)>,
+    /// Whether a value may leave the target.
+    removes: bool,
+}
+
+impl Batch {
+    fn add(&mut self, object: ObjectUuid, before: Option<Entry>, plan: Plan) {
+        let Plan { after, kept, records, removes, .. } = plan;
+        if after == before && records.is_empty() {
+            return;
+        }
+        let before = before.unwrap_or_default();
+        if !records.is_empty() {
+            let slots = before.slots.max(after.as_ref().map_or(0, |after| after.slots));
+            let entry = Entry { slots, inputs: None, selection: None, placement: kept, ..before.clone() };
+            self.in_doubt.push((object, Some(entry)));
+        }
+        self.records.extend(records);
+        self.removes |= removes;
+        self.entries.insert(object, (before, after));
+    }
+}
+
+impl Connector for Stream {
+    async fn step(&mut self, _: Trigger) -> Result<connector::Progress, Failure> {
+        match self.advance().await {
+            Ok(true) => Ok(connector::Progress::More),
+            Ok(false) => Ok(connector::Progress::Idle),
+            Err(error) => Err(error.for_runner()),
+        }
+    }
+
+    fn refresh_backlog(&mut self) {
+        // The next step reports a failure of the database.
+        let _ = block_in_place(|| self.update_status());
+    }
 }
 
 impl Stream {
-    pub(crate) fn new(config: SiemConfig, context: &GatewayContext, status: Arc<Mutex<StreamStatus>>) -> Self {
+    pub(crate) fn new(config: SiemConfig, context: &GatewayContext, status: SharedStatus) -> Self {
         Self {
             ledger: Ledger::new(&context.storage, &config.name),
             config,
             context: context.clone(),
             status,
             sweep: Sweep::new(),
-            warnings_digest: warnings_digest(context.publisher.warning_lists()),
             target: None,
             backlog: 0,
             counted: None,
         }
     }
 
-    /// Runs until it is dropped, which is safe at any point.
-    pub(crate) async fn run(mut self) {
-        let mut retry_pause = POLL_PAUSE;
-        loop {
-            match self.step().await {
-                Ok(true) => tokio::task::yield_now().await,
-                Ok(false) => {
-                    retry_pause = POLL_PAUSE;
-                    tokio::time::sleep(POLL_PAUSE).await;
-                }
-                Err(_) => {
-                    let retry = Instant::now() + retry_pause;
-                    retry_pause = (retry_pause * 2).min(RETRY_PAUSE_MAX);
-                    while Instant::now() < retry {
-                        tokio::time::sleep(POLL_PAUSE).await;
-                        // The next attempt reports a failure of the database.
-                        let _ = block_in_place(|| self.update_status());
-                    }
-                }
-            }
-        }
-    }
-
-    /// Delivers a page of changes and a page of a sweep, and returns whether there is more to do at once.
-    pub(crate) async fn step(&mut self) -> Result<bool, SiemError> {
+    /// Delivers a page of changes and a page of a sweep, and returns whether there is more to do at once. It can be dropped at any point.
+    pub(crate) async fn advance(&mut self) -> Result<bool, SiemError> {
         let outcome = self.deliver().await;
-        let outcome = block_in_place(|| self.update_status()).map_err(SiemError::from).and(outcome);
-        let (error, mut status) = (outcome.as_ref().err().map(ToString::to_string), self.status.lock());
-        match &error {
-            None => status.last_success = Some(self.context.hub.now().0),
-            Some(error) if status.error.as_ref() != Some(error) => {
-                tracing::warn!(siem = self.config.name, error, "a SIEM stream fails; trying again");
-            }
-            Some(_) => {}
+        if matches!(outcome, Err(SiemError::Store(_))) {
+            self.sweep.request_all();
         }
-        status.error = error;
-        outcome
+        block_in_place(|| self.update_status()).map_err(SiemError::from).and(outcome)
     }
 
     async fn deliver(&mut self) -> Result<bool, SiemError> {
@@ -121,8 +125,10 @@ impl Stream {
         let stored = block_in_place(|| self.ledger.progress())?;
         let mut progress = stored.clone();
         let changes = block_in_place(|| self.context.access.changed_objects(&progress.cursor, FEED_PAGE))?;
+        self.sweep.observe_guard(self.context.publisher.benign.guard().generation());
         let swept = block_in_place(|| self.sweep.page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changes.objects.iter().chain(&swept).copied().collect();
+        objects.extend(self.sweep.single_objects(self.context.hub.now().0));
         let has_account = loop {
             let principal = self.principal(&mut progress);
             let has_account = principal.is_some();
@@ -144,7 +150,7 @@ impl Stream {
             self.counted = None;
         }
         let now = self.context.hub.now().0;
-        let more = changes.more || self.sweep.is_running();
+        let more = changes.more || self.sweep.has_more();
         if !more && progress.purge.is_due(now) {
             target.sink.purge().await?;
             progress.purge.record_purge(now);
@@ -163,22 +169,16 @@ impl Stream {
         let sink = block_in_place(|| Sink::new(&self.config, self.context.hub.domain()))?;
         let id = sink.prepare(&self.config).await?;
         self.sweep.observe_target(&id);
+        let mapping = sink.mapping_problem().await?;
+        self.status.update(|status| status.mapping = mapping);
         Ok(Target { sink, id, checked: now })
     }
 
-    /// Names are not unique, and constituents choose some. So an account that is in use stays in use when another gets its name, and
-    /// one that was removed is not replaced until the setting changes.
+    /// `None` without a usable account: then nothing is visible.
     fn principal(&self, progress: &mut Progress) -> Option<Principal> {
-        let (accounts, wanted) = (self.context.accounts.snapshot(), &self.config.account);
-        if progress.account_setting == *wanted {
-            let pinned = accounts.all().find(|account| progress.account == Some(account.id.to_string()))?;
-            return pinned.is_enabled().then(|| pinned.principal());
-        }
-        let named: Vec<_> =
-            accounts.all().filter(|account| account.name == *wanted || account.id.to_string() == *wanted).collect();
-        let in_use = named.iter().find(|account| progress.account == Some(account.id.to_string()));
-        let account = in_use.or_else(|| named.first().filter(|_| named.len() == 1))?;
-        (progress.account, progress.account_setting) = (Some(account.id.to_string()), wanted.clone());
+        let mut pin = AccountPin { setting: progress.account_setting.clone(), id: progress.account.clone() };
+        let account = pin.resolve(&self.context.accounts.snapshot(), &self.config.account).ok()?;
+        (progress.account_setting, progress.account) = (pin.setting, pin.id);
         account.is_enabled().then(|| account.principal())
     }
 
@@ -189,58 +189,59 @@ impl Stream {
         target: &str,
         objects: &mut BTreeSet<ObjectUuid>,
     ) -> Result<Batch, StoreError> {
-        let (GatewayContext { access, hub, publisher, .. }, request) = (&self.context, Arc::new(()));
+        let (GatewayContext { access, hub, sightings, .. }, request) = (&self.context, Arc::new(()));
         let reader = principal.map(|principal| access.reader(principal, Surface::IdsRules, Arc::downgrade(&request)));
-        self.sweep.observe(reader.as_ref(), hub.now().0)?;
-        let source = Source {
-            reader: reader.as_ref(),
-            hub,
-            formats: access.formats(),
-            warnings: publisher.warning_lists(),
-            warnings_digest: self.warnings_digest,
-            tlp: self.config.tlp,
-            target,
-        };
-        let mut batch = Batch::default();
+        let (change, mut batch) = (self.sweep.observe(reader.as_ref())?, Batch::default());
+        if change == Change::Nothing && objects.is_empty() {
+            return Ok(batch);
+        }
+        let detector = reader.as_ref().map(|reader| Detector::new(reader, sightings)).transpose()?;
+        let detector = detector.map(|detector| detector.with_min_score(self.config.min_score));
+        if let Some(detector) = detector.as_ref().filter(|_| change != Change::Nothing) {
+            self.sweep.observe_disputes(detector.disputed_objects()?, change);
+        }
+        let (formats, config) = (access.formats(), &self.config);
+        let source = reader.as_ref().zip(detector.as_ref());
+        let source = source.map(|(reader, detector)| Source { reader, detector, hub, formats, config, target });
+        let absent = Entry::default();
         while batch.records.len() < BATCH_RECORDS
             && let Some(object) = objects.pop_first()
         {
-            let before = self.ledger.entry(&object)?;
-            let (after, records) = source.compare(object, &before.unwrap_or_default())?;
-            self.sweep.request_at(after.and_then(|entry| entry.expires));
-            if after != before {
-                batch.records.extend(records);
-                batch.entries.insert(object, (before.unwrap_or_default(), after));
+            let entry = self.ledger.entry(&object)?;
+            let before = entry.as_ref().unwrap_or(&absent);
+            let mut plan = match &source {
+                Some(source) => source.compare(object, before, self.sweep.is_stale(&object))?,
+                None => Plan::withdrawal(object, before),
+            };
+            if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
+                self.sweep.request_at(object, time, hub.now().0);
             }
+            self.sweep.request_stale(std::mem::take(&mut plan.related));
+            batch.add(object, entry, plan);
         }
         Ok(batch)
     }
 
     /// Records what may reach the target, sends it, and records what did.
     async fn send(&self, sink: &Sink, batch: Batch, progress: &mut Progress) -> Result<(), SiemError> {
-        let Batch { records, mut entries } = batch;
+        let Batch { records, in_doubt, mut entries, removes } = batch;
         if !records.is_empty() {
             let time = self.context.hub.now().0;
             let stamp = Stamp { time, revision: progress.next_revision(time) };
-            let sent: BTreeSet<ObjectUuid> = records.iter().map(|record| record.object).collect();
-            let touched = || entries.iter().filter(|(object, _)| sent.contains(object));
-            let is_replacing = touched().any(|(_, (before, _))| before.slots > 0);
-            let in_doubt = touched().map(|(object, (before, after))| {
-                let slots = before.slots.max(after.map_or(0, |after| after.slots));
-                (*object, Some(Entry { slots, inputs: None, selection: None, ..*before }))
-            });
             block_in_place(|| self.ledger.write(progress, in_doubt))?;
             for record in sink.send(&records, stamp).await? {
                 if let Some((_, Some(after))) = entries.get_mut(&record.object) {
                     (after.indicators, after.rejected) = (after.indicators.saturating_sub(1), after.rejected + 1);
                 }
             }
-            if is_replacing {
+            if removes {
                 progress.purge.record_replacement(self.context.hub.now().0);
             }
         }
         if !entries.is_empty() {
-            entries.values().for_each(|(before, after)| progress.count(before, &after.unwrap_or_default()));
+            for (before, after) in entries.values() {
+                progress.count(before, after.as_ref().unwrap_or(&Entry::default()));
+            }
             block_in_place(|| {
                 self.ledger.write(progress, entries.into_iter().map(|(object, (_, after))| (object, after)))
             })?;
@@ -254,9 +255,10 @@ impl Stream {
         let (from, counted) = self.counted.as_ref().map_or((&progress.cursor, 0), |from| (from, self.backlog));
         let new = self.context.access.changed_objects(from, COUNT_PAGE)?;
         (self.counted, self.backlog) = (Some(new.cursor), counted + new.objects.len() as u64);
-        let mut status = self.status.lock();
-        (status.indicators, status.rejected) = (progress.indicators, progress.rejected);
-        (status.backlog, status.comparing) = (self.backlog, self.sweep.is_pending());
+        self.status.update(|status| {
+            (status.indicators, status.rejected) = (progress.indicators, progress.rejected);
+            (status.backlog, status.comparing) = (self.backlog, self.sweep.is_pending());
+        });
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
-//! Passes over all objects, for what the change feed does not report: a new policy, roster or account, an embargo that ends, an
-//! indicator that expires, an index that was deleted.
+//! Finds the objects to compare that the change feed does not report: single ones after a sighting or at a time, and all of them after
+//! a new policy, roster, guard or account, an embargo that ends, an index that was deleted, and once a day.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cresset_hub::access::{ALL_OBJECTS, Access, Checkpoint, Reader};
@@ -15,6 +15,8 @@ const PAGE: usize = 512;
 /// A rule that reads the clock asks for one pass after another. The pause between two is a multiple of the time that the last one took.
 const PAUSE_FACTOR: u32 = 4;
 const PAUSE_MAX: Duration = Duration::from_secs(120);
+/// Later times are not remembered: the daily pass meets them again.
+const HORIZON_S: u64 = 2 * 86_400;
 
 /// Decides when to pass over all objects, and how far a pass has got. It is not durable: every start begins with a pass.
 pub(crate) struct Sweep {
@@ -26,8 +28,23 @@ pub(crate) struct Sweep {
     /// `None` without an account.
     checkpoint: Option<Checkpoint>,
     target: String,
-    /// When the next indicator at the target stops being valid.
-    expires: Option<u64>,
+    guard: Option<u64>,
+    /// Single objects with the time at which they are due.
+    timers: BTreeSet<(u64, ObjectUuid)>,
+    /// Single objects to compare, each with whether its scores are stale.
+    requested: BTreeMap<ObjectUuid, bool>,
+    /// Those of them that are being delivered.
+    taken: BTreeMap<ObjectUuid, bool>,
+    /// The objects that last had a value with a false-positive or expiry report.
+    disputed: BTreeSet<ObjectUuid>,
+}
+
+/// What has changed for the account since the last look.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    Nothing,
+    Objects,
+    Everything,
 }
 
 impl Sweep {
@@ -39,7 +56,11 @@ impl Sweep {
             has_observed: false,
             checkpoint: None,
             target: String::new(),
-            expires: None,
+            guard: None,
+            timers: BTreeSet::new(),
+            requested: BTreeMap::new(),
+            taken: BTreeMap::new(),
+            disputed: BTreeSet::new(),
         }
     }
 
@@ -49,28 +70,85 @@ impl Sweep {
         id.clone_into(&mut self.target);
     }
 
-    /// Requests a pass at a time.
-    pub(crate) fn request_at(&mut self, time: Option<u64>) {
-        self.expires = self.expires.into_iter().chain(time).min();
+    /// Requests a pass if the guard against benign values is another one than before.
+    pub(crate) fn observe_guard(&mut self, generation: u64) {
+        self.is_wanted |= self.guard.replace(generation).is_some_and(|before| before != generation);
     }
 
-    /// Requests a pass if any object may look different now. Call it with each reader before that reads: the checkpoint then learns of
-    /// the embargoes and retention limits that the reader meets.
-    pub(crate) fn observe(&mut self, reader: Option<&Reader<'_>>, now: u64) -> Result<(), StoreError> {
-        self.is_wanted |= self.expires.take_if(|time| *time <= now).is_some();
+    /// Requests an object at a time.
+    pub(crate) fn request_at(&mut self, object: ObjectUuid, time: u64, now: u64) {
+        if time < now + HORIZON_S {
+            self.timers.insert((time.max(now + 1), object));
+        }
+    }
+
+    /// Requests objects whose scores may have changed with another object.
+    pub(crate) fn request_stale(&mut self, objects: BTreeSet<ObjectUuid>) {
+        self.requested.extend(objects.into_iter().map(|object| (object, true)));
+    }
+
+    /// Requests the objects whose sightings changed, or a pass if any object may look different now. Call it with each reader before
+    /// that reads: the checkpoint then learns of the embargoes and retention limits that the reader meets.
+    pub(crate) fn observe(&mut self, reader: Option<&Reader<'_>>) -> Result<Change, StoreError> {
         // The first pass has read nothing yet.
         let has_observed = std::mem::replace(&mut self.has_observed, true);
         let Some(reader) = reader else {
             self.is_wanted |= self.checkpoint.take().is_some();
-            return Ok(());
+            return Ok(Change::Nothing);
         };
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.as_ref())?;
-        self.is_wanted |= changed.is_none() && has_observed;
         self.checkpoint = Some(checkpoint);
-        Ok(())
+        let Some(changed) = changed else {
+            self.is_wanted |= has_observed;
+            return Ok(Change::Everything);
+        };
+        let change = if changed.is_empty() { Change::Nothing } else { Change::Objects };
+        self.request(changed);
+        Ok(change)
     }
 
-    pub(crate) fn is_running(&self) -> bool {
+    /// A report on a value, or its end, concerns every object that has the value.
+    pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: Change) {
+        let before = std::mem::replace(&mut self.disputed, disputed.clone());
+        if change == Change::Objects {
+            self.request(before.union(disputed).copied());
+        }
+    }
+
+    /// Requests a pass, because something that was observed may have been lost.
+    pub(crate) fn request_all(&mut self) {
+        (self.is_wanted, self.checkpoint) = (true, None);
+    }
+
+    fn request(&mut self, objects: impl IntoIterator<Item = ObjectUuid>) {
+        for object in objects {
+            self.requested.entry(object).or_insert(false);
+        }
+    }
+
+    /// The next single objects. They are returned again until [`Self::advance`].
+    pub(crate) fn single_objects(&mut self, now: u64) -> Vec<ObjectUuid> {
+        let later = self.timers.split_off(&(now + 1, *ALL_OBJECTS.start()));
+        let due = std::mem::replace(&mut self.timers, later);
+        self.request(due.into_iter().map(|(_, object)| object));
+        while self.taken.len() < PAGE
+            && let Some((object, is_stale)) = self.requested.pop_first()
+        {
+            *self.taken.entry(object).or_default() |= is_stale;
+        }
+        self.taken.keys().copied().collect()
+    }
+
+    pub(crate) fn is_stale(&self, object: &ObjectUuid) -> bool {
+        self.taken.get(object) == Some(&true)
+    }
+
+    /// Whether there is more to compare at once.
+    pub(crate) fn has_more(&self) -> bool {
+        self.is_running() || !self.requested.is_empty()
+    }
+
+    fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
@@ -96,6 +174,7 @@ impl Sweep {
     }
 
     pub(crate) fn advance(&mut self, page: &BTreeSet<ObjectUuid>) {
+        self.taken.clear();
         let Some((_, began)) = self.running else { return };
         let next =
             page.last().filter(|_| page.len() == PAGE).and_then(|last| u128::from_be_bytes(last.0).checked_add(1));

@@ -20,6 +20,8 @@ use crate::{cef, ecs};
 const DEFAULT_PORT: u16 = 6514;
 /// Facility `local0`, severity `notice`.
 const PRIORITY: u8 = 16 * 8 + 5;
+/// rsyslog's default. It splits a longer message.
+const MESSAGE_BYTES_MAX: usize = 8_096;
 const MESSAGES_PER_WRITE: usize = 100;
 /// For each write, and for the server's end of the connection.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -87,16 +89,25 @@ impl Syslog {
 
     /// Each message begins with its length in bytes, so that no content can end it.
     fn frames(&self, records: &[Record], stamp: Stamp) -> String {
-        let frame = |record: &Record| {
-            let body = match self.format {
-                MessageFormat::Json => ecs::document(record, stamp).to_string(),
-                MessageFormat::Cef => cef::line(record, stamp),
-            };
-            let message =
-                format!("<{PRIORITY}>1 {} {} cresset - {} - {body}", time(stamp.time), self.hostname, record.action());
-            format!("{} {message}", message.len())
+        let fitted = |record: &Record| {
+            self.message(record, stamp).or_else(|| {
+                tracing::warn!(record = record.id(), "a value is too long for syslog, and is not sent");
+                // Its id may hold an older value.
+                self.message(&record.withdrawn(), stamp)
+            })
         };
-        records.iter().map(frame).collect()
+        records.iter().filter_map(fitted).map(|message| format!("{} {message}", message.len())).collect()
+    }
+
+    /// `None` if the value alone is too long.
+    fn message(&self, record: &Record, stamp: Stamp) -> Option<String> {
+        let header = format!("<{PRIORITY}>1 {} {} cresset - {} - ", time(stamp.time), self.hostname, record.action());
+        let bytes_max = MESSAGE_BYTES_MAX.saturating_sub(header.len());
+        let body = match self.format {
+            MessageFormat::Json => ecs::text(record, stamp, bytes_max)?,
+            MessageFormat::Cef => cef::line(record, stamp, bytes_max)?,
+        };
+        Some(header + &body)
     }
 }
 

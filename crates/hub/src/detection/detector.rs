@@ -154,6 +154,20 @@ impl<'a> Detector<'a> {
         Ok(&self.disputes()?.objects)
     }
 
+    /// The objects whose scores may depend on these indicators, hidden ones included. Never to be served.
+    pub fn objects_sharing_values<'i>(
+        &self,
+        indicators: impl Iterator<Item = &'i Indicator>,
+    ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        let values: BTreeSet<Box<str>> = indicators.filter(|it| it.to_detect).flat_map(values_of).collect();
+        let values: Vec<&str> = values.iter().map(|value| &**value).collect();
+        let mut objects = BTreeSet::new();
+        for batch in values.chunks(LOOKUP_BATCH) {
+            objects.extend(self.candidates(batch)?.into_iter().flatten());
+        }
+        Ok(objects)
+    }
+
     /// A number that changes when sightings, the guard or the minimum score may change a decision on an object. It is the same after a restart.
     pub fn inputs(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
         let disputes = self.disputes()?.digests.get(&handle.object.uuid).copied().unwrap_or(0);
@@ -275,9 +289,13 @@ impl<'a> Detector<'a> {
         let values: Vec<&str> = self.disputed.iter().map(|value| &**value).collect();
         for batch in values.chunks(LOOKUP_BATCH) {
             for (value, objects) in batch.iter().zip(self.candidates(batch)?) {
-                let state = self.assess_in(value, &objects)?.map(|it| (it.exclusion(0).is_some(), it.changes_at(0)));
-                let state = digest(format!("{value} {state:?}").as_bytes());
-                objects.iter().for_each(|object| *disputes.digests.entry(*object).or_default() ^= state);
+                let state = self.assess_in(value, &objects)?.map(|it| (it.exclusion(0), it.changes_at(0)));
+                // Without the value: ledgers store the digest, and it must not confirm a guess after an erasure.
+                let state = digest(format!("{state:?}").as_bytes());
+                for object in &objects {
+                    let sum = disputes.digests.entry(*object).or_default();
+                    *sum = sum.wrapping_add(state);
+                }
                 disputes.objects.extend(objects);
             }
         }

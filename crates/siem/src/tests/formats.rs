@@ -38,6 +38,7 @@ fn a_document_has_the_fields_of_ecs() {
         "ecs": { "version": "8.9.0" },
         "event": {
             "id": format!("{}_0", uuid(1)), "sequence": 7, "action": "indicator", "dataset": "cresset.indicator",
+            "module": "ti_cresset",
             "kind": "enrichment", "category": ["threat"], "type": ["indicator"],
         },
         "cresset": { "object": uuid(1), "type": "ip-dst|port" },
@@ -64,6 +65,7 @@ fn each_kind_of_value_is_in_its_field() {
         ("email-src", "a@evil.example", "/threat/indicator/email/address", json!("a@evil.example")),
         ("filename|md5", &named, "/threat/indicator/file/hash/md5", json!(md5)),
         ("ja3-fingerprint-md5", md5, "/threat/indicator/file", Value::Null),
+        ("imphash", md5, "/threat/indicator/file/pe/imphash", json!(md5)),
         ("AS", "AS64500", "/threat/indicator/as/number", json!(64500)),
     ] {
         let records = records(type_name, value, None);
@@ -82,7 +84,7 @@ fn text_cannot_become_cef_syntax() {
          cs3Label=type cs3=url cs4Label=tlp cs4=TLP:AMBER+STRICT cs5Label=provider cs5=AT hub.at.example \
          request=http://evil.example/?a\\=b start=1780000000000 msg=x|y\\\\ act\\=withdrawal\\r\\nCEF:0| "
     );
-    assert_eq!(cef::line(&record, STAMP), expected);
+    assert_eq!(cef::line(&record, STAMP, 8_096).unwrap(), expected);
     let withdrawal = format!("{header}|withdrawal|Indicator withdrawn|1|rt=1790000000000 act=withdrawal {common}");
-    assert_eq!(cef::line(&record.withdrawn(), STAMP), withdrawal);
+    assert_eq!(cef::line(&record.withdrawn(), STAMP, 8_096).unwrap(), withdrawal);
 }

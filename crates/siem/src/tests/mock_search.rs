@@ -28,6 +28,8 @@ pub(super) struct Engine {
     /// The mapping rejects documents with this text.
     pub(super) rejects: Option<&'static str>,
     pub(super) authorization: Option<&'static str>,
+    /// Those of an index that the hub did not create.
+    pub(super) mappings: Option<Value>,
 }
 
 pub(super) struct MockSearch {
@@ -72,6 +74,7 @@ async fn respond(
         ("GET", "/ti/_settings/index.uuid") if engine.exists => {
             (200, json!({ "ti": { "settings": { "index": { "uuid": engine.created.to_string() } } } }))
         }
+        ("GET", "/ti/_mapping") if engine.mappings.is_some() => (200, json!({ "ti": { "mappings": engine.mappings } })),
         ("PUT", "/_index_template/ti") => (200, serde_json::from_str(&body).unwrap()),
         ("PUT", "/ti") => {
             (engine.exists, engine.created, engine.documents) = (true, engine.created + 1, BTreeMap::new());

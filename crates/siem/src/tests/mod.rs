@@ -1,11 +1,13 @@
 //! Streams of a real hub to mock servers. `testnet/cluster/siem` runs them against real ones.
 
+mod detection;
 mod formats;
 mod mock_search;
 mod search;
 mod syslog;
 
 use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::connector::Handle;
 use cresset_gateway::fixture::TestGateway;
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -56,23 +58,33 @@ fn withdraw(hub: &TestGateway, number: u8, class: Class) {
 /// One stream, driven step by step. A new one on the same hub is what a restart leaves.
 struct Driven {
     gateway: SiemGateway,
+    handle: Handle,
     stream: Stream,
 }
 
 impl Driven {
     fn new(hub: &TestGateway, config: &SiemConfig) -> Self {
         let gateway = SiemGateway::new(&hub.context, std::slice::from_ref(config));
-        Self { stream: gateway.streams().remove(0), gateway }
+        let (handle, stream) = gateway.streams().remove(0);
+        Self { gateway, handle, stream }
     }
 
     fn status(&self) -> StreamStatus {
         self.gateway.status().streams.remove(0)
     }
 
+    /// Records the outcome as the runner does.
+    async fn step(&mut self) -> Result<bool, SiemError> {
+        let outcome = self.stream.advance().await;
+        let recorded = outcome.as_ref().map(drop).map_err(SiemError::for_runner);
+        let _ = self.handle.run_now(std::future::ready(recorded)).await;
+        outcome
+    }
+
     /// Steps until nothing is left to do, or until a failure.
     async fn settle(&mut self) -> Result<(), SiemError> {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(300);
-        while self.stream.step().await? || self.status().comparing {
+        while self.step().await? || self.status().comparing {
             assert!(std::time::Instant::now() < deadline, "{:?}", self.status());
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }

@@ -6,11 +6,12 @@ use cresset_hub::subject::GatewayData;
 use cresset_hub::text::time;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::object::marking::Tlp;
+use tokio_util::sync::CancellationToken;
 
 use super::mock_search::MockSearch;
 use super::*;
 
-async fn start() -> (TestGateway, MockSearch, Driven) {
+pub(super) async fn start() -> (TestGateway, MockSearch, Driven) {
     let (hub, server) = (start_hub().await, MockSearch::start());
     let driven = Driven::new(&hub, &server.config());
     (hub, server, driven)
@@ -169,7 +170,7 @@ async fn more_objects_than_one_page_are_swept() {
     driven.settle().await.unwrap();
     // Entries of objects that the store lacks, as after a repair.
     let entry = crate::ledger::Entry { slots: 1, ..Default::default() };
-    let entries = (0..1_100_u128).map(|number| (ObjectUuid((u128::MAX - number).to_be_bytes()), Some(entry)));
+    let entries = (0..1_100_u128).map(|number| (ObjectUuid((u128::MAX - number).to_be_bytes()), Some(entry.clone())));
     let ledger = crate::ledger::Ledger::new(&hub.context.storage, "soc");
     ledger.write(&ledger.progress().unwrap(), entries).unwrap();
     Driven::new(&hub, &server.config()).settle().await.unwrap();
@@ -219,9 +220,80 @@ async fn invalid_settings_are_named() {
     }
     let red = json!({ "name": "soc", "account": "a", "url": search, "tlp": "red" });
     assert!(serde_json::from_value::<SiemConfig>(red).unwrap_err().to_string().contains("TLP:RED"));
+    let high = json!({ "name": "soc", "account": "a", "url": search, "min_score": 101 });
+    assert!(serde_json::from_value::<SiemConfig>(high).unwrap_err().to_string().contains("from 0 to 100"));
     let named = |name: &str| SiemConfig { name: name.into(), ..server.config() };
     for entries in [[named("a"), named("a")], [named("a"), named("b")], [named("a/b"), named("c")]] {
         assert!(crate::check_distinct(&entries).is_err());
     }
     crate::check_distinct(&[named("a"), SiemConfig { index: None, ..named("b") }]).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn under_the_runner_an_outage_is_reported_and_loses_nothing() {
+    let (hub, server) = (start_hub().await, MockSearch::start());
+    server.engine.lock().is_away = true;
+    let (gateway, stop) =
+        (std::sync::Arc::new(SiemGateway::new(&hub.context, &[server.config()])), CancellationToken::new());
+    let running = tokio::spawn(gateway.clone().run(stop.clone()));
+    let until = async |holds: fn(&cresset_gateway::TargetStatus) -> bool| {
+        let wait = async {
+            while !holds(&gateway.targets()[0]) {
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(300), wait).await.unwrap();
+    };
+    publish(&hub, event(1, 1, &["waiting.example"], &OPEN)).await;
+    until(|target| target.backlog > 0 && target.failing_since.is_some()).await;
+    server.engine.lock().is_away = false;
+    until(|target| target.backlog == 0 && target.error.is_none()).await;
+    assert_eq!(server.values(), ["waiting.example"]);
+    stop.cancel();
+    running.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_with_another_mapping_is_reported_and_still_filled() {
+    let (hub, server, mut driven) = start().await;
+    let mappings = Some(json!({ "properties": { "@timestamp": { "type": "keyword" } } }));
+    *server.engine.lock() = mock_search::Engine { exists: true, mappings, ..Default::default() };
+    publish(&hub, event(1, 1, &["a.example"], &OPEN)).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["a.example"]);
+    let problem = driven.gateway.targets().remove(0).error.unwrap();
+    assert!(problem.contains("`@timestamp` is keyword, not date") && problem.contains("delete the index"), "{problem}");
+    assert_eq!(crate::probe(&server.config()).await.unwrap_err().to_string(), problem);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_version_sends_only_what_changed() {
+    let (hub, server, mut driven) = start().await;
+    let sent = || std::mem::take(&mut server.engine.lock().received).len();
+    for (version, (domains, records)) in (1..).zip([
+        (&["a.example", "b.example", "c.example", "d.example"][..], 4),
+        (&["b.example", "c.example", "d.example"], 1),
+        (&["b.example", "c.example", "d.example"], 0),
+        (&["e.example", "f.example", "d.example", "b.example"], 2),
+    ]) {
+        publish(&hub, event(1, version, domains, &OPEN)).await;
+        driven.settle().await.unwrap();
+        let mut expected = domains.to_vec();
+        expected.sort_unstable();
+        assert_eq!(server.values(), expected);
+        assert_eq!((sent(), driven.status().indicators), (records, domains.len() as u64), "version {version}");
+    }
+
+    // An interrupted delivery is repeated, also for a later version. A stricter label changes every record.
+    server.engine.lock().loses_responses = true;
+    publish(&hub, event(1, 5, &["e.example", "f.example", "d.example", "g.example"], &OPEN)).await;
+    driven.settle().await.unwrap_err();
+    server.engine.lock().loses_responses = false;
+    publish(&hub, event(1, 6, &["e.example", "f.example", "d.example"], &OPEN)).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["d.example", "e.example", "f.example"]);
+    assert_eq!(sent(), 2);
+    publish(&hub, event(1, 7, &["e.example", "f.example", "d.example"], &["tlp:amber", "PAP:GREEN"])).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.engine.lock().received.iter().filter(|document| document.contains("AMBER")).count(), 3);
 }

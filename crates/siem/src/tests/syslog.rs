@@ -8,6 +8,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
+use crate::config::MessageFormat;
 
 /// Serves one connection at a time, when asked to.
 struct MockSyslog {
@@ -85,5 +86,22 @@ async fn messages_are_framed_and_sent_again_after_an_early_close() {
     for (message, slot) in messages.iter().zip(0..) {
         assert!(message.contains(" withdrawal - ") && message.contains(&format!("{}_{slot}", uuid(1))), "{message}");
         assert!(!message.contains("threat"), "{message}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_message_exceeds_the_default_size_of_rsyslog() {
+    let (hub, server) = (start_hub().await, MockSyslog::start().await);
+    let urls = [3_000, 6_000, 8_000].map(|length| format!("https://long.example/{}", "a".repeat(length)));
+    let mut long = event(1, 1, &[], &OPEN);
+    let attribute = |url: &String| json!({ "type": "url", "value": url, "to_ids": true, "comment": "ü ".repeat(300) });
+    long["Event"]["Attribute"] = urls.iter().map(attribute).collect();
+    publish(&hub, long).await;
+    for (name, format) in [("json", MessageFormat::Json), ("cef", MessageFormat::Cef)] {
+        let config = SiemConfig { name: name.into(), format: Some(format), ..server.config() };
+        let messages = server.receive(&mut Driven::new(&hub, &config)).await;
+        assert!(messages.iter().all(|message| message.len() <= 8_096), "{name}");
+        let copies = Vec::from_iter(messages.iter().zip(&urls).map(|(message, url)| message.matches(url).count()));
+        assert_eq!(copies, [2, 1, 0], "{name}");
     }
 }

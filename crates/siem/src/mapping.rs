@@ -1,0 +1,71 @@
+//! Checks the mapping of an index that somebody else may have created.
+
+use serde_json::Value;
+
+/// The types that match a string as a whole. `text` matches its words, so one indicator would match every name that shares a label.
+const EXACT: &[&str] = &["keyword", "wildcard", "constant_keyword"];
+/// The fields that rules query, with the types that work.
+const FIELDS: [(&str, &[&str]); 12] = [
+    ("@timestamp", &["date", "date_nanos"]),
+    ("threat.indicator.ip", &["ip"]),
+    ("cresset.network", &["ip_range"]),
+    ("event.module", EXACT),
+    ("threat.indicator.name", EXACT),
+    ("threat.indicator.url.domain", EXACT),
+    ("threat.indicator.url.full", EXACT),
+    ("threat.indicator.url.original", EXACT),
+    ("threat.indicator.email.address", EXACT),
+    ("threat.indicator.file.hash.md5", EXACT),
+    ("threat.indicator.file.hash.sha1", EXACT),
+    ("threat.indicator.file.hash.sha256", EXACT),
+];
+/// Fields that a message names.
+const NAMED_MAX: usize = 3;
+
+/// Names the fields on which rules cannot match.
+pub(crate) fn problem(mappings: &Value) -> Option<String> {
+    let is_dynamic = mappings.get("dynamic").is_none_or(|dynamic| *dynamic == true || *dynamic == "true");
+    // Without a template, a new string field becomes `text`.
+    let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
+    let describe = |&(path, types): &(&str, &[&str])| {
+        let field = path.split('.').try_fold(mappings, |parent, name| parent.get("properties")?.get(name));
+        let found = match field.and_then(|field| field.get("type")?.as_str()) {
+            Some(found) if types.contains(&found) => return None,
+            None if adds_keywords && types == EXACT => return None,
+            Some(found) if found.len() <= 32 && found.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') => {
+                found
+            }
+            Some(_) => "another type",
+            None => "unmapped",
+        };
+        Some(format!("`{path}` is {found}, not {}", types.first()?))
+    };
+    let problems: Vec<String> = FIELDS.iter().filter_map(describe).take(NAMED_MAX).collect();
+    (!problems.is_empty()).then(|| problems.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn mappings(name: &str) -> Value {
+        let indicator = json!({ "properties": { "ip": { "type": "ip" }, "name": { "type": name } } });
+        json!({ "dynamic_templates": [], "properties": {
+            "@timestamp": { "type": "date" },
+            "cresset": { "properties": { "network": { "type": "ip_range" } } },
+            "threat": { "properties": { "indicator": indicator } },
+        }})
+    }
+
+    #[test]
+    fn fields_that_rules_cannot_match_are_named() {
+        assert_eq!(problem(&mappings("keyword")), None);
+        assert_eq!(problem(&mappings("text")).unwrap(), "`threat.indicator.name` is text, not keyword");
+        assert!(problem(&json!({})).unwrap().contains("`threat.indicator.ip` is unmapped, not ip"));
+        let mut frozen = mappings("keyword");
+        frozen["dynamic"] = json!("false");
+        assert!(problem(&frozen).unwrap().starts_with("`event.module` is unmapped"));
+    }
+}

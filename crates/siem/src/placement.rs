@@ -1,0 +1,51 @@
+//! Which slot at a target holds which value of an object, without anything that is derived from a value.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// Slots by the position of their value among all values of one view of the object.
+pub(crate) type Slots = BTreeMap<usize, u64>;
+
+/// [`Slots`] as they are stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Placement {
+    /// The version of the object.
+    pub(crate) version: u64,
+    /// Digest of the target, the version, the policy's verdict and the number of values.
+    pub(crate) view: u64,
+    /// First position, first slot and length of each run of consecutive values in consecutive slots.
+    runs: Vec<(usize, u64, usize)>,
+}
+
+impl Placement {
+    pub(crate) fn new(version: u64, view: u64, slots: &Slots) -> Self {
+        let mut runs: Vec<(usize, u64, usize)> = Vec::new();
+        for (&position, &slot) in slots {
+            match runs.last_mut() {
+                Some((start, first, length)) if (*start + *length, *first + *length as u64) == (position, slot) => {
+                    *length += 1;
+                }
+                _ => runs.push((position, slot, 1)),
+            }
+        }
+        Self { version, view, runs }
+    }
+
+    pub(crate) fn slots(&self) -> Slots {
+        self.runs.iter().flat_map(|&(start, first, length)| (start..start + length).zip(first..)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consecutive_slots_are_one_run() {
+        let slots = Slots::from([(0, 0), (1, 1), (2, 3), (3, 4), (5, 5), (6, 2)]);
+        let placement = Placement::new(1, 2, &slots);
+        assert_eq!(placement.runs, [(0, 0, 2), (2, 3, 2), (5, 5, 1), (6, 2, 1)]);
+        assert_eq!(placement.slots(), slots);
+    }
+}
