@@ -3,14 +3,15 @@
 #![allow(clippy::unwrap_used, reason = "test support")]
 
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
 
 use axum::Router;
 use axum_server::tls_rustls::RustlsConfig;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
-use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use tokio::task::JoinHandle;
 
 use super::{AllowList, Egress};
 
@@ -18,28 +19,59 @@ use super::{AllowList, Egress};
 pub struct TestServer {
     /// Where it listens.
     pub address: SocketAddr,
-    certificate: PathBuf,
-    _folder: tempfile::TempDir,
-    task: tokio::task::JoinHandle<std::io::Result<()>>,
+    /// Whether it admits only the client certificate in its folder.
+    is_closed: bool,
+    folder: tempfile::TempDir,
+    routes: Router,
+    tls: RustlsConfig,
+    task: JoinHandle<std::io::Result<()>>,
 }
 
 impl TestServer {
     /// Serves routes on a free loopback port.
     pub fn start(routes: Router) -> Self {
+        Self::serve(routes, false)
+    }
+
+    /// The same, only for the client certificate that [`TestServer::egress`] names.
+    pub fn start_closed(routes: Router) -> Self {
+        Self::serve(routes, true)
+    }
+
+    fn serve(routes: Router, is_closed: bool) -> Self {
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["misp.example".to_owned()]).unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let certificate = folder.path().join("ca.pem");
-        std::fs::write(&certificate, cert.pem()).unwrap();
+        std::fs::write(folder.path().join("ca.pem"), cert.pem()).unwrap();
         let key = PrivateKeyDer::try_from(signing_key.serialize_der()).unwrap();
         let tls = ServerConfig::builder_with_provider(default_provider().into());
-        let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let tls = tls.with_safe_default_protocol_versions().unwrap();
+        let tls = if is_closed {
+            let client = generate_simple_self_signed(["hub.example".to_owned()]).unwrap();
+            std::fs::write(folder.path().join("client.pem"), client.cert.pem()).unwrap();
+            std::fs::write(folder.path().join("client.key"), client.signing_key.serialize_pem()).unwrap();
+            let mut roots = RootCertStore::empty();
+            roots.add(client.cert.der().clone()).unwrap();
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into());
+            tls.with_client_cert_verifier(verifier.build().unwrap())
+        } else {
+            tls.with_no_client_auth()
+        };
         let tls = tls.with_single_cert(vec![cert.der().clone()], key).unwrap();
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        socket.set_nonblocking(true).unwrap();
-        let server = axum_server::from_tcp_rustls(socket, RustlsConfig::from_config(tls.into())).unwrap();
-        let task = tokio::spawn(server.serve(routes.into_make_service()));
-        Self { address, certificate, _folder: folder, task }
+        let tls = RustlsConfig::from_config(tls.into());
+        Self { address, is_closed, folder, task: listen(socket, &tls, &routes), routes, tls }
+    }
+
+    /// Refuses new connections.
+    pub async fn stop(&mut self) {
+        self.task.abort();
+        let _ = (&mut self.task).await;
+    }
+
+    /// Listens at the same address again, after [`TestServer::stop`].
+    pub fn resume(&mut self) {
+        self.task = listen(TcpListener::bind(self.address).unwrap(), &self.tls, &self.routes);
     }
 
     /// Its URL.
@@ -50,8 +82,16 @@ impl TestServer {
     /// Settings that pin its certificate and allow loopback.
     pub fn egress(&self) -> Egress {
         let allow_list = AllowList(vec!["127.0.0.0/8".parse().unwrap()]);
-        Egress { ca: Some(self.certificate.clone()), allow_list, ..Egress::default() }
+        let [certificate, key] =
+            ["client.pem", "client.key"].map(|name| self.is_closed.then(|| self.folder.path().join(name)));
+        Egress { ca: Some(self.folder.path().join("ca.pem")), certificate, key, allow_list, ..Egress::default() }
     }
+}
+
+fn listen(socket: TcpListener, tls: &RustlsConfig, routes: &Router) -> JoinHandle<std::io::Result<()>> {
+    socket.set_nonblocking(true).unwrap();
+    let server = axum_server::from_tcp_rustls(socket, tls.clone()).unwrap();
+    tokio::spawn(server.serve(routes.clone().into_make_service()))
 }
 
 impl Drop for TestServer {

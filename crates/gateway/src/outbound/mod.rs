@@ -45,6 +45,8 @@ const QUOTE_CHARS_MAX: usize = 200;
 pub struct Egress {
     /// Its certificate or authority in PEM; the system's authorities if absent.
     pub ca: Option<PathBuf>,
+    /// Whether the system's authorities are trusted besides `ca`.
+    pub adds_system_authorities: bool,
     /// Client certificate in PEM, followed by any intermediates.
     pub certificate: Option<PathBuf>,
     /// The client certificate's key in PEM.
@@ -97,6 +99,18 @@ pub struct Response {
     pub headers: HeaderMap,
     /// Its body, decompressed.
     pub body: Vec<u8>,
+}
+
+impl Response {
+    /// The `Location` of a redirect; empty if it names none.
+    pub fn redirect(&self) -> Option<&str> {
+        let target = self.headers.get(LOCATION).and_then(|target| target.to_str().ok());
+        is_redirect(self.status).then_some(target.unwrap_or_default())
+    }
+}
+
+fn is_redirect(status: StatusCode) -> bool {
+    status.is_redirection() && status != StatusCode::NOT_MODIFIED
 }
 
 impl Remote {
@@ -180,15 +194,27 @@ impl Remote {
 
     /// Sends a request and reads a response of at most `bytes_max` after decompression.
     pub async fn send(&self, request: RequestBuilder, bytes_max: usize) -> Result<Response, OutboundError> {
+        let response = self.send_allowing_redirect(request, bytes_max).await?;
+        match response.redirect() {
+            Some(target) => Err(OutboundError::Redirect(target.chars().take(QUOTE_CHARS_MAX).collect())),
+            None => Ok(response),
+        }
+    }
+
+    /// As [`Remote::send`], but a redirect is a response, without its body. The caller follows it with a `Remote` for the target.
+    pub async fn send_allowing_redirect(
+        &self,
+        request: RequestBuilder,
+        bytes_max: usize,
+    ) -> Result<Response, OutboundError> {
         if self.is_proxied {
             // The proxy resolves names itself, so check beforehand what can be checked here.
             self.allow_list.check_name(&self.base).await?;
         }
         let mut response = request.send().await.map_err(OutboundError::of)?;
         let (status, headers) = (response.status(), response.headers().clone());
-        if status.is_redirection() && status != StatusCode::NOT_MODIFIED {
-            let target = headers.get(LOCATION).and_then(|target| target.to_str().ok()).unwrap_or_default();
-            return Err(OutboundError::Redirect(target.chars().take(QUOTE_CHARS_MAX).collect()));
+        if is_redirect(status) {
+            return Ok(Response { status, headers, body: Vec::new() });
         }
         let too_large = OutboundError::TooLarge(bytes_max);
         if response.content_length().is_some_and(|length| length > bytes_max as u64) {

@@ -32,6 +32,7 @@ macro_rules! outbound_section {
             $visibility fn egress(&self) -> $crate::outbound::Egress {
                 $crate::outbound::Egress {
                     ca: self.ca.clone(),
+                    adds_system_authorities: false,
                     certificate: self.certificate.clone(),
                     key: self.key.clone(),
                     allow_list: self.networks.clone(),

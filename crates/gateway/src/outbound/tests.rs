@@ -261,3 +261,18 @@ async fn a_proxy_is_asked_for_allowed_addresses_only() {
     let invalid = Remote::new(&address, &Egress { proxy: Some("x".into()), ..egress });
     assert!(matches!(invalid, Err(OutboundError::Proxy(_))));
 }
+
+#[tokio::test]
+async fn a_closed_server_admits_only_its_client_certificate() {
+    let routes = || Router::new().route("/x", get(|| async { "members only" }));
+    let (server, other) = (TestServer::start_closed(routes()), TestServer::start_closed(routes()));
+    assert_eq!(call(&server.url(), &server.egress(), "x").await.unwrap().body, b"members only");
+
+    let anonymous = Egress { certificate: None, key: None, ..server.egress() };
+    for egress in [anonymous, Egress { ca: server.egress().ca, ..other.egress() }] {
+        assert!(matches!(call(&server.url(), &egress, "x").await, Err(OutboundError::Connection(_))));
+    }
+    let with_key = |key| Remote::new(&server.url(), &Egress { key, ..server.egress() });
+    assert!(matches!(with_key(None), Err(OutboundError::IncompleteIdentity)));
+    assert!(matches!(with_key(other.egress().key), Err(OutboundError::Identity(..))));
+}

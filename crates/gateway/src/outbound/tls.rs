@@ -14,20 +14,24 @@ use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error};
 use super::{Egress, OutboundError, system_authorities};
 
 pub(super) fn config(egress: &Egress) -> Result<ClientConfig, OutboundError> {
-    let ca = egress.ca.as_deref();
+    let builder = builder(verifier(egress.ca.as_deref(), egress.adds_system_authorities)?)?;
     match (&egress.certificate, &egress.key) {
-        (None, None) => Ok(builder(verifier(ca)?)?.with_no_client_auth()),
-        (Some(certificate), Some(key)) => config_with_identity(ca, certificate, key),
+        (None, None) => Ok(builder.with_no_client_auth()),
+        (Some(certificate), Some(key)) => with_identity(builder, certificate, key),
         _ => Err(OutboundError::IncompleteIdentity),
     }
 }
 
 /// With a client certificate.
-fn config_with_identity(ca: Option<&Path>, certificate: &Path, key: &Path) -> Result<ClientConfig, OutboundError> {
+fn with_identity(
+    builder: ConfigBuilder<ClientConfig, WantsClientCert>,
+    certificate: &Path,
+    key: &Path,
+) -> Result<ClientConfig, OutboundError> {
     let unusable = || OutboundError::Identity(certificate.to_owned(), key.to_owned());
     let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect).map_err(|_| unusable())?;
     let key = PrivateKeyDer::from_pem_file(key).map_err(|_| unusable())?;
-    builder(verifier(ca)?)?.with_client_auth_cert(chain, key).map_err(|_| unusable())
+    builder.with_client_auth_cert(chain, key).map_err(|_| unusable())
 }
 
 /// Trusts one certificate.
@@ -42,7 +46,7 @@ pub(super) fn verify(ca: Option<&Path>, host: &str, chain: Vec<Vec<u8>>) -> Resu
     let name = ServerName::try_from(host).map_err(|_| OutboundError::Host(host.to_owned()))?;
     let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();
     let (own, others) = chain.split_first().ok_or(OutboundError::Untrusted(Error::NoCertificatesPresented))?;
-    verifier(ca)?
+    verifier(ca, false)?
         .verify_server_cert(own, others, &name, &[], UnixTime::now())
         .map(drop)
         .map_err(OutboundError::Untrusted)
@@ -54,7 +58,7 @@ fn builder(verifier: PinningVerifier) -> Result<ConfigBuilder<ClientConfig, Want
     Ok(config.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
-fn verifier(ca: Option<&Path>) -> Result<PinningVerifier, OutboundError> {
+fn verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {
     let path = match ca {
         Some(ca) => ca,
         None => system_authorities().ok_or(OutboundError::NoAuthorities)?,
@@ -64,5 +68,9 @@ fn verifier(ca: Option<&Path>) -> Result<PinningVerifier, OutboundError> {
     let certificates: Vec<CertificateDer<'static>> = certificates.collect::<Result<_, _>>().map_err(|_| unusable())?;
     // Only a file that the operator names can pin a server; the system's list holds authorities.
     let pinned: &[CertificateDer<'_>] = if ca.is_some() { &certificates } else { &[] };
-    PinningVerifier::new(&certificates, pinned).ok_or_else(unusable)
+    let mut authorities = certificates.clone();
+    if let Some(system) = system_authorities().filter(|_| ca.is_some() && adds_system) {
+        authorities.extend(CertificateDer::pem_file_iter(system).into_iter().flatten().map_while(Result::ok));
+    }
+    PinningVerifier::new(&authorities, pinned).ok_or_else(unusable)
 }
