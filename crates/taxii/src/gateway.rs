@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::{ErrorFormat, Gateway, GatewayContext};
-use futures::future::{BoxFuture, join, join_all};
+use cresset_gateway::{ErrorFormat, Gateway, GatewayContext, TargetStatus, connector};
+use futures::future::{BoxFuture, join};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::api::{self, Server};
-use crate::client::{Poller, SourceConfig};
+use crate::client::{Poller, Scheduled, SourceConfig};
 use crate::read::Library;
 use crate::write::Writer;
 
@@ -68,10 +68,15 @@ impl Gateway for TaxiiGateway {
         Some(api::ERROR_FORMAT)
     }
 
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.pollers.iter().map(|poller| poller.handle.status()).collect()
+    }
+
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        let pollers: Vec<_> =
+            self.pollers.iter().map(|poller| (poller.handle.clone(), Scheduled(poller.clone()))).collect();
         Box::pin(async move {
-            let polling = join_all(self.pollers.iter().map(|poller| poller.run()));
-            stop.run_until_cancelled(join(self.upkeep(), polling)).await;
+            join(stop.run_until_cancelled(self.upkeep()), connector::run(pollers, stop.clone())).await;
         })
     }
 }

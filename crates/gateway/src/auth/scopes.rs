@@ -45,6 +45,7 @@ impl RouteScopes {
     }
 }
 
+/// A route may also be served without its last slash.
 fn name(method: &str, path: &str) -> String {
-    format!("{method} {path}")
+    format!("{method} {}", path.trim_end_matches('/'))
 }

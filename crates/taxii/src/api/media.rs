@@ -11,6 +11,8 @@ use serde::Serialize;
 use crate::TAXII_MEDIA_TYPE;
 
 const TAXII: &str = "application/taxii+json";
+const STIX: &str = "application/stix+json";
+const JSON: &str = "application/json";
 
 pub(crate) const ERROR_FORMAT: ErrorFormat = ErrorFormat { prefix: "/taxii2", render };
 
@@ -38,7 +40,7 @@ pub(super) enum Errors {
     /// There is nothing, or nothing for this account.
     #[response(status = 404, content_type = "application/taxii+json;version=2.1")]
     NotFound(serde_json::Value),
-    /// `Accept` excludes TAXII 2.1.
+    /// `Accept` excludes TAXII 2.1, STIX and JSON.
     #[response(status = 406, content_type = "application/taxii+json;version=2.1")]
     NotAcceptable(serde_json::Value),
     /// Too large a request (413), another `Content-Type` (415), too many requests (429), or the hub cannot answer (503).
@@ -71,28 +73,29 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
     }
 }
 
-/// Clients also send `*/*`, or no header.
+/// Clients also ask for STIX or for JSON, which an envelope is, or send no header.
 fn accepts_taxii(headers: &HeaderMap) -> bool {
     let ranges = headers.get_all(ACCEPT).iter().flat_map(|value| value.to_str().unwrap_or("-").split(','));
     let mut ranges = ranges.filter(|range| !range.trim().is_empty()).peekable();
-    ranges.peek().is_none() || ranges.any(|range| is_one_of(range, &[TAXII, "application/*", "*/*"]))
+    ranges.peek().is_none() || ranges.any(|range| is_one_of(range, &[TAXII, STIX, JSON, "application/*", "*/*"]))
 }
 
 pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), HttpError> {
     let stated = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    if stated.is_some_and(|stated| is_one_of(stated, &[TAXII])) {
+    if stated.is_some_and(|stated| is_one_of(stated, &[TAXII, STIX, JSON])) {
         return Ok(());
     }
     Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("`Content-Type` must be `{TAXII_MEDIA_TYPE}`.")))
 }
 
-/// Whether a media range has one of these types, no other version than 2.1, and a weight above zero.
+/// Whether a media range has one of these types, no other version than 2.1 (or 2.0 of STIX), and a weight above zero.
 fn is_one_of(range: &str, types: &[&str]) -> bool {
     let mut parts = range.split(';').map(str::trim);
-    let is_type = parts.next().is_some_and(|name| types.iter().any(|one| one.eq_ignore_ascii_case(name)));
-    is_type
+    let media_type = parts.next().unwrap_or_default();
+    let versions: &[&str] = if STIX.eq_ignore_ascii_case(media_type) { &["2.0", "2.1"] } else { &["2.1"] };
+    types.iter().any(|one| one.eq_ignore_ascii_case(media_type))
         && parts.filter_map(|part| part.split_once('=')).all(|(name, value)| match &*name.to_ascii_lowercase() {
-            "version" => value.trim_matches('"') == "2.1",
+            "version" => versions.contains(&value.trim_matches('"')),
             "q" => !value.parse::<f32>().is_ok_and(|weight| weight <= 0.0),
             _ => true,
         })

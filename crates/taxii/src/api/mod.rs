@@ -13,7 +13,7 @@ use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::Semaphore;
-use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
 use crate::read::{Collection, Filter, Library, Page, Session};
@@ -68,17 +68,27 @@ impl Server {
     }
 }
 
+/// The specification ends every path with a slash. Clients leave it out, so each route is also served, though not described, without it.
 pub(crate) fn routes() -> OpenApiRouter<Arc<Server>> {
-    OpenApiRouter::new()
-        .routes(routes!(discovery::server))
-        .routes(routes!(discovery::api_root))
-        .routes(routes!(discovery::collections))
-        .routes(routes!(discovery::collection))
-        .routes(routes!(objects::manifest))
-        .routes(routes!(objects::list, writes::add))
-        .routes(routes!(objects::one, writes::delete))
-        .routes(routes!(objects::versions))
-        .routes(routes!(writes::status))
+    let all: [UtoipaMethodRouter<Arc<Server>>; 9] = [
+        routes!(discovery::server),
+        routes!(discovery::api_root),
+        routes!(discovery::collections),
+        routes!(discovery::collection),
+        routes!(objects::manifest),
+        routes!(objects::list, writes::add),
+        routes!(objects::one, writes::delete),
+        routes!(objects::versions),
+        routes!(writes::status),
+    ];
+    let mut router = OpenApiRouter::new();
+    for (schemas, paths, handlers) in all {
+        for path in paths.paths.keys() {
+            router = router.route(path.trim_end_matches('/'), handlers.clone());
+        }
+        router = router.routes((schemas, paths, handlers));
+    }
+    router
 }
 
 fn not_found(what: &str) -> HttpError {

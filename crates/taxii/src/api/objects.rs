@@ -72,6 +72,10 @@ struct Matching {
     /// STIX types, comma-separated.
     #[param(rename = "match[type]")]
     type_name: Option<String>,
+    /// `white` or `clear`, `green`, `amber`, `amber+strict` or `red`, comma-separated. The other match fields of the TAXII 2.1
+    /// Interoperability Test Document work too; an unknown one gives 400.
+    #[param(rename = "match[tlp]")]
+    tlp: Option<String>,
 }
 
 /// Objects in the order in which they were added. Events and other formats are converted.

@@ -1,49 +1,41 @@
 //! Polls collections of other TAXII 2.1 servers and publishes their objects under policy.
 //!
-//! The position is a time at the other server, stored after each batch whose objects are. A poll that is interrupted therefore repeats a
-//! little and misses nothing, and objects that this hub has already are not published again.
+//! The position is stored after each batch of objects. A poll that is interrupted therefore repeats a little and misses nothing, and
+//! objects that this hub has already are not published again.
 
 mod config;
+mod pass;
 mod remote;
 
 use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::accounts::{Account, Organisation};
+use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_gateway::{Direction, GatewayContext, HubInfo};
 use cresset_hub::catalog::ownership::source_organisation;
+use cresset_hub::publish::Publisher;
 use cresset_provenance::StoreError;
-use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
 
 use crate::write::{Envelope, Receipt, Writer};
-use remote::{RemoteCollection, quote};
+use pass::Pass;
+use remote::{Cause, PollError, RemoteCollection, quote};
 
 pub use config::SourceConfig;
+pub use pass::Resume;
 
 /// Pages of one poll, against a server that never ends; the next poll continues.
 const PAGES_MAX: usize = 10_000;
 /// Rejected objects that are named, the latest ones.
 const REJECTIONS_MAX: usize = 20;
-/// Objects and bytes of a batch, unless one page has more.
-const BATCH_OBJECTS_MAX: usize = 10_000;
-const BATCH_BYTES_MAX: usize = 16 << 20;
-/// How long polls fail before the pages that did arrive are published without the rest.
+/// How long polls fail before the pages that do arrive are published without the rest.
 const INCOMPLETE_WAIT_S: u64 = 3_600;
-
-/// Pages that become one document, so that a report on one restricts its contents on another.
-#[derive(Default)]
-struct Batch {
-    pages: Vec<Vec<u8>>,
-    objects: usize,
-    bytes: usize,
-    /// The position after them.
-    taken: Option<Timestamp>,
-}
+/// Pause while the hub cannot publish, as just after its start.
+const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
 /// `GET /v1/taxii`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -72,6 +64,9 @@ pub struct PollState {
     pub url: String,
     /// Everything that the server added up to this time is taken.
     pub added_after: Option<String>,
+    /// Where the reading of what it added later continues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resume: Option<Resume>,
     /// When the last poll ended, in POSIX seconds.
     pub polled: Option<u64>,
     /// Why it ended early.
@@ -90,6 +85,10 @@ pub struct PollState {
 }
 
 impl PollState {
+    fn pass(&self) -> Pass {
+        Pass::at(self.added_after.as_deref(), self.resume.as_ref())
+    }
+
     fn count(&mut self, receipt: &Receipt) {
         self.added += receipt.added.len();
         self.known += receipt.known.len();
@@ -107,13 +106,40 @@ pub struct Poller {
     writer: Arc<Writer>,
     /// Encrypted: the causes of rejections may quote objects.
     states: KeyValues,
-    polling: tokio::sync::Mutex<()>,
+    publisher: Arc<Publisher>,
+    pub(crate) handle: Handle,
+    /// What the last poll had read when it failed. Without it, a server that allows fewer requests than a batch needs is never read.
+    interrupted: Mutex<Option<Pass>>,
+}
+
+/// A poller under the runner.
+pub(crate) struct Scheduled(pub(crate) Arc<Poller>);
+
+impl Connector for Scheduled {
+    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+        if self.0.publisher.check_ready().is_err() {
+            return Ok(Progress::Postponed(NOT_READY_PAUSE));
+        }
+        self.0.poll_once(false).await?.map(|()| Progress::Idle)
+    }
 }
 
 impl Poller {
     pub(crate) fn new(config: SourceConfig, context: &GatewayContext, writer: Arc<Writer>) -> Self {
-        let states = context.storage.key_values("taxii/source/").encrypted();
-        Self { config, hub: context.hub.clone(), writer, states, polling: tokio::sync::Mutex::default() }
+        let poller = Self {
+            handle: Handle::new(&context.hub, "taxii", &config.name, Direction::Pull, Schedule::every(config.every)),
+            config,
+            hub: context.hub.clone(),
+            writer,
+            states: context.storage.key_values("taxii/source/").encrypted(),
+            publisher: context.publisher.clone(),
+            interrupted: Mutex::default(),
+        };
+        // A state that cannot be read fails the first poll.
+        if let Ok(SourceStatus { state, .. }) = poller.status() {
+            poller.handle.set_last_success(state.polled.filter(|_| state.error.is_none()));
+        }
+        poller
     }
 
     /// Its name in commands.
@@ -133,76 +159,87 @@ impl Poller {
 
     /// Takes what the server has added since the last poll, or everything if `from_start`. A failure of the poll is in the status.
     pub async fn poll(&self, from_start: bool) -> Result<SourceStatus, StoreError> {
-        let _polling = self.polling.lock().await;
+        let mut stored = Ok(());
+        let work = async {
+            self.poll_once(from_start).await.unwrap_or_else(|error| {
+                let failure = Failure::new(&error);
+                stored = Err(error);
+                Err(failure)
+            })
+        };
+        // The failure is in the stored state too.
+        let _ = self.handle.run_now(work).await;
+        stored.and_then(|()| self.status())
+    }
+
+    /// Polls, and stores the outcome.
+    async fn poll_once(&self, from_start: bool) -> Result<Result<(), Failure>, StoreError> {
         let mut state = self.status()?.state;
-        state.added_after.take_if(|_| from_start);
-        state.error = self.take_pages(&mut state).await.err();
+        // Taken out, so that a poll that is dropped halfway starts again at the stored position.
+        let mut interrupted = self.interrupted.lock().take();
+        if from_start {
+            (state.added_after, state.resume, interrupted) = (None, None, None);
+        }
+        let pass = interrupted.unwrap_or_else(|| state.pass());
+        let outcome = self.take_pages(&mut state, pass).await.map_err(|error| error.failure);
+        state.error = outcome.as_ref().err().map(ToString::to_string);
         state.polled = Some(self.hub.now().0);
-        if let Some(error) = &state.error {
-            tracing::warn!(source = self.config.name, error, "a TAXII poll failed");
-        }
-        self.save(&state)?;
-        self.status()
+        self.save(&state).map(|()| outcome)
     }
 
-    pub(crate) async fn run(&self) {
-        if self.config.every == 0 {
-            return;
+    async fn take_pages(&self, state: &mut PollState, mut pass: Pass) -> Result<(), PollError> {
+        let (is_resumed, mut received) = (pass.next.is_some(), 0);
+        let mut fetched = self.fetch_pages(state, &mut pass, &mut received).await;
+        // Servers let their tokens expire.
+        if is_resumed && received == 0 && fetched.as_ref().is_err_and(|error| error.cause == Cause::Rejected) {
+            state.resume = None;
+            pass = state.pass();
+            fetched = self.fetch_pages(state, &mut pass, &mut received).await;
         }
-        loop {
-            if let Err(error) = self.poll(false).await {
-                tracing::warn!(source = self.config.name, %error, "the state of a TAXII poll cannot be stored");
-            }
-            tokio::time::sleep(Duration::from_secs(self.config.every)).await;
-        }
-    }
-
-    async fn take_pages(&self, state: &mut PollState) -> Result<(), String> {
-        let mut batch = Batch::default();
-        let fetched = self.fetch_pages(state, &mut batch).await;
+        let Err(error) = fetched else {
+            state.failing_since = None;
+            return self.store(state, &mut pass).await;
+        };
         let now = self.hub.now().0;
-        state.failing_since = fetched.is_err().then(|| state.failing_since.unwrap_or(now));
+        let since = *state.failing_since.get_or_insert(now);
+        let is_overdue = error.cause != Cause::Throttled && now >= since.saturating_add(INCOMPLETE_WAIT_S);
         // The missing pages may restrict these. A server that never gets to its end must not stop everything, though.
-        if state.failing_since.is_some_and(|since| now < since.saturating_add(INCOMPLETE_WAIT_S)) {
-            return fetched;
+        if is_overdue && received > 0 {
+            self.store(state, &mut pass).await?;
         }
-        self.store(state, batch).await.and(fetched)
+        let can_resume = match error.cause {
+            Cause::Throttled => true,
+            // After a long outage, a token may point to another place in a collection that has changed.
+            Cause::Unavailable | Cause::Rejected => pass.is_repeatable() && (received > 0 || !is_overdue),
+            Cause::PositionLost => false,
+        };
+        if can_resume {
+            *self.interrupted.lock() = Some(pass);
+        } else {
+            state.resume = None;
+        }
+        Err(error)
     }
 
-    /// Stores each full batch, and leaves the last one to the caller.
-    async fn fetch_pages(&self, state: &mut PollState, batch: &mut Batch) -> Result<(), String> {
-        let (remote, hasher) = (RemoteCollection::new(&self.config)?, RandomState::new());
-        let mut after: Option<Timestamp> = state.added_after.as_deref().and_then(|time| time.parse().ok());
-        let (mut taken, mut latest, mut next, mut previous) = (after, after, None::<String>, None);
-        for _ in 0..PAGES_MAX {
-            let page = remote.page(after, next.as_deref()).await?;
-            // Some servers use one `next` for all pages, so only the content shows a loop.
-            if previous.replace(hasher.hash_one(&page.body)) == previous {
-                return Err("the server sends the same page again and again".to_owned());
+    /// Stores each full batch, and leaves the last one to the caller. `received` counts pages.
+    async fn fetch_pages(&self, state: &mut PollState, pass: &mut Pass, received: &mut usize) -> Result<(), PollError> {
+        let remote = RemoteCollection::new(&self.config)?;
+        while *received < PAGES_MAX {
+            let page = remote.page(pass.after, pass.next.as_deref()).await?;
+            *received += 1;
+            if !pass.batch.has_room_for(&page) {
+                self.store(state, pass).await?;
             }
-            let envelope = block_in_place(|| Envelope::parse(&page.body)).map_err(|error| quote(&error.message))?;
-            let (more, objects) = (envelope.more, envelope.objects.len());
-            let following = envelope.next.filter(|next| !next.is_empty());
-            if batch.objects + objects > BATCH_OBJECTS_MAX || batch.bytes + page.body.len() > BATCH_BYTES_MAX {
-                self.store(state, std::mem::take(batch)).await?;
-            }
-            // Some servers give many objects one time, so the last time of a page is complete only at the end.
-            let complete = [latest, page.first, page.last].into_iter().filter(|time| !more || *time < page.last);
-            (taken, latest) = (taken.max(complete.max().flatten()), latest.max(page.last));
-            (batch.objects, batch.bytes, batch.taken) = (batch.objects + objects, batch.bytes + page.body.len(), taken);
-            batch.pages.push(page.body);
-            match following {
-                _ if !more => return Ok(()),
-                Some(following) => next = Some(following),
-                None if page.last > after => (after, next) = (page.last, None),
-                None => return Err("the server has more objects, but sends neither `next` nor a later time".to_owned()),
+            if !pass.advance(page).map_err(|fault| Cause::PositionLost.error(fault))? {
+                return Ok(());
             }
         }
-        Err(format!("the poll stopped after {PAGES_MAX} pages"))
+        Err(Cause::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
     }
 
-    /// Stores the objects of a batch as one document, and then the position.
-    async fn store(&self, state: &mut PollState, Batch { pages, taken, .. }: Batch) -> Result<(), String> {
+    /// Stores the objects of the batch as one document, and then the position.
+    async fn store(&self, state: &mut PollState, pass: &mut Pass) -> Result<(), PollError> {
+        let pages = std::mem::take(&mut pass.batch).pages;
         if pages.is_empty() {
             return Ok(());
         }
@@ -214,10 +251,11 @@ impl Poller {
             }
             writer.add(&account, &all, label)
         };
-        let receipt = tokio::task::spawn_blocking(work).await.map_err(|_| "the poll was interrupted")?;
-        state.count(&receipt.map_err(|error| quote(&error.message))?);
-        state.added_after = taken.map(|time| format!("{time:.6}"));
-        self.save(state).map_err(|error| error.to_string())
+        let receipt = tokio::task::spawn_blocking(work).await;
+        let receipt = receipt.map_err(|_| Cause::PositionLost.error("the poll was interrupted"))?;
+        state.count(&receipt.map_err(|error| Cause::PositionLost.error(quote(&error.message)))?);
+        (state.added_after, state.resume) = pass.position();
+        self.save(state).map_err(|error| Cause::PositionLost.error(error))
     }
 
     /// A system of the hub's own organisation. Each source owns its objects, so that one cannot withdraw another's.

@@ -1,61 +1,131 @@
 //! Requests to a collection of another server.
 
+use std::fmt::Display;
+use std::time::Duration;
+
 use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::{HeaderValue, Method, StatusCode};
+use cresset_gateway::connector::{Failure, retry_after};
 use cresset_gateway::outbound::{Remote, Response};
 use data_encoding::BASE64;
 use jiff::Timestamp;
 use serde_json::Value;
+use tokio::task::block_in_place;
 
-use super::SourceConfig;
-use crate::write::ENVELOPE_BYTES_MAX;
+use super::config::SourceConfig;
+use crate::write::{ENVELOPE_BYTES_MAX, Envelope};
 use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 
-/// Objects that are asked for in a page.
+/// Objects that are asked for in a page. Some servers count `next` in pages of this size, so a stored `next` depends on it.
 const LIMIT: usize = 1_000;
 /// Longest quote of a server's text.
 const QUOTE_CHARS_MAX: usize = 200;
+/// Longest `next`.
+const NEXT_BYTES_MAX: usize = 16 << 10;
+/// A poll waits out a `Retry-After` of up to this length, so many times for one page. Longer pauses are the runner's.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+const WAITS_MAX: usize = 3;
+/// A date further ahead is ignored: as a position, it would skip everything until then.
+const CLOCK_SKEW_MAX_S: i64 = 86_400;
+
+/// What a failure means for the position of a poll.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The server asks for a pause, and has not processed the request.
+    Throttled,
+    /// It cannot be reached, or does not admit this hub.
+    Unavailable,
+    /// It answers with another error, or not with an envelope.
+    Rejected,
+    /// Its paging is broken, or a batch could not be stored.
+    PositionLost,
+}
+
+impl Cause {
+    pub(super) fn error(self, message: impl Display) -> PollError {
+        PollError { cause: self, failure: Failure::new(message) }
+    }
+}
+
+/// Why a poll ended early.
+pub(super) struct PollError {
+    pub(super) cause: Cause,
+    pub(super) failure: Failure,
+}
 
 /// A page as it was received.
 pub(super) struct RemotePage {
     pub(super) body: Vec<u8>,
+    pub(super) objects: usize,
+    pub(super) more: bool,
+    pub(super) next: Option<String>,
     /// The times at which its first and last object were added, if the server says.
     pub(super) first: Option<Timestamp>,
     pub(super) last: Option<Timestamp>,
 }
 
-/// A collection of another server. Errors are texts for the operator.
+impl RemotePage {
+    fn parse(Response { status, headers, body }: Response) -> Result<Self, PollError> {
+        let body = if status == StatusCode::NO_CONTENT { b"{}".to_vec() } else { body };
+        let envelope = Envelope::parse(&body).map_err(|error| Cause::Rejected.error(quote(&error.message)))?;
+        let (objects, more) = (envelope.objects.len(), envelope.more);
+        let next = envelope.next.filter(|next| !next.is_empty());
+        if next.as_ref().is_some_and(|next| next.len() > NEXT_BYTES_MAX) {
+            return Err(Cause::Rejected.error(format!("the server's `next` has more than {NEXT_BYTES_MAX} bytes")));
+        }
+        let horizon = Timestamp::now().as_second() + CLOCK_SKEW_MAX_S;
+        let time = |name: &str| {
+            let time: Timestamp = headers.get(name)?.to_str().ok()?.parse().ok()?;
+            (time.as_second() <= horizon).then_some(time)
+        };
+        Ok(Self { objects, more, next, first: time(ADDED_FIRST), last: time(ADDED_LAST), body })
+    }
+}
+
+/// A collection of another server.
 pub(super) struct RemoteCollection {
     remote: Remote,
     authorization: Option<HeaderValue>,
 }
 
 impl RemoteCollection {
-    /// Reads the key. Nothing is sent yet.
-    pub(super) fn new(config: &SourceConfig) -> Result<Self, String> {
+    /// Reads the key and the certificates. Nothing is sent yet.
+    pub(super) fn new(config: &SourceConfig) -> Result<Self, PollError> {
         let url = config.url.trim_end_matches('/').trim_end_matches("/objects");
-        let remote = Remote::new(url, &config.egress());
-        Ok(Self { remote: remote.map_err(|error| error.to_string())?, authorization: authorization(config)? })
+        Ok(Self {
+            remote: Remote::new(url, &config.egress()).map_err(|error| Cause::Unavailable.error(error))?,
+            authorization: authorization(config).map_err(|error| Cause::Unavailable.error(error))?,
+        })
     }
 
-    pub(super) async fn page(&self, after: Option<Timestamp>, next: Option<&str>) -> Result<RemotePage, String> {
-        let after = after.map(|time| format!("{time:.6}"));
-        let parameters =
-            [("limit", Some(LIMIT.to_string())), ("added_after", after), ("next", next.map(str::to_owned))];
-        let parameters = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        let query = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
-        let mut request = self.remote.request_with_query(Method::GET, "objects/", Some(&query));
-        if let Some(value) = &self.authorization {
-            request = request.header(AUTHORIZATION, value);
+    pub(super) async fn page(&self, after: Option<Timestamp>, next: Option<&str>) -> Result<RemotePage, PollError> {
+        let (query, mut waits) = (query(after, next), 0);
+        loop {
+            let mut request = self.remote.request_with_query(Method::GET, "objects/", Some(&query));
+            if let Some(value) = &self.authorization {
+                request = request.header(AUTHORIZATION, value);
+            }
+            let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
+            let response = response.map_err(|error| Cause::Unavailable.error(error))?;
+            if response.status.is_success() {
+                return block_in_place(|| RemotePage::parse(response));
+            }
+            let error = error_of(&response);
+            let is_short = error.cause == Cause::Throttled && waits < WAITS_MAX;
+            let Some(pause) = error.failure.retry_after.filter(|pause| is_short && *pause <= WAIT_MAX) else {
+                return Err(error);
+            };
+            tokio::time::sleep(pause).await;
+            waits += 1;
         }
-        let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
-        let response = response.map_err(|error| error.to_string())?;
-        if !response.status.is_success() {
-            return Err(failure(&response));
-        }
-        let time = |name| response.headers.get(name)?.to_str().ok()?.parse().ok();
-        Ok(RemotePage { first: time(ADDED_FIRST), last: time(ADDED_LAST), body: response.body })
     }
+}
+
+fn query(after: Option<Timestamp>, next: Option<&str>) -> String {
+    let after = after.map(|time| format!("{time:.6}"));
+    let parameters = [("limit", Some(LIMIT.to_string())), ("added_after", after), ("next", next.map(str::to_owned))];
+    let parameters = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    url::form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish()
 }
 
 fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
@@ -78,20 +148,31 @@ fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
     Ok(Some(value))
 }
 
-fn failure(response: &Response) -> String {
+fn error_of(response: &Response) -> PollError {
     let error =
         serde_json::from_slice::<Value>(response.body.get(..1 << 16).unwrap_or(&response.body)).unwrap_or_default();
     let text = ["description", "title"].iter().find_map(|key| error.get(key)?.as_str());
     let text = text.map(|text| format!(": {}", quote(text))).unwrap_or_default();
     let hint = match response.status {
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => "\nhint: check `user` and `key_file`",
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+            "\nhint: check `user` and `key_file`, or `certificate` and `key`"
+        }
         StatusCode::NOT_FOUND => {
             "\nhint: `url` is that of a collection, such as https://taxii.example/root/collections/ID/"
         }
         StatusCode::NOT_ACCEPTABLE => "\nhint: the server must speak TAXII 2.1",
+        StatusCode::TOO_MANY_REQUESTS => "\nhint: the next poll continues at this page",
         _ => "",
     };
-    format!("the server answers {}{text}{hint}", response.status)
+    let pause = retry_after(&response.headers);
+    let cause = match response.status.as_u16() {
+        429 => Cause::Throttled,
+        503 if pause.is_some() => Cause::Throttled,
+        401 | 403 | 408 | 502..=504 => Cause::Unavailable,
+        _ => Cause::Rejected,
+    };
+    let failure = Failure::new(format!("the server answers {}{text}{hint}", response.status));
+    PollError { cause, failure: failure.with_retry_after(pause) }
 }
 
 /// A server's text, short and on one line.

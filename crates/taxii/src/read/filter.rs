@@ -6,6 +6,7 @@ use cresset_gateway::HttpError;
 use jiff::Timestamp;
 
 use super::document::Object;
+use super::properties::{Properties, timestamp};
 use crate::time::Micros;
 
 /// Objects in a page, unless the client asks for another number.
@@ -61,6 +62,7 @@ pub(crate) struct Filter {
     pub(crate) types: BTreeSet<String>,
     pub(crate) spec_versions: BTreeSet<String>,
     pub(crate) versions: Versions,
+    pub(crate) properties: Properties,
 }
 
 impl Filter {
@@ -68,6 +70,7 @@ impl Filter {
     pub(crate) fn parse(query: Option<&str>, versions: Versions) -> Result<Self, HttpError> {
         let (mut after, mut limit) = (Micros::default(), LIMIT_DEFAULT);
         let [mut ids, mut types, mut spec_versions, mut named] = <[BTreeSet<String>; 4]>::default();
+        let mut properties = Properties::default();
         for (name, value) in url::form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
             let values = value.split(',').map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned);
             match &*name {
@@ -86,15 +89,18 @@ impl Filter {
                 "match[type]" => types.extend(values),
                 "match[spec_version]" => spec_versions.extend(values),
                 "match[version]" => named.extend(values),
-                // The specification lets a server ignore match fields that it does not know.
-                _ => {}
+                other => {
+                    if let Some(field) = other.strip_prefix("match[").and_then(|rest| rest.strip_suffix(']')) {
+                        properties.add(field, &value)?;
+                    }
+                }
             }
         }
-        if ids.len() + types.len() + spec_versions.len() + named.len() > VALUES_MAX {
+        if ids.len() + types.len() + spec_versions.len() + named.len() + properties.values > VALUES_MAX {
             return Err(HttpError::bad_request(format!("The filters have more than {VALUES_MAX} values.")));
         }
         let versions = if named.is_empty() { versions } else { Versions::parse(&named)? };
-        Ok(Self { after, limit: limit.min(LIMIT_MAX), ids, types, spec_versions, versions })
+        Ok(Self { after, limit: limit.min(LIMIT_MAX), ids, types, spec_versions, versions, properties })
     }
 
     /// The conditions that an object meets or fails by itself.
@@ -103,12 +109,6 @@ impl Filter {
         has(&self.ids, &object.id)
             && has(&self.types, object.type_name())
             && has(&self.spec_versions, object.spec_version)
+            && self.properties.accept(object)
     }
-}
-
-fn timestamp(name: &str, text: &str) -> Result<Timestamp, HttpError> {
-    // The `+` of an offset arrives as a space if the client did not encode it.
-    text.replace(' ', "+").parse().map_err(|_| {
-        HttpError::bad_request(format!("Invalid `{name}`: expected a timestamp such as 2026-03-01T12:00:00.000Z."))
-    })
 }

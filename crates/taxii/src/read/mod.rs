@@ -6,6 +6,7 @@ mod document;
 mod filter;
 mod owners;
 mod page;
+mod properties;
 mod timeline;
 
 use std::hash::{BuildHasher, RandomState};

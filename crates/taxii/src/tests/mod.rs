@@ -1,11 +1,13 @@
 //! The gateway on a real hub, through the real router.
 
+mod filters;
 mod hidden;
 mod owners;
 mod polling;
 mod protocol;
 mod reading;
 mod related;
+mod resuming;
 mod returning;
 mod writing;
 

@@ -14,7 +14,7 @@ use super::*;
 use crate::ADDED_FIRST;
 use crate::client::{PollState, SourceConfig};
 
-fn source(server: &TestServer, path: &str) -> SourceConfig {
+pub(super) fn source(server: &TestServer, path: &str) -> SourceConfig {
     let egress = server.egress();
     SourceConfig {
         name: "partner".into(),
@@ -23,8 +23,8 @@ fn source(server: &TestServer, path: &str) -> SourceConfig {
         key_file: None,
         label: None,
         ca: egress.ca,
-        certificate: None,
-        key: None,
+        certificate: egress.certificate,
+        key: egress.key,
         networks: egress.allow_list,
         proxy: None,
         every: 0,
@@ -32,13 +32,13 @@ fn source(server: &TestServer, path: &str) -> SourceConfig {
 }
 
 /// With a new gateway, as after a restart.
-async fn poll(bench: &Bench, source: &SourceConfig, from_start: bool) -> PollState {
+pub(super) async fn poll(bench: &Bench, source: &SourceConfig, from_start: bool) -> PollState {
     let gateway = TaxiiGateway::new(&bench.hub.context, std::slice::from_ref(source));
     gateway.pollers()[0].poll(from_start).await.unwrap().state
 }
 
 /// Gives prepared responses in turn, and keeps the `added_after` and `next` that it was asked with.
-fn scripted(responses: Vec<Response>) -> (TestServer, Arc<Mutex<Vec<String>>>) {
+pub(super) fn scripted(responses: Vec<Response>) -> (TestServer, Arc<Mutex<Vec<String>>>) {
     let (responses, asked) = (Arc::new(Mutex::new(VecDeque::from(responses))), Arc::<Mutex<Vec<String>>>::default());
     let log = asked.clone();
     let answer = move |Query(query): Query<HashMap<String, String>>| async move {
@@ -48,11 +48,11 @@ fn scripted(responses: Vec<Response>) -> (TestServer, Arc<Mutex<Vec<String>>>) {
     (TestServer::start(Router::new().route("/feed/objects/", axum::routing::get(answer))), asked)
 }
 
-fn time(second: u8) -> String {
+pub(super) fn time(second: u8) -> String {
     format!("2026-03-01T12:00:{second:02}.000000Z")
 }
 
-fn page(objects: &[Value], [first, last]: [u8; 2], more: bool, next: Option<&str>) -> Response {
+pub(super) fn page(objects: &[Value], [first, last]: [u8; 2], more: bool, next: Option<&str>) -> Response {
     let mut headers = HeaderMap::new();
     headers.insert(ADDED_FIRST, time(first).parse().unwrap());
     headers.insert(ADDED_LAST, time(last).parse().unwrap());
@@ -104,7 +104,7 @@ async fn an_interrupted_poll_misses_nothing_even_if_objects_share_a_time() {
     assert_eq!((state.error, state.added_after), (None, Some(time(4))));
     assert_eq!((state.added, state.known, state.rejected), (5, 2, 1));
     assert!(state.rejections[0].starts_with(&id(4)), "{:?}", state.rejections);
-    assert_eq!(*asked.lock(), ["- -", "- -", "- same", "- same", &format!("{} -", time(1)), &format!("{} -", time(2))]);
+    assert_eq!(*asked.lock(), ["- -", "- -", "- same", "- same", "- -", &format!("{} -", time(2))]);
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([0, 1, 2, 3, 5]));
 }
 
@@ -166,4 +166,46 @@ async fn a_later_poll_restricts_an_earlier_one_and_uses_its_definitions() {
     let mut served = bench.indicators(&bench.reader, "").await;
     served.sort();
     assert_eq!(served, ids([2, 3]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_may_be_a_number_and_an_empty_page_may_have_nulls() {
+    let bench = Bench::start().await;
+    let (server, asked) = scripted(vec![
+        json!({ "more": true, "next": 1, "objects": green([1]) }).to_string().into_response(),
+        json!({ "more": "true", "next": 2, "objects": null }).to_string().into_response(),
+        json!({ "more": null, "next": null, "objects": green([2]) }).to_string().into_response(),
+        StatusCode::NO_CONTENT.into_response(),
+    ]);
+    for _ in 0..2 {
+        let state = poll(&bench, &source(&server, "/feed"), false).await;
+        assert_eq!((state.error, state.added), (None, 2));
+    }
+    assert_eq!(*asked.lock(), ["- -", "- 1", "- 2", "- -"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_source_is_polled_with_a_client_certificate() {
+    let bench = Bench::start().await;
+    let objects = axum::routing::get(|| async { page(&green([1]), [1, 1], false, None) });
+    let server = TestServer::start_closed(Router::new().route("/feed/objects/", objects));
+    let source = source(&server, "/feed");
+    let state = poll(&bench, &SourceConfig { certificate: None, key: None, ..source.clone() }, false).await;
+    assert!(state.error.is_some() && state.added == 0, "{state:?}");
+    let state = poll(&bench, &source, false).await;
+    assert_eq!((state.error, state.added), (None, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_polled_revocation_serves_nothing_else_of_its_batch_again() {
+    let bench = Bench::start().await;
+    let mut revoked = version(7, 2, GREEN);
+    revoked["revoked"] = true.into();
+    let (server, _) = scripted(vec![page(&green(0..200), [1, 1], false, None), page(&[revoked], [2, 2], false, None)]);
+    let source = source(&server, "/feed");
+    assert_eq!(poll(&bench, &source, false).await.added, 200);
+    let since = format!("added_after={}", bench.latest(&bench.reader).await);
+    assert_eq!(poll(&bench, &source, false).await.added, 201);
+    assert_eq!(bench.indicators(&bench.reader, &since).await, ids([7]));
+    assert_eq!(bench.indicators(&bench.reader, "match[revoked]=false").await.len(), 199);
 }

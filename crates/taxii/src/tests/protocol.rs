@@ -51,6 +51,8 @@ async fn errors_have_the_status_and_body_of_the_specification() {
     for (accept, status) in [
         ("*/*", 200),
         ("application/taxii+json", 200),
+        ("application/json", 200),
+        ("application/stix+json;version=2.1", 200),
         ("text/html, application/taxii+json; version=2.1; q=0.5", 200),
         ("application/taxii+json;version=2.0", 406),
         ("application/taxii+json;q=0", 406),
@@ -73,4 +75,24 @@ async fn errors_have_the_status_and_body_of_the_specification() {
     }
     check(hub.post(key, &objects, TAXII_MEDIA_TYPE, vec![b' '; (64 << 20) + 1]).await, 413, "bytes");
     assert_eq!(bench.get(key, "objects/").await, json!({ "more": false }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bundle_may_come_as_stix_or_json_and_a_path_without_its_last_slash() {
+    let bench = Bench::start().await;
+    let (hub, objects) = (&bench.hub, format!("{ALL}/objects"));
+    for (number, media_type) in ["application/stix+json; version=2.1", "application/json"].into_iter().enumerate() {
+        let bundle = json!({ "type": "bundle", "objects": green([number]) }).to_string();
+        assert_eq!(hub.post(&bench.writer, &objects, media_type, bundle).await.json()["success_count"], 1);
+    }
+    let read_only = hub.account(AccountKind::Person, &[Right::Publishes, Right::ReadOnly]);
+    let (one, versions) = (format!("{objects}/{}", id(1)), format!("{objects}/{}/versions", id(1)));
+    for path in ["/taxii2/cti", "/taxii2/cti/collections", ALL, objects.as_str(), one.as_str(), versions.as_str()] {
+        let (short, full) = (hub.get(&read_only, path).await, hub.get(&read_only, &format!("{path}/")).await);
+        assert_eq!((short.status.as_u16(), short.json()), (200, full.json()), "{path}");
+    }
+    assert_eq!(hub.get(&read_only, "/taxii2").await.status, 200);
+    assert_eq!(hub.post(&read_only, &objects, TAXII_MEDIA_TYPE, "{}").await.status, 403);
+    assert_eq!(hub.get(&hub.account(AccountKind::Auditor, &[]), &objects).await.status, 403);
+    assert_eq!(hub.get("", &objects).await.status, 401);
 }

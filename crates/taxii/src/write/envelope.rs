@@ -41,9 +41,9 @@ pub(super) struct Posted<'e> {
 /// A TAXII envelope, or a bundle, which some clients send in its place.
 #[derive(Deserialize)]
 pub(crate) struct Envelope<'e> {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "flag")]
     pub(crate) more: bool,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "token")]
     pub(crate) next: Option<String>,
     #[serde(default, borrow, deserialize_with = "limited")]
     pub(crate) objects: Vec<&'e RawValue>,
@@ -77,7 +77,25 @@ impl<'e> Envelope<'e> {
     }
 }
 
-/// Stops at the limit: a list of digits would otherwise take eight times its size.
+/// `more`, which some servers write as a string or as `null`.
+fn flag<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    match <&RawValue>::deserialize(deserializer)?.get().trim_matches('"') {
+        "true" => Ok(true),
+        "false" | "null" => Ok(false),
+        _ => Err(serde::de::Error::custom("`more` must be true or false")),
+    }
+}
+
+/// `next`, which some servers write as a number.
+fn token<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = <&RawValue>::deserialize(deserializer)?.get();
+    if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+        return Ok(Some(text.to_owned()));
+    }
+    serde_json::from_str(text).map_err(|_| serde::de::Error::custom("`next` must be a string or a number"))
+}
+
+/// Stops at the limit: a list of digits would otherwise take eight times its size. `null` is an empty list.
 fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<&'e RawValue>, D::Error> {
     struct List;
 
@@ -86,6 +104,10 @@ fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<
 
         fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
             formatter.write_str("a list of STIX objects")
+        }
+
+        fn visit_unit<E: serde::de::Error>(self) -> Result<Self::Value, E> {
+            Ok(Vec::new())
         }
 
         fn visit_seq<A: serde::de::SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
@@ -100,7 +122,7 @@ fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<
         }
     }
 
-    deserializer.deserialize_seq(List)
+    deserializer.deserialize_any(List)
 }
 
 fn shortened(text: &str) -> String {

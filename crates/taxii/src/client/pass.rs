@@ -1,0 +1,105 @@
+//! The position in one reading of a collection, from the stored time to the last page.
+//!
+//! Some servers order pages by insertion but report and filter by `created`. So while a server pages by `next`, the times of its pages
+//! say nothing about the pages to come, and `added_after` moves only at the end.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::remote::RemotePage;
+
+/// Objects and bytes of a batch, unless one page has more.
+const BATCH_OBJECTS_MAX: usize = 10_000;
+const BATCH_BYTES_MAX: usize = 16 << 20;
+
+/// Where a reading continues after a restart.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Resume {
+    /// The server's token for the first page that is not stored.
+    next: String,
+    /// The latest time of the pages before it.
+    latest: Option<String>,
+}
+
+/// Pages that become one document, so that a report on one restricts its contents on another.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) pages: Vec<Vec<u8>>,
+    objects: usize,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(super) fn has_room_for(&self, page: &RemotePage) -> bool {
+        self.objects + page.objects <= BATCH_OBJECTS_MAX && self.bytes + page.body.len() <= BATCH_BYTES_MAX
+    }
+}
+
+/// The request for the following page, and the pages that are not stored yet.
+#[derive(Default)]
+pub(super) struct Pass {
+    pub(super) after: Option<Timestamp>,
+    pub(super) next: Option<String>,
+    /// Whether `next` differs from page to page. Other servers use one token for a session that moves on with each request.
+    next_is_position: bool,
+    latest: Option<Timestamp>,
+    /// The hash of the previous page.
+    previous: Option<u64>,
+    pub(super) batch: Batch,
+}
+
+impl Pass {
+    /// Continues at a position that [`Self::position`] gave.
+    pub(super) fn at(added_after: Option<&str>, resume: Option<&Resume>) -> Self {
+        Self {
+            after: added_after.and_then(|time| time.parse().ok()),
+            next: resume.map(|resume| resume.next.clone()),
+            next_is_position: resume.is_some(),
+            latest: resume.and_then(|resume| resume.latest.as_ref()?.parse().ok()),
+            ..Self::default()
+        }
+    }
+
+    /// The position to store once the batch is stored.
+    pub(super) fn position(&self) -> (Option<String>, Option<Resume>) {
+        let text = |time: Timestamp| format!("{time:.6}");
+        let next = self.next.clone().filter(|_| self.next_is_position);
+        (self.after.map(text), next.map(|next| Resume { next, latest: self.latest.map(text) }))
+    }
+
+    /// Whether the request gives the same page even if the server has answered it before.
+    pub(super) fn is_repeatable(&self) -> bool {
+        self.next.is_none() || self.next_is_position
+    }
+
+    /// Adds a page to the batch and moves past it; `false` after the last one.
+    pub(super) fn advance(&mut self, page: RemotePage) -> Result<bool, &'static str> {
+        let RemotePage { body, objects, more, next, first, last } = page;
+        let mut hasher = DefaultHasher::new();
+        body.hash(&mut hasher);
+        // With one token for all pages, only the content shows a loop.
+        if self.previous.replace(hasher.finish()) == self.previous {
+            return Err("the server sends the same page again and again");
+        }
+        self.batch.objects += objects;
+        self.batch.bytes += body.len();
+        self.batch.pages.push(body);
+        self.latest = self.latest.max(last);
+        if !more {
+            (self.after, self.next) = (self.after.max(self.latest), None);
+        } else if next.is_some() {
+            self.next_is_position = self.next.is_some() && self.next != next;
+            self.next = next;
+        } else if last > self.after {
+            // The following page may have more objects of the last time. Asking for that time again must not give this page again.
+            let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
+            let progresses = first.is_some() && first < last && overlap > self.after;
+            (self.after, self.next) = (if progresses { overlap } else { last }, None);
+        } else {
+            return Err("the server has more objects, but sends neither `next` nor a later time");
+        }
+        Ok(more)
+    }
+}

@@ -1,0 +1,237 @@
+//! The additional match fields of the TAXII 2.1 Interoperability Test Document (appendix B).
+//!
+//! They see only what the reader is served of an object, so a hidden part never decides a match.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_gateway::HttpError;
+use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::document::Object;
+
+/// Properties of the object itself, with one value (tier 1) or a list (tier 2).
+const TOP_LEVEL: [&str; 32] = [
+    "account_type",
+    "context",
+    "encryption_algorithm",
+    "identity_class",
+    "name",
+    "opinion",
+    "pattern",
+    "pattern_type",
+    "primary_motivation",
+    "region",
+    "relationship_type",
+    "resource_level",
+    "result",
+    "sophistication",
+    "subject",
+    "value",
+    "aliases",
+    "architecture_execution_envs",
+    "capabilities",
+    "extension_types",
+    "implementation_languages",
+    "indicator_types",
+    "infrastructure_types",
+    "labels",
+    "malware_types",
+    "personal_motivations",
+    "report_types",
+    "roles",
+    "secondary_motivations",
+    "sectors",
+    "threat_actor_types",
+    "tool_types",
+];
+/// Properties at any depth (tier 3, and `data_type`, which is inside a registry key's `values`).
+const NESTED: [&str; 19] = [
+    "address_family",
+    "data_type",
+    "external_id",
+    "integrity_level",
+    "pe_type",
+    "phase_name",
+    "service_status",
+    "service_type",
+    "socket_type",
+    "source_name",
+    "start_type",
+    "MD5",
+    "SHA-1",
+    "SHA-256",
+    "SHA-512",
+    "SHA3-256",
+    "SHA3-512",
+    "SSDEEP",
+    "TLSH",
+];
+/// Properties that are compared for equality, and with `-gte` and `-lte`.
+const INTEGERS: [&str; 4] = ["confidence", "number", "src_port", "dst_port"];
+const TIMES: [&str; 3] = ["modified", "valid_from", "valid_until"];
+/// Longest quote of a client's text.
+const QUOTE_CHARS_MAX: usize = 64;
+
+/// Where an object has what a field asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Property {
+    TopLevel(&'static str),
+    Nested(&'static str),
+    /// Every `_ref` and `_refs`, at any depth.
+    References,
+    Integer(&'static str),
+    Time(&'static str),
+    Revoked,
+    Tlp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Comparison {
+    Equal,
+    AtLeast,
+    AtMost,
+}
+
+/// A value in a query or in an object. Those of one property are of one kind.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Operand {
+    /// In lower case.
+    Text(String),
+    Integer(i64),
+    Time(Timestamp),
+    Flag(bool),
+    Tlp(Tlp),
+}
+
+/// An object must meet every condition, each with any of its values.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Properties {
+    conditions: BTreeMap<(Property, Comparison), BTreeSet<Operand>>,
+    /// How many values the query has.
+    pub(super) values: usize,
+}
+
+impl Properties {
+    /// Adds `match[field]=list`. The specification allows ignoring an unknown field, but the client would take the result as filtered.
+    pub(super) fn add(&mut self, field: &str, list: &str) -> Result<(), HttpError> {
+        let name = format!("match[{}]", field.chars().take(QUOTE_CHARS_MAX).collect::<String>());
+        let Some((property, comparison)) = condition(field) else {
+            let known = "`id`, `type`, `version`, `spec_version` and the fields of the TAXII 2.1 Interoperability Test Document";
+            return Err(HttpError::bad_request(format!("Unsupported filter `{name}`: this server has {known}.")));
+        };
+        let wanted = self.conditions.entry((property, comparison)).or_default();
+        for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
+            wanted.insert(property.parse(&name, text)?);
+            self.values += 1;
+        }
+        // A name or a pattern may contain a comma, and clients encode it like one that separates values.
+        if matches!(property, Property::TopLevel(_) | Property::Nested(_)) {
+            wanted.insert(Operand::Text(list.to_lowercase()));
+        }
+        Ok(())
+    }
+
+    pub(super) fn accept(&self, object: &Object) -> bool {
+        let mut json = None;
+        self.conditions.iter().all(|((property, comparison), wanted)| {
+            let meets = |found: &Operand| match comparison {
+                Comparison::Equal => wanted.contains(found),
+                Comparison::AtLeast => wanted.first().is_some_and(|least| found >= least),
+                Comparison::AtMost => wanted.last().is_some_and(|most| found <= most),
+            };
+            if *property == Property::Tlp {
+                // The label that the hub applies: the strictest of the object's markings, inherited ones included.
+                return !object.type_name().ends_with("-definition") && meets(&Operand::Tlp(object.marking.tlp));
+            }
+            let json = json.get_or_insert_with(|| serde_json::from_str::<Value>(&object.json).unwrap_or_default());
+            property.operands(json).iter().any(meets)
+        })
+    }
+}
+
+fn condition(field: &str) -> Option<(Property, Comparison)> {
+    let (name, comparison) = match field.rsplit_once('-') {
+        Some((name, "gte")) => (name, Comparison::AtLeast),
+        Some((name, "lte")) => (name, Comparison::AtMost),
+        _ => (field, Comparison::Equal),
+    };
+    let find = |names: &[&'static str]| names.iter().copied().find(|known| known.eq_ignore_ascii_case(name));
+    let ordered = find(&INTEGERS).map(Property::Integer).or(find(&TIMES).map(Property::Time));
+    let property = match name {
+        _ if ordered.is_some() || comparison != Comparison::Equal => ordered,
+        "relationships-all" => Some(Property::References),
+        "revoked" => Some(Property::Revoked),
+        "tlp" => Some(Property::Tlp),
+        _ => find(&TOP_LEVEL).map(Property::TopLevel).or(find(&NESTED).map(Property::Nested)),
+    };
+    Some((property?, comparison))
+}
+
+impl Property {
+    /// A value of the query parameter `name`.
+    fn parse(self, name: &str, text: &str) -> Result<Operand, HttpError> {
+        let invalid = |expected: &str| HttpError::bad_request(format!("Invalid `{name}`: expected {expected}."));
+        let lower = text.to_lowercase();
+        match self {
+            Self::TopLevel(_) | Self::Nested(_) | Self::References => Ok(Operand::Text(lower)),
+            Self::Integer(_) => text.parse().map(Operand::Integer).map_err(|_| invalid("an integer")),
+            Self::Time(_) => timestamp(name, text).map(Operand::Time),
+            Self::Revoked => lower.parse().map(Operand::Flag).map_err(|_| invalid("true or false")),
+            Self::Tlp => {
+                // A `+` arrives as a space if the client did not encode it.
+                let label =
+                    format!("tlp:{}", lower.trim_start_matches("tlp:").replace("white", "clear").replace(' ', "+"));
+                let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(&label));
+                tlp.map(Operand::Tlp).ok_or_else(|| invalid("white, clear, green, amber, amber+strict or red"))
+            }
+        }
+    }
+
+    /// Its values in an object.
+    fn operands(self, object: &Value) -> Vec<Operand> {
+        match self {
+            Self::TopLevel(name) => object.get(name).into_iter().flat_map(texts).collect(),
+            Self::Nested(name) => nested_texts(object, |key| key.eq_ignore_ascii_case(name)),
+            Self::References => nested_texts(object, |key| key.ends_with("_ref") || key.ends_with("_refs")),
+            Self::Integer(name) => Vec::from_iter(object.get(name).and_then(Value::as_i64).map(Operand::Integer)),
+            Self::Time(name) => {
+                let time = object.get(name).and_then(Value::as_str).and_then(|time| time.parse::<Timestamp>().ok());
+                // An indicator without an end stays valid.
+                let is_open = name == "valid_until" && object.get("type").and_then(Value::as_str) == Some("indicator");
+                Vec::from_iter(time.or(is_open.then_some(Timestamp::MAX)).map(Operand::Time))
+            }
+            Self::Revoked => vec![Operand::Flag(object.get("revoked").and_then(Value::as_bool) == Some(true))],
+            Self::Tlp => Vec::new(),
+        }
+    }
+}
+
+/// A string, or the strings of a list.
+fn texts(value: &Value) -> Vec<Operand> {
+    let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    values.iter().filter_map(Value::as_str).map(|text| Operand::Text(text.to_lowercase())).collect()
+}
+
+/// The strings of the wanted properties at any depth.
+fn nested_texts(object: &Value, is_wanted: impl Fn(&str) -> bool) -> Vec<Operand> {
+    let (mut found, mut unread) = (Vec::new(), vec![object]);
+    while let Some(value) = unread.pop() {
+        unread.extend(value.as_array().into_iter().flatten());
+        for (key, member) in value.as_object().into_iter().flatten() {
+            if is_wanted(key) {
+                found.extend(texts(member));
+            }
+            unread.push(member);
+        }
+    }
+    found
+}
+
+pub(super) fn timestamp(name: &str, text: &str) -> Result<Timestamp, HttpError> {
+    // The `+` of an offset arrives as a space if the client did not encode it.
+    text.replace(' ', "+").parse().map_err(|_| {
+        HttpError::bad_request(format!("Invalid `{name}`: expected a timestamp such as 2026-03-01T12:00:00.000Z."))
+    })
+}

@@ -1,0 +1,84 @@
+//! The match fields of the interoperability document.
+
+use super::*;
+
+const MALWARE: &str = "malware--8e2e2d2b-17d4-4cbf-938f-000000000011";
+const RELATIONSHIP: &str = "relationship--8e2e2d2b-17d4-4cbf-938f-000000000012";
+const FILE: &str = "file--8e2e2d2b-17d4-4cbf-938f-000000000013";
+const MD5: &str = "6f5902ac237024bdd0c176cb93063dc4";
+
+fn with(mut object: Value, properties: Value) -> Value {
+    object.as_object_mut().unwrap().extend(properties.as_object().unwrap().clone());
+    object
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_kind_of_match_field_selects_its_objects() {
+    let bench = Bench::start().await;
+    let common =
+        json!({ "spec_version": "2.1", "created": day(1), "modified": day(1), "object_marking_refs": [GREEN] });
+    let references = json!([{ "source_name": "capec", "external_id": "CAPEC-163" }]);
+    let malware = json!({ "type": "malware", "id": MALWARE, "name": "Loader, stage 2", "is_family": true, "external_references": references });
+    let relationship = json!({
+        "type": "relationship", "id": RELATIONSHIP, "relationship_type": "indicates", "source_ref": id(1), "target_ref": MALWARE,
+    });
+    let objects = [
+        with(
+            indicator(1, GREEN),
+            json!({ "confidence": 90, "labels": ["phishing", "campaign"], "valid_until": day(9) }),
+        ),
+        with(version(2, 5, AMBER), json!({ "confidence": 40 })),
+        with(indicator(3, GREEN), json!({ "revoked": true })),
+        with(common.clone(), malware),
+        with(common, relationship),
+        json!({ "type": "file", "spec_version": "2.1", "id": FILE, "hashes": { "MD5": MD5 }, "object_marking_refs": [GREEN] }),
+    ];
+    bench.add(&objects).await;
+    let only = |id: &str| vec![id.to_owned()];
+    for (query, expected) in [
+        ("match[tlp]=amber".to_owned(), ids([2])),
+        ("match[tlp]=white,green&match[type]=indicator".to_owned(), ids([1, 3])),
+        ("match[tlp]=white,amber+strict".to_owned(), ids([])),
+        ("match[confidence]=40,41".to_owned(), ids([2])),
+        ("match[confidence-gte]=90,95".to_owned(), ids([1])),
+        ("match[confidence-gte]=10&match[confidence-lte]=89".to_owned(), ids([2])),
+        ("match[revoked]=true".to_owned(), ids([3])),
+        ("match[revoked]=false&match[type]=indicator".to_owned(), ids([1, 2])),
+        ("match[labels]=Phishing".to_owned(), ids([1])),
+        ("match[name]=Loader%2C%20stage%202".to_owned(), only(MALWARE)),
+        ("match[external_id]=CAPEC-163".to_owned(), only(MALWARE)),
+        (format!("match[MD5]={}", MD5.to_uppercase()), only(FILE)),
+        (format!("match[relationships-all]={MALWARE}"), only(RELATIONSHIP)),
+        (format!("match[modified-gte]={}", day(5)), ids([2])),
+        (format!("match[valid_until-gte]={}", day(10)), ids([2, 3])),
+        (format!("match[valid_from-lte]={}&match[revoked]=false", day(1)), ids([1, 2])),
+    ] {
+        for resource in ["objects", "manifest"] {
+            let mut found = column(&bench.get(&bench.writer, &format!("{resource}/?{query}")).await["objects"], "id");
+            found.sort();
+            assert_eq!(found, expected, "{resource}: {query}");
+        }
+    }
+    assert_eq!(bench.indicators(&bench.reader, "match[confidence]=40").await, ids([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_does_not_bring_back_a_superseded_version() {
+    let bench = Bench::start().await;
+    bench.add(&[with(indicator(1, GREEN), json!({ "confidence": 90 }))]).await;
+    bench.add(&[with(version(1, 2, GREEN), json!({ "confidence": 10 }))]).await;
+    assert_eq!(bench.indicators(&bench.reader, "match[confidence-gte]=50").await, ids([]));
+    assert_eq!(bench.indicators(&bench.reader, "match[confidence-gte]=50&match[version]=all").await, ids([1]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_field_or_an_invalid_value_is_refused() {
+    let bench = Bench::start().await;
+    for (field, value) in
+        [("colour", "red"), ("name-gte", "a"), ("tlp", "purple"), ("confidence", "high"), ("revoked", "1")]
+    {
+        let reply = bench.hub.get(&bench.reader, &format!("{ALL}/objects/?match[{field}]={value}")).await;
+        assert_eq!(reply.status, 400, "{field}");
+        assert!(reply.text().contains(&format!("`match[{field}]`")), "{}", reply.text());
+    }
+}
