@@ -14,8 +14,8 @@ mod tests;
 
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
-use futures::future::{BoxFuture, join_all};
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
@@ -37,11 +37,6 @@ impl CsafGateway {
         Self { provider: Arc::new(Provider::new(context, provider)), fetchers }
     }
 
-    /// How fetching from each source is going.
-    pub fn sources(&self) -> Vec<TargetStatus> {
-        self.fetchers.iter().map(Fetcher::status).collect()
-    }
-
     /// The description of its routes in the default configuration, without a running hub.
     pub fn describe() -> OpenApi {
         routes::for_accounts(false).into_openapi()
@@ -57,10 +52,12 @@ impl Gateway for CsafGateway {
         routes::for_anybody(self.provider.config.public).with_state(self.provider.clone())
     }
 
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.fetchers.iter().map(|fetcher| fetcher.handle.status()).collect()
+    }
+
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            stop.run_until_cancelled(join_all(self.fetchers.iter().map(Fetcher::run))).await;
-            stop.cancelled().await;
-        })
+        let fetchers: Vec<_> = self.fetchers.iter().map(|fetcher| (fetcher.handle.clone(), fetcher.clone())).collect();
+        Box::pin(connector::run(fetchers, stop))
     }
 }

@@ -7,9 +7,11 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use url::Url;
 
-use super::FetchError::{self, Invalid};
+use super::error::FetchError::{self, Invalid};
+use super::report::Report;
 use super::source::{Source, resolve};
 
 /// Largest feed or `changes.csv`; files and lists of one provider.
@@ -46,14 +48,14 @@ struct FeedFile {
 
 #[derive(Deserialize)]
 struct Feed {
-    entry: Option<Vec<Entry>>,
+    /// Unparsed, so that an invalid one fails alone.
+    entry: Option<Vec<Box<RawValue>>>,
 }
 
 #[derive(Deserialize)]
 struct Entry {
     updated: String,
-    #[serde(default)]
-    link: Vec<Link>,
+    link: Option<Vec<Link>>,
     content: Content,
 }
 
@@ -95,8 +97,12 @@ impl Listed {
     }
 }
 
-/// The files that were changed on or after a day, the latest first.
-pub(super) async fn read(source: &Source<'_>, since: Option<Date>) -> Result<Vec<Listed>, FetchError> {
+/// The files that were changed on or after a day, the latest first. A list that cannot be read is reported, unless none can.
+pub(super) async fn read(
+    source: &Source<'_>,
+    since: Option<Date>,
+    report: &mut Report,
+) -> Result<Vec<Listed>, FetchError> {
     let distributions = source.distributions.iter();
     let mut lists: Vec<List> = distributions.clone().flat_map(|it| &it.rolie).flat_map(|it| it.feeds.clone()).collect();
     let has_feeds = !lists.is_empty();
@@ -108,17 +114,26 @@ pub(super) async fn read(source: &Source<'_>, since: Option<Date>) -> Result<Vec
         return Err(Invalid(format!("its metadata must list 1 to {LISTS_MAX} feeds or directories")));
     }
     let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
-    let (mut files, mut is_any_open, mut closed) = (BTreeMap::<Url, Listed>::new(), false, None);
+    let (mut files, mut is_any_open, mut fault) = (BTreeMap::<Url, Listed>::new(), false, None);
     for list in lists {
-        let listed = if has_feeds { feed(source, &list).await } else { directory(source, &list).await };
+        let listed = if has_feeds { feed(source, &list, report).await } else { directory(source, &list, report).await };
         let listed = match listed {
             // Providers also list what is for their customers alone.
             Err(error @ FetchError::Status { status: 401 | 403, .. }) => {
                 tracing::debug!(%error, "a list of advisories is closed to this hub");
-                closed = Some(error);
+                fault = fault.or(Some(error));
                 continue;
             }
-            listed => listed?,
+            Err(error) if error.is_throttled() => return Err(error),
+            Err(error) => {
+                report.skip_list(&match &error {
+                    FetchError::Outbound(cause) => format!("{}: {cause}", list.url),
+                    named => named.to_string(),
+                });
+                fault = Some(error);
+                continue;
+            }
+            Ok(listed) => listed,
         };
         is_any_open = true;
         for file in listed.into_iter().filter(|file| file.time().is_none_or(|time| Some(time) >= since)) {
@@ -132,7 +147,7 @@ pub(super) async fn read(source: &Source<'_>, since: Option<Date>) -> Result<Vec
             return Err(Invalid(format!("it lists more than {FILES_MAX} advisories; `since` takes the newer ones")));
         }
     }
-    if let Some(error) = closed.filter(|_| !is_any_open) {
+    if let Some(error) = fault.filter(|_| !is_any_open) {
         return Err(error);
     }
     let mut files: Vec<_> = files.into_values().collect();
@@ -142,30 +157,53 @@ pub(super) async fn read(source: &Source<'_>, since: Option<Date>) -> Result<Vec
 
 impl List {
     fn label(&self) -> Option<Tlp> {
-        let label = format!("TLP:{}", self.tlp_label.as_ref()?.replace("WHITE", "CLEAR"));
-        Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
+        self.tlp_label.as_deref().and_then(tlp)
     }
 }
 
-async fn feed(source: &Source<'_>, list: &List) -> Result<Vec<Listed>, FetchError> {
-    let url = resolve(&source.url, &list.url)?;
-    let entries = source.json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
-    entries
-        .iter()
-        .map(|entry| Listed::new(&url, &entry.content.src, &entry.updated, &entry.link, list.label()))
-        .collect()
+/// A label as CSAF writes it.
+pub(super) fn tlp(label: &str) -> Option<Tlp> {
+    let label = format!("TLP:{}", label.replace("WHITE", "CLEAR"));
+    Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
 }
 
-async fn directory(source: &Source<'_>, list: &List) -> Result<Vec<Listed>, FetchError> {
+async fn feed(source: &Source<'_>, list: &List, report: &mut Report) -> Result<Vec<Listed>, FetchError> {
+    let url = resolve(&source.url, &list.url)?;
+    let entries = source.json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
+    let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
+        let entry = serde_json::from_str::<Entry>(entry.get());
+        let entry = entry.map_err(|_| Invalid(format!("entry {number} of {url} is not a valid ROLIE entry")))?;
+        Listed::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list.label())
+    });
+    Ok(valid(listed, report))
+}
+
+async fn directory(source: &Source<'_>, list: &List, report: &mut Report) -> Result<Vec<Listed>, FetchError> {
     let url = resolve(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
     let changes = source.get(&url, LIST_BYTES_MAX).await?;
     let changes = String::from_utf8_lossy(&changes);
+    // Some servers answer for a missing file with a page, whose lines would be fetched as advisories.
+    if changes.trim_start().starts_with('<') {
+        return Err(Invalid(format!("{url} is not CSV")));
+    }
     let lines = changes.trim_start_matches('\u{feff}').lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
-    let listed = lines.take(FILES_MAX + 1).map(|(line, number): (_, usize)| {
+    let listed = lines.map(|(line, number): (_, usize)| {
         let fields =
             line.rsplit_once(',').ok_or_else(|| Invalid(format!("line {number} of {url} is not FILE,TIME")))?;
         let [file, updated] = [fields.0, fields.1].map(|field| field.trim().trim_matches('"'));
         Listed::new(&url, file, updated, &[], list.label())
     });
-    listed.collect()
+    Ok(valid(listed, report))
+}
+
+/// The valid entries of a list. The others are reported.
+fn valid(entries: impl Iterator<Item = Result<Listed, FetchError>>, report: &mut Report) -> Vec<Listed> {
+    let mut files = Vec::new();
+    for entry in entries.take(FILES_MAX + 1) {
+        match entry {
+            Ok(file) => files.push(file),
+            Err(error) => report.skip_list(&error.to_string()),
+        }
+    }
+    files
 }

@@ -3,154 +3,100 @@
 //! What was dealt with is recorded file by file, after it is published. So a run resumes wherever the last one ended, and a file that
 //! fails verification is tried again. The records hold digests and UUIDs only.
 
+mod error;
 mod listing;
 mod publish;
+mod report;
 mod source;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cresset_gateway::outbound::OutboundError;
+use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{GatewayContext, HubInfo, TargetStatus};
+use cresset_gateway::{Direction, GatewayContext, HubInfo};
 use cresset_hub::publish::Publisher;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use futures::StreamExt;
-use thiserror::Error;
 
 use crate::config::SourceConfig;
+use error::FetchError;
 use listing::Listed;
 use publish::Batch;
+pub(crate) use report::Report;
 use source::Source;
 
 /// Files that are downloaded at a time.
 const DOWNLOADS_MAX: usize = 2;
-/// Longest pause after a run that stopped.
-const RETRY_SECONDS: u64 = 60;
-/// Failed files of a run that are logged one by one.
-const LOGGED_MAX: usize = 100;
+/// A run stops when the server has failed for so many files in a row.
+const OUTAGES_MAX: usize = 8;
+/// Pause while the hub cannot publish, as just after its start.
+const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The fetcher for one provider.
+#[derive(Clone)]
 pub(crate) struct Fetcher {
     config: SourceConfig,
     hub: HubInfo,
     publisher: Arc<Publisher>,
     state: KeyValues,
-    status: parking_lot::Mutex<TargetStatus>,
+    /// Its backlog is the files that the last complete run could not take.
+    pub(crate) handle: Handle,
 }
 
-/// What a run did, in files.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Report {
-    pub(crate) published: usize,
-    /// Dealt with before, or published by somebody else.
-    pub(crate) skipped: usize,
-    /// Not verified, or not accepted by the hub.
-    pub(crate) failed: usize,
-}
-
-/// Why a file was not fetched, or a run stopped.
-#[derive(Debug, Error)]
-pub(crate) enum FetchError {
-    #[error(transparent)]
-    Outbound(#[from] OutboundError),
-    #[error("{url} answers with status {status}")]
-    Status { url: String, status: u16 },
-    #[error("{0}")]
-    Invalid(String),
-    #[error("the hub cannot publish at the moment: {0}")]
-    Paused(String),
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
-impl FetchError {
-    /// Whether other files of the provider may be fine.
-    fn is_of_one_file(&self) -> bool {
-        match self {
-            Self::Outbound(error) => !matches!(error, OutboundError::Connection(_) | OutboundError::Timeout),
-            Self::Status { status, .. } => !matches!(status, 429 | 502..=504),
-            Self::Invalid(_) => true,
-            Self::Paused(_) | Self::Store(_) => false,
+impl Connector for Fetcher {
+    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+        if self.publisher.check_ready().is_err() {
+            return Ok(Progress::Postponed(NOT_READY_PAUSE));
         }
+        let report = self.fetch().await.map_err(|error| Failure::new(&error).with_retry_after(error.retry_after()))?;
+        let Report { published, skipped, failed, .. } = report;
+        tracing::info!(provider = self.config.name, published, skipped, failed, "fetched advisories");
+        self.handle.set_backlog(failed as u64);
+        self.handle.set_problem(report.problem());
+        Ok(Progress::Idle)
     }
 }
 
 impl Fetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
         let state = context.storage.key_values(format!("csaf/source/{}/", config.name));
-        let status = TargetStatus { kind: "csaf".to_owned(), name: config.name.clone(), ..TargetStatus::default() };
-        Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, status: status.into() }
+        let handle = Handle::new(&context.hub, "csaf", &config.name, Direction::Pull, Schedule::every(config.every));
+        Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }
 
-    /// How the runs since the start went. Its backlog is the files that the last complete run could not take.
-    pub(crate) fn status(&self) -> TargetStatus {
-        self.status.lock().clone()
-    }
-
-    /// Fetches at the configured interval.
-    pub(crate) async fn run(&self) {
-        let provider = self.config.name.as_str();
-        if self.config.every == 0 {
-            return;
-        }
-        loop {
-            let mut pause = self.config.every;
-            // A hub that has just started cannot publish yet.
-            if self.publisher.check_ready().is_err() {
-                pause = 1;
-            } else {
-                match self.fetch().await {
-                    Ok(Report { published, skipped, failed }) => {
-                        tracing::info!(provider, published, skipped, failed, "fetched advisories");
-                        let mut status = self.status.lock();
-                        (status.backlog, status.last_success, status.error) =
-                            (failed as u64, Some(self.hub.now().0), None);
-                    }
-                    Err(error) => {
-                        tracing::warn!(provider, %error, "fetching advisories stopped, and will resume");
-                        self.status.lock().error = Some(error.to_string());
-                        pause = pause.min(RETRY_SECONDS);
-                    }
-                }
-            }
-            tokio::time::sleep(Duration::from_secs(pause)).await;
-        }
-    }
-
-    /// One run.
+    /// One run. After an outage of the server it takes what it can and then fails, so that the rest is tried again soon.
     pub(crate) async fn fetch(&self) -> Result<Report, FetchError> {
         let source = Source::open(&self.config).await?;
-        let (mut report, mut new) = (Report::default(), Vec::new());
-        for file in listing::read(&source, self.config.since).await? {
+        let (mut report, mut new) = (Report::new(&self.config.name), Vec::new());
+        for file in listing::read(&source, self.config.since, &mut report).await? {
             let (row, mark) = record_of(&file);
             if self.state.get(&row)? == Some(mark) { report.skipped += 1 } else { new.push(file) }
         }
         let (source, now) = (&source, self.hub.now().0);
         let downloads = new.into_iter().map(|file| async move { (source.verified(&file, now).await, file) });
         let mut downloads = futures::stream::iter(downloads).buffered(DOWNLOADS_MAX);
-        let (mut batch, mut outcome) = (Batch::default(), Ok(()));
+        let (mut batch, mut outcome, mut outages) = (Batch::default(), Ok(()), 0);
         while let Some((document, file)) = downloads.next().await {
+            outages = if document.as_ref().is_err_and(FetchError::is_outage) { outages + 1 } else { 0 };
             match document {
                 Ok(document) => self.accept(file, document, &mut batch, &mut report).await?,
-                Err(error) if error.is_of_one_file() => self.fail(&file, &error.to_string(), &mut report),
-                Err(error) => {
+                Err(error) if error.is_throttled() || outages >= OUTAGES_MAX => {
                     outcome = Err(error);
                     break;
+                }
+                Err(error) => {
+                    report.fail(&file.url, &error.to_string());
+                    if error.is_outage() {
+                        outcome = Err(error);
+                    }
                 }
             }
         }
         self.publish(batch, &mut report).await?;
         outcome.map(|()| report)
-    }
-
-    fn fail(&self, file: &Listed, reason: &str, report: &mut Report) {
-        report.failed += 1;
-        if report.failed <= LOGGED_MAX {
-            tracing::warn!(provider = self.config.name, url = %file.url, reason, "an advisory was not taken");
-        }
     }
 
     /// Records that a file needs no further look until the provider changes it.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
@@ -16,8 +17,10 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::listing::Listed;
-use super::{FetchError, Fetcher, Report};
+use super::Fetcher;
+use super::error::FetchError;
+use super::listing::{Listed, tlp};
+use super::report::Report;
 
 /// A batch is published when it has so many advisories or bytes.
 const BATCH_FILES_MAX: usize = 64;
@@ -26,9 +29,35 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Advisories from lists with one label.
 #[derive(Default)]
 pub(super) struct Batch {
-    files: BTreeMap<ObjectUuid, (Listed, Vec<u8>)>,
+    files: BTreeMap<ObjectUuid, (Listed, Vec<u8>, Revision)>,
     label: Option<Tlp>,
     bytes: usize,
+}
+
+/// What is recorded of a published revision, to notice when its file changes.
+struct Revision {
+    row: String,
+    /// The rank of its TLP, and then its SHA-256.
+    value: Vec<u8>,
+}
+
+impl Revision {
+    fn new(advisory: &Advisory, document: &[u8], label: Option<Tlp>) -> Self {
+        // Without a label it stays at this hub.
+        let mut value = vec![label.map_or(u8::MAX, |label| label as u8)];
+        value.extend_from_slice(digest(&SHA256, document).as_ref());
+        Self { row: format!("revision/{}/{}", advisory.uuid().hyphenated(), advisory.version), value }
+    }
+}
+
+/// An advisory beside what the hub has.
+enum Novelty {
+    /// A new advisory or revision, which is now claimed for this provider.
+    New,
+    /// The revision that this provider gave last.
+    Current,
+    /// An older revision, a withdrawn advisory, or somebody else's.
+    Other,
 }
 
 impl Fetcher {
@@ -41,29 +70,55 @@ impl Fetcher {
         report: &mut Report,
     ) -> Result<(), FetchError> {
         // Exactly one document: a second one would escape the question of who owns it.
-        let head = tokio::task::block_in_place(|| {
-            json::parse_large(&document).map_err(Into::into).and_then(|parsed| Advisory::read(&parsed))
-        });
-        let advisory = match head {
-            Ok(advisory) => advisory,
-            Err(error) => return Ok(self.refuse(&file, &error.to_string(), report)?),
+        let (advisory, label) = match tokio::task::block_in_place(|| read_head(&document)) {
+            Ok(head) => head,
+            Err(reason) => return Ok(self.refuse(&file, &reason, report)?),
         };
+        let revision = Revision::new(&advisory, &document, label.or(file.label));
         let uuid = advisory.uuid();
         let is_full = batch.files.len() >= BATCH_FILES_MAX || batch.bytes >= BATCH_BYTES_MAX;
         if is_full || batch.label != file.label || batch.files.contains_key(&uuid) {
             self.publish(std::mem::take(batch), report).await?;
         }
-        if !self.claim(&advisory).map_err(|error| FetchError::Paused(error.message))? {
-            report.skipped += 1;
-            return Ok(self.finish(&file)?);
+        match self.claim(&advisory).map_err(|error| FetchError::Paused(error.message))? {
+            Novelty::New => {
+                (batch.label, batch.bytes) = (file.label, batch.bytes + document.len());
+                batch.files.insert(uuid, (file, document, revision));
+            }
+            Novelty::Current => self.compare(&file, uuid, &revision, report)?,
+            Novelty::Other => self.skip(&file, report)?,
         }
-        (batch.label, batch.bytes) = (file.label, batch.bytes + document.len());
-        batch.files.insert(uuid, (file, document));
         Ok(())
     }
 
+    /// A version has one content at every hub, so a file that has changed without a new revision cannot be published.
+    fn compare(
+        &self,
+        file: &Listed,
+        uuid: ObjectUuid,
+        revision: &Revision,
+        report: &mut Report,
+    ) -> Result<(), StoreError> {
+        let Some(published) = self.state.get(&revision.row)? else {
+            // Earlier releases recorded no digest.
+            self.state.set(&revision.row, &revision.value)?;
+            return self.skip(file, report);
+        };
+        if revision.value.first() > published.first() {
+            // Not finished: it is reported in every run, until the operator withdraws it or the provider revises it.
+            let remedy = format!("run `cresset withdraw {}`", uuid.hyphenated());
+            report.fail(&file.url, &format!("its TLP became stricter without a new revision: {remedy}"));
+            Ok(())
+        } else if revision.value.get(1..) == published.get(1..) {
+            self.skip(file, report)
+        } else {
+            report.fail(&file.url, "it changed without a new revision, so the hub keeps the earlier content");
+            self.finish(file)
+        }
+    }
+
     /// Claims a revision for this provider, unless it is known or somebody else's: anybody can write any publisher into a document.
-    fn claim(&self, advisory: &Advisory) -> Result<bool, ServiceError> {
+    fn claim(&self, advisory: &Advisory) -> Result<Novelty, ServiceError> {
         let (object, organisation) = (advisory.uuid(), source_organisation(&format!("csaf/{}", self.config.name)));
         // Release 0.2.0 noted a provider's advisories in its own state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
@@ -72,34 +127,39 @@ impl Fetcher {
         let claim = Claim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
         // What the operator has withdrawn stays so.
         let newest = self.publisher.known_versions(&object)?.pop();
-        let is_new = newest.is_none_or(|known| known.is_live_local() && known.version() < advisory.version);
-        if !is_new || self.publisher.is_of_others(&claim)? {
-            return Ok(false);
+        let is_known = newest.as_ref().is_some_and(|known| known.version() == advisory.version);
+        let is_superseded = newest.is_some_and(|known| !known.is_live_local() || known.version() > advisory.version);
+        if is_superseded || self.publisher.is_of_others(&claim)? {
+            return Ok(Novelty::Other);
         }
-        self.publisher.claim(&claim).map(|()| true)
+        if is_known {
+            return Ok(Novelty::Current);
+        }
+        self.publisher.claim(&claim).map(|()| Novelty::New)
     }
 
     pub(super) async fn publish(&self, batch: Batch, report: &mut Report) -> Result<(), FetchError> {
         let mut parts = vec![batch.files.iter().collect::<Vec<_>>()];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
-            let documents: Vec<&[u8]> = part.iter().map(|(_, (_, document))| document.as_slice()).collect();
+            let documents: Vec<&[u8]> = part.iter().map(|(_, (_, document, _))| document.as_slice()).collect();
             let documents = documents.join(&b'\n');
             match (self.release(documents, batch.label).await, part.as_slice()) {
                 (Ok(answer), _) => {
-                    for (uuid, (file, _)) in &part {
+                    for (uuid, (file, _, revision)) in &part {
                         let object = answer.objects.iter().find(|object| object.uuid == uuid.hyphenated());
                         match object.and_then(|object| object.refused.as_ref()) {
                             // It may be for a passing reason, so it is tried again.
-                            Some(reason) => self.fail(file, reason, report),
+                            Some(reason) => report.refuse(&file.url, reason),
                             None => {
                                 report.published += 1;
+                                self.state.set(&revision.row, &revision.value)?;
                                 self.finish(file)?;
                             }
                         }
                     }
                 }
                 (Err(error), _) if error.kind != ErrorKind::Invalid => return Err(FetchError::Paused(error.message)),
-                (Err(error), [(_, (file, _))]) => self.refuse(file, &error.message, report)?,
+                (Err(error), [(_, (file, ..))]) => self.refuse(file, &error.message, report)?,
                 // An invalid advisory fails alone.
                 (Err(_), _) => {
                     let second = part.split_off(part.len() / 2);
@@ -120,7 +180,21 @@ impl Fetcher {
     }
 
     fn refuse(&self, file: &Listed, reason: &str, report: &mut Report) -> Result<(), StoreError> {
-        self.fail(file, reason, report);
+        report.refuse(&file.url, reason);
         self.finish(file)
     }
+
+    fn skip(&self, file: &Listed, report: &mut Report) -> Result<(), StoreError> {
+        report.skipped += 1;
+        self.finish(file)
+    }
+}
+
+/// The head of an advisory, and the label that it states.
+fn read_head(document: &[u8]) -> Result<(Advisory, Option<Tlp>), String> {
+    let parsed = json::parse_large(document).map_err(|error| error.to_string())?;
+    let advisory = Advisory::read(&parsed).map_err(|error| error.to_string())?;
+    let label = ["document", "distribution", "tlp", "label"].into_iter().try_fold(&parsed, |value, key| value.get(key));
+    let label = label.and_then(|label| tlp(&label.text()?));
+    Ok((advisory, label))
 }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, Method};
+use cresset_gateway::connector::retry_after;
 use cresset_gateway::outbound::{Egress, Remote};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
 use data_encoding::HEXLOWER_PERMISSIVE;
@@ -13,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use url::{Origin, Url};
 
-use super::FetchError::{self, Invalid};
+use super::error::FetchError::{self, Invalid};
 use super::listing::{Distribution, Listed};
 use crate::config::SourceConfig;
 use crate::openpgp::{self, Certificate};
@@ -24,6 +25,8 @@ const SIGNATURE_BYTES_MAX: usize = 64 << 10;
 /// Servers that one provider may refer to, and keys that it may have.
 const SERVERS_MAX: usize = 16;
 const KEYS_MAX: usize = 16;
+/// Redirects for one file.
+const REDIRECTS_MAX: usize = 5;
 
 #[derive(Deserialize)]
 struct Metadata {
@@ -71,6 +74,7 @@ impl<'a> Source<'a> {
         for key in metadata.public_openpgp_keys.iter().take(KEYS_MAX) {
             match source.certificates_of(key).await {
                 Ok(certificates) => source.certificates.extend(certificates.into_iter().take(KEYS_MAX)),
+                Err(error) if error.is_throttled() => return Err(error),
                 Err(error) => {
                     tracing::warn!(provider = config.name, %error, "an OpenPGP key of a provider is not used");
                     cause = error.to_string();
@@ -140,21 +144,35 @@ impl<'a> Source<'a> {
         })
     }
 
+    /// Follows redirects. The key and the client certificate go to the configured server only.
     pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
-        let server = self.server(url.origin())?;
-        let mut request = server.request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
-        if let Some(key) = self.authorization.as_ref().filter(|_| url.origin() == self.url.origin()) {
-            request = request.header(AUTHORIZATION, key);
+        let (home, mut target) = (self.url.origin(), url.clone());
+        for _ in 0..=REDIRECTS_MAX {
+            if target.scheme() != "https" {
+                return Err(Invalid(format!("{url} leads to an address without HTTPS")));
+            }
+            let server = self.server(target.origin(), url.origin() == home)?;
+            let path = target.path().trim_start_matches('/');
+            let mut request = server.request_with_query(Method::GET, path, target.query());
+            if let Some(key) = self.authorization.as_ref().filter(|_| target.origin() == home) {
+                request = request.header(AUTHORIZATION, key);
+            }
+            let response = server.send_allowing_redirect(request, bytes_max).await?;
+            match (response.status.as_u16(), response.redirect()) {
+                (200, _) => return Ok(response.body),
+                (_, Some(location)) if !location.is_empty() => target = resolve(&target, location)?,
+                (status, _) => {
+                    let retry_after = retry_after(&response.headers);
+                    return Err(FetchError::Status { url: url.to_string(), status, retry_after });
+                }
+            }
         }
-        let response = server.send(request, bytes_max).await?;
-        match response.status.as_u16() {
-            200 => Ok(response.body),
-            status => Err(FetchError::Status { url: url.to_string(), status }),
-        }
+        Err(Invalid(format!("{url} redirects more than {REDIRECTS_MAX} times")))
     }
 
-    /// Providers keep keys and files on other servers. Those must be public: the operator's exceptions are for the configured one.
-    fn server(&self, origin: Origin) -> Result<Remote, FetchError> {
+    /// Providers keep keys and files on other servers. Those must be public, unless the configured server has redirected to them
+    /// (`is_from_home`): then the operator's `networks` and `ca` apply too.
+    fn server(&self, origin: Origin, is_from_home: bool) -> Result<Remote, FetchError> {
         let mut servers = self.servers.lock();
         if let Some(server) = servers.get(&origin) {
             return Ok(server.clone());
@@ -162,8 +180,14 @@ impl<'a> Source<'a> {
         if servers.len() >= SERVERS_MAX {
             return Err(Invalid(format!("the provider refers to more than {SERVERS_MAX} servers")));
         }
-        let proxy = self.config.proxy.as_deref();
-        let egress = if origin == self.url.origin() { self.config.egress() } else { Egress::new(None, &[], proxy) };
+        let configured = self.config.egress();
+        let egress = if origin == self.url.origin() {
+            configured
+        } else if is_from_home {
+            Egress { certificate: None, key: None, adds_system_authorities: true, ..configured }
+        } else {
+            Egress { proxy: configured.proxy, ..Egress::default() }
+        };
         let server = Remote::new(&origin.ascii_serialization(), &egress)?;
         Ok(servers.entry(origin).or_insert(server).clone())
     }

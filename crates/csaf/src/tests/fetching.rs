@@ -1,83 +1,30 @@
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use aws_lc_rs::digest::{SHA256, digest};
-use axum::Router;
-use axum::http::{StatusCode, Uri};
 use cresset_gateway::Gateway;
 use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::connector::{Connector, Trigger};
 use cresset_gateway::fixture::TestGateway;
 use cresset_gateway::outbound::fixture::TestServer;
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
-use data_encoding::HEXLOWER;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
 
+use super::vendor::{Vendor, source};
 use super::{advisory, mounted, provider, revised};
 use crate::fetch::{Fetcher, Report};
 use crate::openpgp::SigningKey;
 use crate::{CsafGateway, ProviderConfig, SourceConfig};
 
-/// A provider with a directory of files. A file that says `busy` is answered with 503.
-struct Vendor {
-    server: TestServer,
-    files: Arc<Mutex<BTreeMap<String, String>>>,
-    requests: Arc<Mutex<Vec<String>>>,
-    key: SigningKey,
-}
-
-impl Vendor {
-    fn start() -> Self {
-        let (files, requests) =
-            (Arc::new(Mutex::new(BTreeMap::<String, String>::new())), Arc::new(Mutex::new(Vec::new())));
-        let (served, asked) = (files.clone(), requests.clone());
-        let server = TestServer::start(Router::new().fallback(move |uri: Uri| {
-            asked.lock().push(uri.path().to_owned());
-            std::future::ready(match served.lock().get(uri.path().trim_start_matches("/.well-known/csaf/")) {
-                Some(text) if text == "busy" => Err(StatusCode::SERVICE_UNAVAILABLE),
-                text => text.cloned().ok_or(StatusCode::NOT_FOUND),
-            })
-        }));
-        let vendor = Self { server, files, requests, key: SigningKey::from_seed(&[7; 32], 1).unwrap() };
-        vendor.list_key("key.asc");
-        vendor.put("key.asc", vendor.key.certificate("vendor"));
-        vendor
-    }
-
-    fn list_key(&self, url: &str) {
-        let keys = json!([{ "fingerprint": self.key.fingerprint(), "url": url }]);
-        let metadata = json!({ "distributions": [{ "directory_url": "." }], "public_openpgp_keys": keys });
-        self.put("provider-metadata.json", metadata.to_string());
-    }
-
-    fn put(&self, path: &str, text: String) {
-        self.files.lock().insert(path.to_owned(), text);
-    }
-
-    fn offer(&self, name: &str, advisory: &Value) {
-        let (text, time) = (advisory.to_string(), &advisory["document"]["tracking"]["current_release_date"]);
-        self.put(
-            &format!("{name}.json.sha256"),
-            format!("{}  {name}.json", HEXLOWER.encode(digest(&SHA256, text.as_bytes()).as_ref())),
-        );
-        self.put(&format!("{name}.json.asc"), self.key.sign(text.as_bytes(), 2));
-        self.put(&format!("{name}.json"), text);
-        self.files
-            .lock()
-            .entry("changes.csv".to_owned())
-            .or_default()
-            .insert_str(0, &format!("\"{name}.json\",{time}\r\n"));
-    }
-}
-
-fn source(server: &TestServer) -> SourceConfig {
-    let ca = server.egress().ca;
-    serde_json::from_value(json!({ "name": "vendor", "url": server.url(), "ca": ca, "networks": ["127.0.0.0/8"] }))
-        .unwrap()
+/// The problem in the status after a run.
+async fn problem(hub: &TestGateway, source: SourceConfig) -> String {
+    let mut fetcher = Fetcher::new(&hub.context, source);
+    fetcher.step(Trigger::Schedule).await.unwrap();
+    fetcher.handle.status().error.unwrap_or_default()
 }
 
 async fn counts(hub: &TestGateway, source: SourceConfig) -> (usize, usize, usize) {
-    let Report { published, skipped, failed } = Fetcher::new(&hub.context, source).fetch().await.unwrap();
+    let Report { published, skipped, failed, .. } = Fetcher::new(&hub.context, source).fetch().await.unwrap();
     (published, skipped, failed)
 }
 
@@ -156,4 +103,138 @@ async fn one_hub_fetches_the_feeds_of_another_with_a_key() {
         (2, 0, 0)
     );
     assert_eq!([index(&hub, "white").await, index(&hub, "green").await, index(&hub, "amber").await], ["w ", "g ", ""]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_feed_and_an_invalid_entry_fail_alone_and_are_reported() {
+    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let feeds = ["missing.json", "white.json"].map(|url| json!({ "tlp_label": "WHITE", "url": url }));
+    let mut metadata: Value = serde_json::from_str(&vendor.files.lock()["provider-metadata.json"]).unwrap();
+    metadata["distributions"] = json!([{ "rolie": { "feeds": feeds } }]);
+    vendor.put("provider-metadata.json", metadata.to_string());
+    let error = Fetcher::new(&hub.context, source(&vendor.server)).fetch().await.unwrap_err().to_string();
+    assert!(error.contains("status 404"), "{error}");
+
+    let feed = |entries: Value| json!({ "feed": { "entry": entries } }).to_string();
+    let entry = |file: &str| json!({ "updated": "2026-09-14T08:00:00Z", "content": { "src": file } });
+    vendor.offer("a", &advisory("a", "WHITE"));
+    vendor.put("white.json", feed(json!([{ "title": "no content" }, entry("a.json")])));
+    let reported = problem(&hub, source(&vendor.server)).await;
+    assert!(reported.contains("missing.json answers with status 404") && reported.contains("entry 1 of"), "{reported}");
+    assert_eq!(index(&hub, "white").await, "a ");
+
+    vendor.offer("b", &advisory("b", "WHITE"));
+    vendor.put("missing.json", feed(json!([entry("b.json")])));
+    vendor.put("white.json", feed(json!([entry("a.json")])));
+    assert_eq!(problem(&hub, source(&vendor.server)).await, "");
+    assert_eq!(index(&hub, "white").await, "a b ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_unavailable_file_stops_no_other_and_a_rate_limit_is_passed_on() {
+    let (hub, vendor) = (provider(false).await, Vendor::start());
+    for name in ["a", "b"] {
+        vendor.offer(name, &advisory(name, "WHITE"));
+    }
+    let mut fetcher = Fetcher::new(&hub.context, source(&vendor.server));
+    vendor.put("a.json", "slow down".to_owned());
+    assert_eq!(fetcher.step(Trigger::Schedule).await.unwrap_err().retry_after, Some(Duration::from_secs(600)));
+    assert_eq!(index(&hub, "white").await, "");
+    vendor.put("a.json", "busy".to_owned());
+    assert!(fetcher.step(Trigger::Schedule).await.unwrap_err().message.contains("503"));
+    assert_eq!(index(&hub, "white").await, "b ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redirects_are_followed_within_the_allow_list_and_without_the_key() {
+    let (hub, vendor, mirror) = (provider(false).await, Vendor::start(), Vendor::start());
+    let mirrored = format!("{}/.well-known/csaf/far.json", mirror.server.url());
+    // On loopback, but outside `networks`.
+    let internal = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
+    internal.set_nonblocking(true).unwrap();
+    let outside = format!("https://{}/far.json", internal.local_addr().unwrap());
+    let plain = mirrored.replace("https", "http");
+    for (name, target) in
+        [("near", "moved.json"), ("far", &*mirrored), ("blocked", &*outside), ("plain", &*plain), ("loop", "loop.json")]
+    {
+        vendor.offer(name, &advisory(name, "WHITE"));
+        vendor.put(&format!("{name}.json"), format!("see {target}"));
+    }
+    vendor.put("moved.json", advisory("near", "WHITE").to_string());
+    mirror.put("far.json", advisory("far", "WHITE").to_string());
+    let (ca, key_file) = (hub.directory().join("both.pem"), hub.directory().join("vendor.key"));
+    let pinned = [&vendor, &mirror].map(|one| std::fs::read_to_string(one.server.egress().ca.unwrap()).unwrap());
+    std::fs::write(&ca, pinned.concat()).unwrap();
+    std::fs::write(&key_file, "secret").unwrap();
+    let networks = serde_json::from_value(json!(["127.0.0.1"])).unwrap();
+    let config = SourceConfig { ca: Some(ca), key_file: Some(key_file), networks, ..source(&vendor.server) };
+
+    let reported = problem(&hub, config).await;
+    for cause in ["not on the public internet", "without HTTPS", "redirects more than 5 times"] {
+        assert!(reported.contains(cause), "{reported}");
+    }
+    assert_eq!(index(&hub, "white").await, "far near ");
+    assert_eq!(internal.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    assert_eq!(*mirror.requests.lock(), ["/.well-known/csaf/far.json"]);
+    assert!(vendor.requests.lock().iter().all(|request| request.ends_with(" with key")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_changes_without_a_new_revision_is_reported() {
+    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let offer = |advisory: &Value, day: u8| {
+        vendor.offer("a", advisory);
+        vendor.put("changes.csv", format!("a.json,2026-10-{day:02}T08:00:00Z\n"));
+    };
+    let mut document = advisory("a", "WHITE");
+    for day in [1, 2] {
+        offer(&document, day);
+        assert_eq!(problem(&hub, source(&vendor.server)).await, "");
+    }
+    document["document"]["title"] = json!("Another title");
+    offer(&document, 3);
+    assert!(problem(&hub, source(&vendor.server)).await.contains("changed without a new revision"));
+    assert_eq!(problem(&hub, source(&vendor.server)).await, "");
+
+    offer(&advisory("a", "AMBER"), 4);
+    for _ in 0..2 {
+        assert!(problem(&hub, source(&vendor.server)).await.contains("stricter without a new revision"));
+    }
+    offer(&revised(advisory("a", "AMBER")), 5);
+    assert_eq!(counts(&hub, source(&vendor.server)).await, (1, 0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_provider_is_fetched_with_a_client_certificate() {
+    let (hub, vendor) = (provider(false).await, Vendor::on(TestServer::start_closed));
+    vendor.offer("a", &advisory("a", "WHITE"));
+    let anonymous = SourceConfig { certificate: None, key: None, ..source(&vendor.server) };
+    assert!(Fetcher::new(&hub.context, anonymous).fetch().await.is_err());
+    assert_eq!(counts(&hub, source(&vendor.server)).await, (1, 0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_provider_is_reported_and_nothing_is_lost() {
+    let (hub, mut vendor) = (provider(false).await, Vendor::start());
+    vendor.offer("a", &advisory("a", "WHITE"));
+    vendor.server.stop().await;
+    let sources = vec![SourceConfig { every: 1, ..source(&vendor.server) }];
+    let gateway = Arc::new(CsafGateway::new(&hub.context, ProviderConfig::default(), sources));
+    let stop = CancellationToken::new();
+    let running = tokio::spawn(gateway.clone().run(stop.clone()));
+    let health = || gateway.targets().remove(0);
+    let outage = async {
+        while health().error.is_none() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!((health().kind, health().last_success), ("csaf".to_owned(), None));
+        vendor.server.resume();
+        while health().error.is_some() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), outage).await.unwrap();
+    assert_eq!(index(&hub, "white").await, "a ");
+    stop.cancel();
+    running.await.unwrap();
 }

@@ -1,5 +1,6 @@
 mod fetching;
 mod providing;
+mod vendor;
 
 use std::sync::Arc;
 

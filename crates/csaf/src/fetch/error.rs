@@ -1,0 +1,45 @@
+//! Why a file was not fetched, or a run stopped.
+
+use std::time::Duration;
+
+use cresset_gateway::outbound::OutboundError;
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+/// A fault of a file, of a list or of a whole run.
+#[derive(Debug, Error)]
+pub(crate) enum FetchError {
+    #[error(transparent)]
+    Outbound(#[from] OutboundError),
+    #[error("{url} answers with status {status}")]
+    Status { url: String, status: u16, retry_after: Option<Duration> },
+    #[error("{0}")]
+    Invalid(String),
+    #[error("the hub cannot publish at the moment: {0}")]
+    Paused(String),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl FetchError {
+    /// Whether the server is at fault rather than the file.
+    pub(super) fn is_outage(&self) -> bool {
+        matches!(
+            self,
+            Self::Outbound(OutboundError::Connection(_) | OutboundError::Timeout)
+                | Self::Status { status: 502..=504, .. }
+        )
+    }
+
+    /// Whether the server asks for a pause, so that no further request may follow.
+    pub(super) fn is_throttled(&self) -> bool {
+        matches!(self, Self::Status { status: 429, .. } | Self::Status { status: 503, retry_after: Some(_), .. })
+    }
+
+    pub(super) fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Status { retry_after, .. } => *retry_after,
+            _ => None,
+        }
+    }
+}
