@@ -110,6 +110,8 @@ impl Reported {
             authority: Some(self.authority),
         };
         let reporter = match &self.reporter {
+            // A quota of their own, or an organisation's sensors would push out the false positives that it has reported.
+            Reporter::Account { organisation, .. } if kind != SightingKind::Seen => organisation.0.map(|byte| !byte),
             Reporter::Account { organisation, .. } => organisation.0,
             Reporter::Hub { hub, .. } => hub.0,
         };
