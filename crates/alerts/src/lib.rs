@@ -15,6 +15,7 @@ mod background;
 mod compose;
 mod early_warning;
 mod error;
+mod false_positive;
 mod forms;
 mod index;
 mod journal;

@@ -14,6 +14,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::author::Author;
 use crate::compose::{Composer, new_id};
 use crate::error::AlertError;
+use crate::false_positive::Reported;
 use crate::forms::MessageForm;
 use crate::index::MessageRow;
 use crate::read::{grant, is_staff};
@@ -154,6 +155,14 @@ impl Alerts {
         if subject.is_some_and(|subject| label.is_none() && subject.tlp > subject.marking.tlp) {
             let tlp = message.tlp;
             sent.warnings.push(format!("it is marked {tlp} like a part of the object; naming a unit avoids that"));
+        }
+        if let Some(object) = about.filter(|_| message.kind == MessageKind::FalsePositive) {
+            let reported = Reported { object, unit, label, names_recipients: !form.to.is_empty() };
+            // The report has gone out, so this must not fail the request.
+            match self.add_false_positive(by, &reported) {
+                Ok(warning) => sent.warnings.extend(warning.map(str::to_owned)),
+                Err(error) => sent.warnings.push(format!("the value stays in block lists and streams: {error}")),
+            }
         }
         Ok(sent)
     }

@@ -8,6 +8,7 @@ use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{Access, ObjectHandle, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
+use cresset_hub::sightings::Sightings;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
 use cresset_policy::Surface;
@@ -30,6 +31,7 @@ pub struct Alerts {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<Access>,
     pub(crate) publisher: Arc<Publisher>,
+    pub(crate) sightings: Arc<Sightings>,
     pub(crate) withdrawals: Arc<Withdrawals>,
     /// The time of each delivery of an early warning, by `UUID/channel`.
     pub(crate) deliveries: KeyValues,
@@ -53,6 +55,7 @@ impl Alerts {
             hub: context.hub.clone(),
             access: context.access.clone(),
             publisher: context.publisher.clone(),
+            sightings: context.sightings.clone(),
             withdrawals: context.withdrawals.clone(),
             deliveries: context.storage.key_values("alerts/delivery/").encrypted(),
             senders: context.storage.key_values("alerts/sender/"),

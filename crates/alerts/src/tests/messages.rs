@@ -1,5 +1,6 @@
 //! Requests, answers and false-positive reports.
 
+use cresset_hub::detection::Detector;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
@@ -72,4 +73,31 @@ async fn a_request_is_open_until_it_is_answered_and_only_its_sender_gets_the_ans
     assert_eq!(thread.iter().map(|entry| entry.kind).collect::<Vec<_>>(), [MessageKind::Request, MessageKind::Answer]);
     assert!(thread[1].message.as_ref().unwrap().exercise);
     assert_eq!(net.lu.shown(&alert).messages.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_false_positive_report_takes_its_value_out_of_detection_at_the_reporting_hub() {
+    let (net, by) = (Net::start().await, operator());
+    let attribute = |uuid, value| json!({ "uuid": uuid, "type": "domain", "value": value, "to_ids": true });
+    let event = json!({ "Event": {
+        "uuid": EVENT, "info": "Beacon", "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
+        "Attribute": [attribute(GREEN, "one.evil.example"), attribute(AMBER, "two.evil.example")]
+    }});
+    net.gateway.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    net.sync();
+    let fit = |hub: &Hub| -> Vec<String> {
+        let reader = hub.reader(&by);
+        let opened = reader.get(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().unwrap();
+        let decided = Detector::new(&reader, &hub.sightings).unwrap().decide(&opened).unwrap();
+        decided.into_iter().filter(|(_, decision)| decision.is_fit()).map(|(indicator, _)| indicator.value).collect()
+    };
+    let restricted = MessageForm { label: "amber".into(), ..message("false-positive", EVENT, GREEN) };
+    for form in [message("false-positive", EVENT, ""), restricted] {
+        let sent = net.ee.send_message(&by, form).await.unwrap();
+        assert!(sent.warnings.iter().any(|warning| warning.contains("in block lists")), "{:?}", sent.warnings);
+        assert_eq!(fit(&net.ee).len(), 2);
+    }
+    net.ee.send_message(&by, message("false-positive", EVENT, GREEN)).await.unwrap();
+    net.sync();
+    assert_eq!((fit(&net.ee), fit(&net.at).len()), (vec!["two.evil.example".to_owned()], 2));
 }

@@ -1,0 +1,53 @@
+//! A false-positive report also takes its value out of detection at this hub, without waiting for the owner.
+
+use cresset_hub::error::ServiceError;
+use cresset_interop::indicator::indicators;
+use cresset_interop::sightings::{Sighting, SightingKind};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+
+use crate::author::Author;
+use crate::service::Alerts;
+
+const SOURCE: &str = "false-positive report";
+const NO_UNIT: &str = "its values stay in block lists and streams: report the unit of the value that is wrong";
+const RESTRICTED: &str = "the value stays in block lists and streams, because a sighting would reach more hubs than this report; \
+                          `cresset benign add` removes it here without telling anybody";
+
+/// What a report is about, and how its author has restricted it.
+pub(crate) struct Reported {
+    pub(crate) object: ObjectUuid,
+    pub(crate) unit: Option<ObjectUuid>,
+    pub(crate) label: Option<Tlp>,
+    pub(crate) names_recipients: bool,
+}
+
+impl Alerts {
+    /// Stores a false-positive sighting of the reported indicator. Returns a warning if indicators stay in detection.
+    pub(crate) fn add_false_positive(
+        &self,
+        by: &Author,
+        reported: &Reported,
+    ) -> Result<Option<&'static str>, ServiceError> {
+        let Some(opened) = self.reader(by).get(&reported.object)? else { return Ok(None) };
+        let schema = self.access.formats().schema(&opened.view().share().media_type);
+        let mut named = indicators(schema, opened.view())
+            .filter(|indicator| indicator.to_detect && reported.unit.is_none_or(|unit| unit == indicator.uuid));
+        let Some(indicator) = named.next() else { return Ok(None) };
+        if named.next().is_some() {
+            return Ok(Some(NO_UNIT));
+        }
+        if reported.names_recipients || reported.label > Some(indicator.marking.tlp) {
+            return Ok(Some(RESTRICTED));
+        }
+        let sighting = Sighting {
+            uuid: ObjectUuid(uuid::Uuid::new_v4().into_bytes()),
+            event: reported.object,
+            attribute: indicator.uuid,
+            seen: UnixSeconds(self.now()),
+            kind: SightingKind::FalsePositive,
+        };
+        self.sightings.report(&by.principal(), vec![(sighting, SOURCE.to_owned())])?;
+        Ok(None)
+    }
+}
