@@ -11,6 +11,7 @@ mod rules;
 
 use std::sync::Arc;
 
+use axum::Extension;
 use cresset_gateway::{Gateway, GatewayContext};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -18,13 +19,19 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-/// The routes below `/feeds/`. It keeps no state of its own.
-pub struct FeedsGateway(GatewayContext);
+pub use self::blocklist::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus, Standing, WaitingObject};
+
+/// The routes below `/feeds/`.
+pub struct FeedsGateway {
+    context: GatewayContext,
+    /// The block lists, for operators.
+    pub block_lists: Arc<BlockLists>,
+}
 
 impl FeedsGateway {
     /// For a running hub.
     pub fn new(context: &GatewayContext) -> Self {
-        Self(context.clone())
+        Self { context: context.clone(), block_lists: Arc::new(BlockLists::new(context)) }
     }
 
     /// The description of its routes, without a running hub.
@@ -46,10 +53,10 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 
 impl Gateway for FeedsGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        routes().with_state(self.0.clone())
+        routes().layer(Extension(self.block_lists.clone())).with_state(self.context.clone())
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(stop.cancelled_owned())
+        Box::pin(self.block_lists.clone().run(stop))
     }
 }

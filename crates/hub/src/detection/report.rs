@@ -10,7 +10,7 @@ use crate::sightings::{Sighted, compact};
 pub(super) const NEVER: u32 = u32::MAX;
 
 /// The times of one indicator, in POSIX seconds. It does not depend on the present, so it can be cached with its object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Report {
     pub(super) from: u32,
     pub(super) until: u32,
@@ -26,7 +26,7 @@ pub struct Report {
 }
 
 /// What the sightings that bind the reader say.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Verdict {
     /// Also if there are none; then its time is 0.
     Confirmed,

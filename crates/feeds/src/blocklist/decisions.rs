@@ -1,0 +1,94 @@
+//! What operators have decided about the growth of each source. It is stored in the hub's database.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_gateway::storage::KeyValues;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+const KEY: &str = "growth";
+
+/// Times are POSIX seconds, and compare with the time at which a version was stored here.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Decisions {
+    /// Rises with every change.
+    pub(super) revision: u64,
+    /// When a list with values was first served. Until then no device depends on the lists, and nothing waits.
+    pub(super) in_use_since: Option<u64>,
+    /// By hexadecimal hub id.
+    sources: BTreeMap<String, Source>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Source {
+    /// What was stored up to this time is accepted, unless it is rejected.
+    pub(super) accepted_until: u64,
+    /// The operator's replacement for the automatic limit.
+    pub(super) limit: Option<usize>,
+    /// By UUID: its versions that were stored after the first time, and up to the second.
+    pub(super) rejected: BTreeMap<String, Vec<(u64, u64)>>,
+}
+
+impl Decisions {
+    /// What applies to a hub.
+    pub(super) fn of(&self, hub: &HubId) -> Source {
+        let source = self.sources.get(&hub.to_string()).cloned().unwrap_or_default();
+        Source { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }
+    }
+
+    pub(super) fn source_mut(&mut self, hub: &HubId) -> &mut Source {
+        self.sources.entry(hub.to_string()).or_default()
+    }
+}
+
+impl Source {
+    pub(super) fn rejects(&self, object: &ObjectUuid, stored: u64) -> bool {
+        let covers = |(after, until): &(u64, u64)| *after < stored && stored <= *until;
+        !self.rejected.is_empty() && self.rejected.get(&object.hyphenated()).is_some_and(|all| all.iter().any(covers))
+    }
+
+    pub(super) fn accept_until(&mut self, time: u64) {
+        self.accepted_until = self.accepted_until.max(time);
+    }
+}
+
+pub(super) struct DecisionStore {
+    values: KeyValues,
+    /// The last value that was read, as stored and parsed.
+    cached: Mutex<(Vec<u8>, Arc<Decisions>)>,
+    writing: Mutex<()>,
+}
+
+impl DecisionStore {
+    pub(super) fn new(values: KeyValues) -> Self {
+        Self { values, cached: Mutex::default(), writing: Mutex::default() }
+    }
+
+    /// Asks the database each time, because a gateway process is not told of changes.
+    pub(super) fn read(&self) -> Result<Arc<Decisions>, ServiceError> {
+        let Some(stored) = self.values.get(KEY)? else { return Ok(Arc::default()) };
+        let mut cached = self.cached.lock();
+        if cached.0 != stored {
+            let parsed = serde_json::from_slice(&stored).map_err(|error| {
+                ServiceError::integrity(format!("cannot read the decisions on block lists: {error}"))
+            })?;
+            *cached = (stored, Arc::new(parsed));
+        }
+        Ok(cached.1.clone())
+    }
+
+    /// Stores a change durably.
+    pub(super) fn change(&self, change: impl FnOnce(&mut Decisions)) -> Result<(), ServiceError> {
+        let _writing = self.writing.lock();
+        let mut decisions = Arc::unwrap_or_clone(self.read()?);
+        change(&mut decisions);
+        decisions.revision += 1;
+        let stored = serde_json::to_vec(&decisions).map_err(|error| ServiceError::internal(error.to_string()))?;
+        Ok(self.values.apply([(KEY.to_owned(), Some(stored))])?)
+    }
+}

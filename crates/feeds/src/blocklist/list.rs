@@ -1,0 +1,234 @@
+//! Merges the tables of a view into one sorted list, and decides on each value by all its reports.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use cresset_hub::detection::{Exclusion, Report, assess};
+use cresset_interop::blocklist::Syntax;
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
+
+use super::part::{Part, Standing};
+use super::table::{Row, Table};
+
+/// Bytes that are hashed at a time.
+const DIGEST_BLOCK_BYTES: usize = 64 << 10;
+
+/// Which values a list has, and how they are written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Filter {
+    pub(super) syntax: Syntax,
+    /// Empty for all.
+    pub(super) kinds: Vec<String>,
+    pub(super) span_s: Option<u64>,
+    pub(super) tlp: Tlp,
+    pub(super) min_score: u8,
+}
+
+/// Values of the wanted kinds and labels that a list leaves out, by reason.
+#[derive(Default)]
+pub(super) struct LeftOut {
+    pub(super) benign: usize,
+    pub(super) invalid: usize,
+    pub(super) low_score: usize,
+    pub(super) not_recent: usize,
+    pub(super) waiting: usize,
+    pub(super) rejected: usize,
+}
+
+/// A list as references into tables: eight bytes for each entry, however long its lines are.
+pub(super) struct List {
+    pub(super) syntax: Syntax,
+    pub(super) strictest: Tlp,
+    pub(super) left_out: LeftOut,
+    /// Of the entries; the same in every process.
+    pub(super) digest: [u8; 32],
+    /// The times at which the clock has not changed it.
+    pub(super) valid: Range<u64>,
+    tables: Vec<Arc<Table>>,
+    entries: Vec<Position>,
+}
+
+#[derive(Clone, Copy)]
+struct Position {
+    table: u32,
+    row: u32,
+}
+
+/// The first bytes of a value, which decide most comparisons without a look at its table.
+type Prefix = (u64, u64);
+
+/// One report of the value that is being decided.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    position: Position,
+    row: &'a Row,
+    pattern: &'a str,
+    hub: Option<&'a HubId>,
+    report: Report,
+    standing: Standing,
+}
+
+impl Filter {
+    pub(super) fn has_kind(&self, kind: &str) -> bool {
+        self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == kind)
+    }
+
+    /// A report without rules still counts for the score of a value that has some.
+    fn concerns(&self, row: &Row) -> bool {
+        self.has_kind(row.form.kind()) && (self.syntax == Syntax::Suricata || row.form.variant(self.syntax).is_some())
+    }
+}
+
+impl List {
+    pub(super) fn new<'a>(parts: impl Iterator<Item = &'a Part>, filter: &Filter, now: u64) -> Self {
+        let parts: Vec<&Part> = parts.filter(|part| !part.table.rows.is_empty()).collect();
+        let locate = |position: Position| {
+            let part = *parts.get(position.table as usize)?;
+            Some((part, part.table.rows.get(position.row as usize)?))
+        };
+        let value = |position: Position| locate(position).map(|(part, row)| (part.table.text(row), row.form.kind()));
+        let mut sorted = positions(&parts, filter);
+        // The stable sort merges the runs that the tables already are.
+        sorted.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| value(one.1).cmp(&value(other.1))));
+        let mut list = Self {
+            syntax: filter.syntax,
+            strictest: Tlp::Clear,
+            left_out: LeftOut::default(),
+            digest: [0; 32],
+            valid: now..u64::MAX,
+            tables: parts.iter().map(|part| part.table.clone()).collect(),
+            entries: Vec::new(),
+        };
+        let mut candidates = Vec::new();
+        for same in sorted.chunk_by(|one, other| one.0 == other.0 && value(one.1) == value(other.1)) {
+            candidates.clear();
+            candidates.extend(same.iter().filter_map(|&(_, position)| {
+                let ((part, row), at) = (locate(position)?, position.row as usize);
+                let (pattern, hub) = (part.table.pattern(row), (!part.table.is_anonymous).then_some(&part.origin));
+                Some(Candidate {
+                    position,
+                    row,
+                    pattern,
+                    hub,
+                    report: part.report(at, row),
+                    standing: part.standing_of(at),
+                })
+            }));
+            list.decide(&mut candidates, filter, now);
+        }
+        list.entries.shrink_to_fit();
+        list.digest = list.digest_entries();
+        list
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Its memory, without the tables.
+    pub(super) fn bytes(&self) -> usize {
+        size_of_val(self.entries.as_slice()) + size_of_val(self.tables.as_slice())
+    }
+
+    pub(super) fn objects(&self) -> impl Iterator<Item = &ObjectUuid> {
+        self.tables.iter().map(|table| &table.object.uuid)
+    }
+
+    /// Appends the lines of up to `count` entries.
+    pub(super) fn write(&self, first: usize, count: usize, lines: &mut String) {
+        for (table, row) in self.rows(self.entries.get(first..).unwrap_or_default()).take(count) {
+            self.syntax.write(row.form, table.text(row), table.pattern(row), lines);
+        }
+    }
+
+    fn rows<'a>(&'a self, positions: &'a [Position]) -> impl Iterator<Item = (&'a Table, &'a Row)> {
+        positions.iter().filter_map(|position| {
+            let table: &Table = self.tables.get(position.table as usize)?;
+            Some((table, table.rows.get(position.row as usize)?))
+        })
+    }
+
+    /// Adds the entries of one value, or counts why it has none.
+    fn decide(&mut self, candidates: &mut Vec<Candidate<'_>>, filter: &Filter, now: u64) {
+        let released = candidates.iter().filter(|it| it.standing == Standing::Listed);
+        let assessment = assess(released.map(|it| (it.hub, it.report)), now);
+        candidates.retain(|it| it.row.tlp <= filter.tlp && it.row.form.variant(filter.syntax).is_some());
+        if candidates.is_empty() {
+            return;
+        }
+        candidates.retain(|it| !it.row.is_benign);
+        if candidates.is_empty() {
+            self.left_out.benign += 1;
+            return;
+        }
+        if candidates.iter().all(|it| it.standing != Standing::Listed) {
+            let is_rejected = candidates.iter().all(|it| it.standing == Standing::Rejected);
+            *(if is_rejected { &mut self.left_out.rejected } else { &mut self.left_out.waiting }) += 1;
+            return;
+        }
+        candidates.retain(|it| it.standing == Standing::Listed && it.report.is_valid(now));
+        let recent_until =
+            filter.span_s.map_or(u64::MAX, |span| assessment.recent.saturating_add(span).saturating_add(1));
+        self.valid.end = self.valid.end.min(assessment.changes_at(filter.min_score).unwrap_or(u64::MAX));
+        match assessment.exclusion(filter.min_score) {
+            Some(Exclusion::LowScore { .. }) => self.left_out.low_score += 1,
+            Some(_) => self.left_out.invalid += 1,
+            None if candidates.is_empty() => self.left_out.invalid += 1,
+            None if recent_until <= now => self.left_out.not_recent += 1,
+            None => {
+                self.valid.end = self.valid.end.min(recent_until);
+                self.add(candidates);
+            }
+        }
+    }
+
+    fn add(&mut self, candidates: &mut Vec<Candidate<'_>>) {
+        let syntax = self.syntax;
+        self.strictest = candidates.iter().map(|it| it.row.tlp).fold(self.strictest, Tlp::max);
+        if syntax == Syntax::Suricata {
+            candidates.sort_unstable_by_key(|it| (it.row.form.variant(syntax), it.pattern));
+            candidates.dedup_by_key(|it| (it.row.form.variant(syntax), it.pattern));
+            self.entries.extend(candidates.iter().map(|it| it.position));
+        } else {
+            self.entries.extend(candidates.iter().max_by_key(|it| it.row.form.variant(syntax)).map(|it| it.position));
+        }
+    }
+
+    fn digest_entries(&self) -> [u8; 32] {
+        // Another release may write the same entries differently.
+        let start = format!("{} {:?} {}", env!("CARGO_PKG_VERSION"), self.syntax, self.strictest);
+        let (mut digest, mut block) = (NATIVE.digest(&[start.as_bytes()]), Vec::<u8>::new());
+        for (table, row) in self.rows(&self.entries) {
+            let pattern = if self.syntax == Syntax::Suricata { table.pattern(row) } else { "" };
+            // No UTF-8 text has the byte 0xFF.
+            for field in [table.text(row), pattern] {
+                block.extend_from_slice(field.as_bytes());
+                block.push(u8::MAX);
+            }
+            block.extend(row.form.variant(self.syntax));
+            if block.len() >= DIGEST_BLOCK_BYTES {
+                digest = NATIVE.digest(&[digest.as_slice(), block.as_slice()]);
+                block.clear();
+            }
+        }
+        NATIVE.digest(&[digest.as_slice(), block.as_slice()])
+    }
+}
+
+fn positions(parts: &[&Part], filter: &Filter) -> Vec<(Prefix, Position)> {
+    let mut all = Vec::with_capacity(parts.iter().map(|part| part.table.rows.len()).sum());
+    for (part, table) in parts.iter().zip(0_u32..) {
+        let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.concerns(row));
+        all.extend(rows.map(|(content, row)| (prefix(part.table.text(content)), Position { table, row })));
+    }
+    all
+}
+
+fn prefix(text: &str) -> Prefix {
+    let mut bytes = [0_u8; 16];
+    bytes.iter_mut().zip(text.bytes()).for_each(|(to, from)| *to = from);
+    let number = u128::from_be_bytes(bytes);
+    ((number >> 64) as u64, number as u64)
+}

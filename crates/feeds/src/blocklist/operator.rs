@@ -1,0 +1,244 @@
+//! Watches the growth of all sources for the operators, and carries out their decisions.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use cresset_hub::access::{AccountId, Principal, Reader, Removal};
+use cresset_hub::error::ServiceError;
+use cresset_interop::blocklist::Form;
+use cresset_policy::{Client, Surface};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::growth::GROWTH_WINDOW_S;
+use super::pap::Probe;
+use super::part::{Part, Standing};
+use super::service::BlockLists;
+use super::status::{BlockListStatus, GrowthOrder, SourceStatus, WaitingObject};
+use super::view::View;
+
+/// Shortest and longest time between two checks. In between, checks take at most a fifth of the time.
+const CHECK_PAUSE_MIN: Duration = Duration::from_secs(1);
+const CHECK_PAUSE_MAX: Duration = Duration::from_secs(60);
+const CHECK_PAUSE_FACTOR: u32 = 4;
+/// Ordinary growth is recorded as accepted in steps of this time.
+const ACCEPT_STEP_S: u64 = 3_600;
+/// Waiting objects that are named for each source.
+const NAMED_OBJECTS_MAX: usize = 20;
+/// The newest objects that tell whether PAP keeps everything out.
+const PAP_SAMPLE: usize = 100;
+
+impl BlockLists {
+    /// The state now.
+    pub fn status(&self) -> Result<BlockListStatus, ServiceError> {
+        let request = Arc::new(());
+        let sources = self.with_own_view(Arc::downgrade(&request), |view| self.sources(view))?.unwrap_or_default();
+        let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.pap_withholds_newest()?;
+        Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
+    }
+
+    /// The sources with values that waited at the last check, which follows each change within seconds. It does not block.
+    pub fn waiting(&self) -> Vec<SourceStatus> {
+        self.waiting.lock().clone()
+    }
+
+    /// Whether the values that the current version of an object adds are listed for the own organisation.
+    pub fn standing(&self, object: &ObjectUuid) -> Result<Standing, ServiceError> {
+        let request = Arc::new(());
+        let found =
+            self.with_own_view(Arc::downgrade(&request), |view| view.parts.get(object).map(|it| it.standing))?;
+        Ok(found.flatten().unwrap_or(Standing::Listed))
+    }
+
+    /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.
+    pub fn pap_withholds_newest(&self) -> Result<bool, ServiceError> {
+        let (request, guard) = (Arc::new(()), self.context.publisher.benign.guard());
+        let reader = self.own_reader(Arc::downgrade(&request));
+        let probe = Probe { formats: self.context.access.formats(), guard: &guard, wants: |_: Form, _: Tlp| true };
+        let mut is_withheld = false;
+        for listed in reader.without_pap().newest(PAP_SAMPLE)? {
+            if probe.has_values(&reader, &listed.handle)? {
+                return Ok(false);
+            }
+            is_withheld = is_withheld || probe.is_withheld(&reader, &listed.handle)?;
+        }
+        Ok(is_withheld)
+    }
+
+    /// Carries out an order, durably. Returns the source's domain, and the number of values that the order listed or rejected.
+    pub fn order(&self, source: &str, order: GrowthOrder) -> Result<(String, usize), ServiceError> {
+        let (membership, now, request) = (self.context.hub.membership(), self.now(), Arc::new(()));
+        let hub = membership.roster.find(source).map_err(|error| ServiceError::usage(error.to_string()))?;
+        let read = |view: &View| {
+            let parts: Vec<&Part> = view.parts.values().filter(|part| part.origin == hub.id).collect();
+            let waiting = parts.iter().filter(|part| matches!(part.standing, Standing::Waiting(_)));
+            let waiting: Vec<(ObjectUuid, u64)> = waiting.map(|part| (part.table.object.uuid, part.stored)).collect();
+            (summarise(&parts), waiting)
+        };
+        let (before, waiting) = self.with_own_view(Arc::downgrade(&request), read)?.unwrap_or_default();
+        if order == GrowthOrder::Reject && waiting.is_empty() {
+            let error = ServiceError::usage(format!("no values of {} wait", hub.domain));
+            return Err(error.hint("to keep a listed value out, run `cresset benign add`"));
+        }
+        self.decisions.change(|decisions| {
+            let accepted_until = decisions.of(&hub.id).accepted_until;
+            let source = decisions.source_mut(&hub.id);
+            match order {
+                GrowthOrder::Accept => source.accept_until(now),
+                GrowthOrder::AcceptRejected => {
+                    source.rejected.clear();
+                    source.accept_until(now);
+                }
+                GrowthOrder::Reject => {
+                    for (uuid, stored) in &waiting {
+                        source.rejected.entry(uuid.hyphenated()).or_default().push((accepted_until, *stored));
+                    }
+                    // What arrives later in this second has not been judged.
+                    source.accept_until(now.saturating_sub(1));
+                }
+                GrowthOrder::Limit(limit) => source.limit = limit,
+            }
+        })?;
+        self.with_own_view(Arc::downgrade(&request), |view| self.sources(view))?;
+        let values = match order {
+            GrowthOrder::Accept | GrowthOrder::Reject => before.waiting,
+            GrowthOrder::AcceptRejected => before.waiting + before.rejected,
+            GrowthOrder::Limit(_) => 0,
+        };
+        Ok((hub.domain.clone(), values))
+    }
+
+    /// The background work. Lists are right without it.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let follower = self.context.access.follower("blocklists");
+        let forget = |removals: &[Removal]| -> Result<(), ServiceError> {
+            let objects: BTreeSet<ObjectUuid> = removals.iter().map(|removal| removal.uuid).collect();
+            self.cache.forget(&objects);
+            let mut view = self.own_view.lock();
+            objects.iter().for_each(|object| view.forget(object));
+            Ok(())
+        };
+        let watching = tokio::spawn(self.clone().watch(stop.clone()));
+        stop.run_until_cancelled(follower.removals(forget)).await;
+        let _ = watching.await;
+    }
+
+    async fn watch(self: Arc<Self>, stop: CancellationToken) {
+        let mut commits = self.context.access.commits();
+        loop {
+            let (lists, request, began) = (self.clone(), Arc::new(()), Instant::now());
+            let wanted = Arc::downgrade(&request);
+            let mut checking = tokio::task::spawn_blocking(move || lists.check(wanted));
+            let checked = stop.run_until_cancelled(&mut checking).await;
+            match checked {
+                Some(Ok(Err(error))) => tracing::warn!(%error, "cannot check the growth of block lists"),
+                Some(_) => {}
+                None => {
+                    // It keeps the database open until it ends.
+                    drop(request);
+                    let _ = checking.await;
+                    return;
+                }
+            }
+            let pause = (began.elapsed() * CHECK_PAUSE_FACTOR).clamp(CHECK_PAUSE_MIN, CHECK_PAUSE_MAX);
+            let next = async {
+                sleep(pause).await;
+                let _ = timeout(CHECK_PAUSE_MAX - pause, commits.changed()).await;
+            };
+            if stop.run_until_cancelled(next).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Reads new objects ahead of the requests for them. Records what has left the window as accepted, so that it is not judged again
+    /// when the source's older objects are gone.
+    pub(super) fn check(&self, request: Weak<()>) -> Result<(), ServiceError> {
+        let (now, decisions) = (self.now(), self.decisions.read()?);
+        self.cache.drop_idle(now);
+        let settled = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
+        let is_due = |hub: &HubId, parts: &[&Part]| {
+            let accepted_until = decisions.of(hub).accepted_until;
+            parts.iter().all(|part| !matches!(part.standing, Standing::Waiting(_)))
+                && parts.iter().any(|part| accepted_until < part.stored && part.stored <= settled)
+        };
+        let due = self.with_own_view(request, |view| {
+            self.sources(view);
+            Vec::from_iter(by_source(view).into_iter().filter(|(hub, parts)| is_due(hub, parts)).map(|(hub, _)| hub))
+        })?;
+        match due.filter(|due| !due.is_empty()) {
+            Some(due) => {
+                self.decisions.change(|it| due.iter().for_each(|hub| it.source_mut(hub).accept_until(settled)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// `None` while nobody uses the lists, so that such a hub spends no memory on them.
+    fn with_own_view<T>(&self, request: Weak<()>, read: impl FnOnce(&View) -> T) -> Result<Option<T>, ServiceError> {
+        if self.decisions.read()?.in_use_since.is_none() {
+            return Ok(None);
+        }
+        let mut view = self.own_view.lock();
+        self.refresh(&mut view, &self.own_reader(request))?;
+        Ok(Some(read(&view)))
+    }
+
+    fn own_reader(&self, request: Weak<()>) -> Reader<'_> {
+        let (account, organisation) = (AccountId::of_connector("block lists"), ObjectUuid([0; 16]));
+        let principal = Principal { account, organisation, client: Client::ORGANISATION };
+        self.context.access.reader(principal, Surface::BlockList, request)
+    }
+
+    /// Also updates [`Self::waiting`].
+    fn sources(&self, view: &View) -> Vec<SourceStatus> {
+        let membership = self.context.hub.membership();
+        let status = |(hub, parts): (HubId, Vec<&Part>)| SourceStatus {
+            source: membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone()),
+            limit: view.limits.get(&hub).copied().unwrap_or_default(),
+            ..summarise(&parts)
+        };
+        let mut sources: Vec<SourceStatus> = by_source(view).into_iter().map(status).collect();
+        sources.sort_by(|one, other| one.source.cmp(&other.source));
+        let mut waiting = self.waiting.lock();
+        let earlier = std::mem::replace(&mut *waiting, sources.iter().filter(|it| it.waiting > 0).cloned().collect());
+        for new in waiting.iter().filter(|new| earlier.iter().all(|known| known.source != new.source)) {
+            let (source, values) = (new.source.as_str(), new.waiting);
+            tracing::warn!(source, values, "new values for block lists wait; run `cresset blocklist status`");
+        }
+        sources
+    }
+}
+
+fn by_source(view: &View) -> BTreeMap<HubId, Vec<&Part>> {
+    let mut all = BTreeMap::<HubId, Vec<&Part>>::new();
+    for part in view.parts.values().filter(|part| part.table.listable > 0) {
+        all.entry(part.origin).or_default().push(part);
+    }
+    all
+}
+
+/// Without name and limit.
+fn summarise(parts: &[&Part]) -> SourceStatus {
+    let mut status = SourceStatus::default();
+    for part in parts {
+        let withheld = if part.standing == Standing::Listed { 0 } else { part.added().count() };
+        status.values += part.table.listable - withheld;
+        match part.standing {
+            Standing::Listed => {}
+            Standing::Rejected => status.rejected += withheld,
+            Standing::Waiting(values) => {
+                status.waiting += values;
+                let uuid = part.table.object.uuid.hyphenated();
+                status.waiting_objects.push(WaitingObject { uuid, stored: part.stored, values });
+            }
+        }
+    }
+    status.waiting_objects.sort_by_key(|object| Reverse(object.values));
+    status.waiting_objects.truncate(NAMED_OBJECTS_MAX);
+    status
+}

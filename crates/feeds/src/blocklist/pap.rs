@@ -1,0 +1,48 @@
+//! Finds out whether PAP is why a list is empty.
+
+use std::collections::BTreeSet;
+
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Reader};
+use cresset_interop::Formats;
+use cresset_interop::benign::Guard;
+use cresset_interop::blocklist::Form;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+
+use super::table::Table;
+
+/// The sorts of value that an object has for block lists, without the values.
+struct Sorts(BTreeSet<(Form, Tlp)>);
+
+impl Memo for Sorts {
+    fn bytes(&self) -> usize {
+        self.0.len() * size_of::<(Form, Tlp)>()
+    }
+}
+
+pub(super) struct Probe<'a, F> {
+    pub(super) formats: &'a Formats,
+    pub(super) guard: &'a Guard,
+    /// Whether the list would take such a value.
+    pub(super) wants: F,
+}
+
+impl<F: Fn(Form, Tlp) -> bool> Probe<'_, F> {
+    /// Whether the reader may read a wanted value in an object, and PAP keeps all of them out.
+    pub(super) fn is_withheld(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
+        let lenient = reader.without_pap();
+        let Some(readable) = lenient.visibility(handle)?.grant() else { return Ok(false) };
+        if reader.visibility(handle)?.grant().is_some_and(|grant| grant.digest() == readable.digest()) {
+            return Ok(false);
+        }
+        Ok(self.has_values(&lenient, handle)? && !self.has_values(reader, handle)?)
+    }
+
+    pub(super) fn has_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
+        let sorts = reader.derive(handle, |authorised: AuthorisedView| {
+            let table = Table::new(&authorised, self.formats, self.guard);
+            Some(Sorts(table.rows.iter().filter(|row| !row.is_benign).map(|row| (row.form, row.tlp)).collect()))
+        })?;
+        Ok(sorts.is_some_and(|sorts| sorts.0.iter().any(|(form, tlp)| (self.wants)(*form, *tlp))))
+    }
+}

@@ -1,0 +1,75 @@
+//! What one object adds to the lists of one kind of account.
+
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use cresset_hub::detection::Report;
+use cresset_protocol::ids::HubId;
+use cresset_provenance::objects::ObjectRef;
+
+use super::table::{Row, Table};
+
+/// Whether the values that a version adds are in the lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Standing {
+    /// They are, as far as they are fit for detection.
+    Listed,
+    /// They wait for an operator. The number counts those that are new for the source.
+    Waiting(usize),
+    /// An operator has rejected them.
+    Rejected,
+}
+
+/// The last accepted version of an object. Its values stay listed while a later version waits.
+pub(super) struct Base {
+    /// The revision of the decisions by which it was chosen.
+    pub(super) revision: u64,
+    /// `None` if there is none.
+    pub(super) version: Option<ObjectRef>,
+    /// For each row of the current version, whether this one has its value too. Empty if there is none.
+    pub(super) has_row: Box<[bool]>,
+}
+
+pub(super) struct Part {
+    pub(super) table: Arc<Table>,
+    pub(super) origin: HubId,
+    pub(super) stored: u64,
+    /// The rows that have sightings, in order, with their reports.
+    pub(super) sighted: Box<[(usize, Report)]>,
+    pub(super) standing: Standing,
+    /// Looked up only when growth has to be counted.
+    pub(super) base: Option<Base>,
+}
+
+impl Part {
+    /// The report of a row, with its sightings.
+    pub(super) fn report(&self, at: usize, row: &Row) -> Report {
+        let found = self.sighted.binary_search_by_key(&at, |(at, _)| *at).ok();
+        found.and_then(|found| self.sighted.get(found)).map_or(row.report, |(_, report)| *report)
+    }
+
+    pub(super) fn standing_of(&self, at: usize) -> Standing {
+        if self.is_in_base(at) { Standing::Listed } else { self.standing }
+    }
+
+    /// The rows that are not benign, each with whether the last accepted version has its value too.
+    pub(super) fn listable(&self) -> impl Iterator<Item = (&Row, bool)> {
+        let rows = self.table.rows.iter().enumerate().filter(|(_, row)| !row.is_benign);
+        rows.map(|(at, row)| (row, self.is_in_base(at)))
+    }
+
+    /// The values that the last accepted version lacks, sorted.
+    pub(super) fn added(&self) -> impl Iterator<Item = &str> {
+        self.listable().filter(|(_, is_in_base)| !is_in_base).map(|(row, _)| self.table.text(row))
+    }
+
+    /// Hashes everything that lists depend on.
+    pub(super) fn hash_content(&self, state: &mut impl Hasher) {
+        let base = self.base.as_ref().filter(|_| self.standing != Standing::Listed).and_then(|base| base.version);
+        (self.table.id, &self.sighted, self.standing, base).hash(state);
+    }
+
+    fn is_in_base(&self, at: usize) -> bool {
+        self.base.as_ref().and_then(|base| base.has_row.get(at)) == Some(&true)
+    }
+}

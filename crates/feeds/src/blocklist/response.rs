@@ -1,0 +1,106 @@
+//! A list as an HTTP response: its headers, its comments, and a body that is written while the client reads.
+
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::RESULT_COUNT;
+use cresset_gateway::body::RenderedOnDemand;
+use cresset_protocol::domain::NATIVE;
+use futures::{StreamExt, stream};
+
+use super::list::List;
+
+/// Entries that are written at a time, and chunks that are written ahead of the client.
+const CHUNK_ENTRIES: usize = 2_048;
+const CHUNKS_AHEAD: usize = 2;
+/// What those chunks take as Suricata rules.
+const CHUNKS_BYTES: usize = 6 << 20;
+/// A shorter list is written at once, and gets a `Content-Length`.
+const STREAMED_ENTRIES_MIN: usize = 8_192;
+
+const PAP_NOTICE: &str = "Indicators without PAP:GREEN or PAP:CLEAR may not be blocked, and few sources state a PAP. \
+    The hub's operator can allow it for those that state none: under [national.default_pap], set \"*\" = \"green\".";
+
+pub(super) struct Answer<'a> {
+    pub(super) list: Arc<List>,
+    pub(super) is_withheld_by_pap: bool,
+    pub(super) has_comments: bool,
+    pub(super) known_etags: &'a [HeaderValue],
+    pub(super) now: u64,
+}
+
+impl Answer<'_> {
+    pub(super) fn respond(self) -> Response {
+        let (notices, list) = (self.notices(), self.list);
+        let comments = notices.iter().filter(|_| self.has_comments).map(|notice| list.syntax.comment(notice));
+        let comments: String = comments.collect();
+        // Weak, because it leaves out the serial number of a zone.
+        let digest = NATIVE.digest(&[list.digest.as_slice(), comments.as_bytes()]);
+        let etag = format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()));
+        let is_known = self.known_etags.iter().any(|known| known.to_str().is_ok_and(|known| known.contains(&etag)));
+        let headers = [
+            (ETAG, format!("W/{etag}")),
+            (CACHE_CONTROL, "private, no-cache".to_owned()),
+            (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
+            (RESULT_COUNT, list.len().to_string()),
+            (HeaderName::from_static("x-skipped-elements-count"), list.left_out.benign.to_string()),
+            (HeaderName::from_static("x-waiting-count"), list.left_out.waiting.to_string()),
+            (HeaderName::from_static("x-tlp"), list.strictest.to_string()),
+        ];
+        let withheld = self.is_withheld_by_pap.then_some([("x-withheld-by", "PAP")]);
+        let notice = (!notices.is_empty()).then(|| [("x-cresset-notice", notices.join(" "))]);
+        if is_known {
+            return (StatusCode::NOT_MODIFIED, headers, withheld, notice, ()).into_response();
+        }
+        // Serial numbers wrap around (RFC 1982).
+        let mut start = list.syntax.heading(list.strictest, self.now as u32) + &comments;
+        if list.len() < STREAMED_ENTRIES_MIN {
+            list.write(0, list.len(), &mut start);
+            return (headers, withheld, notice, start).into_response();
+        }
+        let memory = RenderedOnDemand(list.bytes() + CHUNKS_BYTES);
+        let mut response = (headers, withheld, notice, streamed(start, list)).into_response();
+        response.extensions_mut().insert(memory);
+        response
+    }
+
+    /// Why the list is empty or incomplete. They count only what the account may read, and name no source, which may be anonymous.
+    fn notices(&self) -> Vec<String> {
+        let (left_out, mut notices) = (&self.list.left_out, Vec::new());
+        let counted = |(count, reason): (usize, &str)| (count > 0).then(|| format!("Values that {reason}: {count}."));
+        if self.list.len() == 0 {
+            notices.push("The list is empty.".to_owned());
+            notices.extend(self.is_withheld_by_pap.then(|| PAP_NOTICE.to_owned()));
+            let reasons = [
+                (left_out.benign, "are known as benign"),
+                (left_out.invalid, "are not valid now, or were reported as false positives"),
+                (left_out.low_score, "have a score below min_score"),
+                (left_out.not_recent, "are older than `last`"),
+                (left_out.rejected, "the hub's operator has rejected"),
+            ];
+            notices.extend(reasons.into_iter().filter_map(counted));
+            if notices.len() == 1 && left_out.waiting == 0 {
+                notices.push(
+                    "This account sees no indicator for detection that fits the format and the parameters.".to_owned(),
+                );
+            }
+        }
+        notices.extend(counted((left_out.waiting, "wait for the hub's operator, because their source grew suddenly")));
+        notices
+    }
+}
+
+fn streamed(mut start: String, list: Arc<List>) -> Body {
+    let chunks = stream::iter((0..list.len()).step_by(CHUNK_ENTRIES)).map(move |first| {
+        let (list, mut lines) = (list.clone(), std::mem::take(&mut start));
+        tokio::task::spawn_blocking(move || {
+            list.write(first, CHUNK_ENTRIES, &mut lines);
+            Bytes::from(lines)
+        })
+    });
+    // The compression layer polls again after the end.
+    Body::from_stream(chunks.buffered(CHUNKS_AHEAD).fuse())
+}

@@ -1,0 +1,113 @@
+//! Makes the block list for a request, from the caches as far as they are current.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use axum::http::StatusCode;
+use cresset_gateway::{GatewayContext, HttpError};
+use cresset_hub::access::{Query, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_hub::text::time;
+use cresset_interop::blocklist::Form;
+use cresset_protocol::object::marking::Tlp;
+use parking_lot::Mutex;
+
+use super::cache::{Audience, Cache, ListKey};
+use super::decisions::DecisionStore;
+use super::list::{Filter, List};
+use super::pap::Probe;
+use super::status::SourceStatus;
+use super::table::Tables;
+use super::view::{Inputs, VALUES_MAX, View};
+
+/// The block lists of a hub. Its methods block.
+pub struct BlockLists {
+    pub(super) context: GatewayContext,
+    pub(super) cache: Cache,
+    pub(super) decisions: DecisionStore,
+    /// What the own organisation's systems may block: operators decide on this.
+    pub(super) own_view: Mutex<View>,
+    /// The sources with values that waited when `own_view` was last refreshed.
+    pub(super) waiting: Mutex<Vec<SourceStatus>>,
+    tables: Tables,
+}
+
+impl BlockLists {
+    pub(crate) fn new(context: &GatewayContext) -> Self {
+        Self {
+            context: context.clone(),
+            cache: Cache::default(),
+            decisions: DecisionStore::new(context.storage.key_values("blocklist/")),
+            own_view: Mutex::default(),
+            waiting: Mutex::default(),
+            tables: Tables::default(),
+        }
+    }
+
+    pub(super) fn list(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Arc<List>, HttpError> {
+        let (client, organisation) = (&reader.principal().client, reader.principal().organisation);
+        let audience = Audience { client: client.clone(), organisation, surface: reader.surface() };
+        let shared = self.cache.view(audience, self.now());
+        let mut view = shared.view.lock();
+        let earlier = view.digest;
+        // The request may have waited for the view, and must not take it back to an older policy.
+        let refreshed = self.refresh(&mut view, &reader.refreshed());
+        shared.objects.store(view.parts.len(), Ordering::Relaxed);
+        refreshed?;
+        if view.digest != earlier {
+            self.cache.drop_lists(client, earlier);
+        }
+        let now = self.now();
+        if since(filter, now) < view.complete_since {
+            let message = format!(
+                "The hub has more than {VALUES_MAX} values to block. Set `last` so that it reaches back no further than {}.",
+                time(view.complete_since)
+            );
+            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+        }
+        let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
+        let list = self.cache.list(key, now, || List::new(view.parts.values(), filter, now));
+        if list.len() > 0 {
+            self.mark_in_use(now)?;
+        }
+        Ok(list)
+    }
+
+    /// Whether the reader may read a value that the filter wants, and PAP keeps it out.
+    pub(super) fn is_withheld_by_pap(&self, reader: &Reader<'_>, filter: &Filter) -> Result<bool, ServiceError> {
+        let wants = |form: Form, tlp: Tlp| {
+            tlp <= filter.tlp && filter.has_kind(form.kind()) && form.variant(filter.syntax).is_some()
+        };
+        let guard = self.context.publisher.benign.guard();
+        let probe = Probe { formats: self.context.access.formats(), guard: &guard, wants };
+        for handle in reader.scan(&Query { stored: since(filter, self.now())..=u64::MAX, ..Query::default() }) {
+            if probe.is_withheld(reader, &handle?)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) fn refresh(&self, view: &mut View, reader: &Reader<'_>) -> Result<(), ServiceError> {
+        let (guard, decisions) = (self.context.publisher.benign.guard(), self.decisions.read()?);
+        view.refresh(&Inputs { context: &self.context, reader, tables: &self.tables, guard, decisions })
+    }
+
+    pub(super) fn now(&self) -> u64 {
+        self.context.hub.now().0
+    }
+
+    /// A gateway process cannot write: it then repeats the request at the writer. On a full disk, the list is served all the same.
+    fn mark_in_use(&self, now: u64) -> Result<(), ServiceError> {
+        if self.decisions.read()?.in_use_since.is_none()
+            && let Err(error) = self.decisions.change(|it| it.in_use_since = it.in_use_since.or(Some(now)))
+        {
+            tracing::debug!(%error, "cannot record that block lists are in use");
+        }
+        Ok(())
+    }
+}
+
+fn since(filter: &Filter, now: u64) -> u64 {
+    filter.span_s.map_or(0, |span| now.saturating_sub(span))
+}

@@ -1,0 +1,144 @@
+//! The values of one object in a compact, sorted form, shared by all accounts that see the same of it.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
+use cresset_hub::detection::Report;
+use cresset_interop::Formats;
+use cresset_interop::benign::Guard;
+use cresset_interop::blocklist::{Form, Value, listed_tlp, values};
+use cresset_interop::indicator::indicators;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+use parking_lot::Mutex;
+
+/// Objects that can be opened at a time without two requests opening the same one.
+const STRIPES: usize = 16;
+
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+/// One value of one indicator. Its text and pattern follow each other in the table's text.
+pub(super) struct Row {
+    start: u32,
+    text_len: u16,
+    pattern_len: u16,
+    pub(super) form: Form,
+    pub(super) tlp: Tlp,
+    /// Whether the guard keeps it out of every list.
+    pub(super) is_benign: bool,
+    pub(super) indicator: ObjectUuid,
+    /// Without sightings.
+    pub(super) report: Report,
+}
+
+/// The values for detection in the visible part of one version. It does not depend on the time.
+pub(super) struct Table {
+    /// Unique in this process.
+    pub(super) id: u64,
+    pub(super) object: ObjectRef,
+    pub(super) is_anonymous: bool,
+    /// Sorted by text.
+    pub(super) rows: Box<[Row]>,
+    /// Rows that are not benign.
+    pub(super) listable: usize,
+    /// Those of them with TLP:CLEAR or TLP:GREEN.
+    pub(super) widely_shared: usize,
+    texts: Box<str>,
+}
+
+impl Row {
+    fn text_in<'t>(&self, texts: &'t str) -> &'t str {
+        let start = self.start as usize;
+        texts.get(start..start + usize::from(self.text_len)).unwrap_or_default()
+    }
+
+    pub(super) fn is_widely_shared(&self) -> bool {
+        !self.is_benign && self.tlp <= Tlp::Green
+    }
+}
+
+impl Table {
+    pub(super) fn new(authorised: &AuthorisedView, formats: &Formats, guard: &Guard) -> Self {
+        let (view, handle) = (authorised.view(), authorised.handle());
+        let (mut rows, mut texts) = (Vec::new(), String::new());
+        for indicator in indicators(formats.schema(&view.share().media_type), view).filter(|it| it.to_detect) {
+            let (tlp, report) = (listed_tlp(&indicator), Report::of(&indicator, handle.stored));
+            let is_benign = guard.check_indicator(&indicator).is_some();
+            for Value { text, pattern, form } in values(&indicator) {
+                // Nothing that a network shows is 64 KiB long.
+                if let (Ok(start), Ok(text_len), Ok(pattern_len)) =
+                    (u32::try_from(texts.len()), u16::try_from(text.len()), u16::try_from(pattern.len()))
+                {
+                    texts.extend([text, pattern]);
+                    let indicator = indicator.uuid;
+                    rows.push(Row { start, text_len, pattern_len, form, tlp, is_benign, indicator, report });
+                }
+            }
+        }
+        rows.sort_unstable_by(|one, other| one.text_in(&texts).cmp(other.text_in(&texts)));
+        Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            object: handle.object,
+            is_anonymous: authorised.grant().is_anonymous(),
+            listable: rows.iter().filter(|row| !row.is_benign).count(),
+            widely_shared: rows.iter().filter(|row| row.is_widely_shared()).count(),
+            rows: rows.into(),
+            texts: texts.into(),
+        }
+    }
+
+    /// [`Value::text`] of one of its rows.
+    pub(super) fn text(&self, row: &Row) -> &str {
+        row.text_in(&self.texts)
+    }
+
+    /// [`Value::pattern`] of one of its rows.
+    pub(super) fn pattern(&self, row: &Row) -> &str {
+        let start = row.start as usize + usize::from(row.text_len);
+        self.texts.get(start..start + usize::from(row.pattern_len)).unwrap_or_default()
+    }
+
+    pub(super) fn contains(&self, text: &str) -> bool {
+        self.rows.binary_search_by(|row| self.text(row).cmp(text)).is_ok()
+    }
+}
+
+/// The version, what policy shows of it, and the generation of the guard.
+type Key = (ObjectRef, u64, u64);
+
+/// Finds the tables that are in use. It keeps none alive.
+#[derive(Default)]
+pub(super) struct Tables([Mutex<HashMap<Key, Weak<Table>>>; STRIPES]);
+
+impl Tables {
+    /// `None` if the object is hidden or unreadable. Policy is asked each time. It exports no TLP:RED, so there is no read to log.
+    pub(super) fn get(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+        formats: &Formats,
+        guard: &Guard,
+    ) -> Result<Option<Arc<Table>>, StoreError> {
+        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
+        let [.., last] = handle.object.uuid.0;
+        let Some(mut known) = self.0.get(usize::from(last) % STRIPES).map(|stripe| stripe.lock()) else {
+            return Ok(None);
+        };
+        if let Some(table) = known.get(&(handle.object, grant.digest(), guard.generation())).and_then(Weak::upgrade) {
+            return Ok(Some(table));
+        }
+        let Some(authorised) = reader.open(handle)? else { return Ok(None) };
+        let table = Arc::new(Table::new(&authorised, formats, guard));
+        if known.len() == known.capacity() {
+            known.retain(|_, table| table.strong_count() > 0);
+            let live = known.len();
+            known.reserve(live);
+        }
+        known.insert((handle.object, authorised.grant().digest(), guard.generation()), Arc::downgrade(&table));
+        Ok(Some(table))
+    }
+}

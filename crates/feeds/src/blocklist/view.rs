@@ -1,0 +1,205 @@
+//! The objects that one kind of account may block, kept current from the change feed.
+//!
+//! Every request refreshes its view first. The reader's checkpoint ends with a change of policy, roster or account, and with the first
+//! embargo or retention limit that runs out; policy is then asked about every object again, and only changed ones are opened.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::sync::{Arc, LazyLock};
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{Checkpoint, ObjectHandle, Query, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_interop::benign::Guard;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::StoreError;
+
+use super::decisions::{Decisions, Source};
+use super::growth;
+use super::part::{Base, Part, Standing};
+use super::table::{Table, Tables};
+
+/// Values in a view, counted once for each indicator. Beyond it, the objects that were stored first are left out.
+pub(super) const VALUES_MAX: usize = 5_000_000;
+/// The memory of an object beside its values, in values.
+const OBJECT_WEIGHT: usize = 4;
+
+/// Keyed, so that nobody can construct two views with one digest.
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+
+/// What a view is made from.
+pub(super) struct Inputs<'a> {
+    pub(super) context: &'a GatewayContext,
+    pub(super) reader: &'a Reader<'a>,
+    pub(super) tables: &'a Tables,
+    pub(super) guard: Arc<Guard>,
+    pub(super) decisions: Arc<Decisions>,
+}
+
+#[derive(Default)]
+pub(super) struct View {
+    pub(super) parts: BTreeMap<ObjectUuid, Part>,
+    /// The growth limit of each source.
+    pub(super) limits: BTreeMap<HubId, usize>,
+    /// Objects that were stored before this time did not fit; 0 if all did.
+    pub(super) complete_since: u64,
+    /// Equal for views that give the same lists.
+    pub(super) digest: u64,
+    /// `None` until a refresh has ended. One that fails or is cancelled leaves its tables for the next.
+    checkpoint: Option<Checkpoint>,
+    guard_generation: u64,
+    decisions_revision: u64,
+    forgotten: BTreeSet<ObjectUuid>,
+    weight: usize,
+}
+
+impl View {
+    pub(super) fn refresh(&mut self, inputs: &Inputs<'_>) -> Result<(), ServiceError> {
+        let Inputs { reader, guard, decisions, .. } = inputs;
+        if self.guard_generation != guard.generation() {
+            *self = Self { guard_generation: guard.generation(), ..Self::default() };
+        }
+        let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
+        let mut forgotten = std::mem::take(&mut self.forgotten);
+        let mut is_changed = !forgotten.is_empty() || self.decisions_revision != decisions.revision;
+        if let Some(mut changed) = changed {
+            changed.append(&mut forgotten);
+            for uuid in changed.iter().take_while(|_| !reader.is_cancelled()) {
+                is_changed |= self.update(inputs, uuid, reader.current(uuid)?)?;
+            }
+        } else {
+            self.read_all(inputs)?;
+            is_changed = true;
+        }
+        if reader.is_cancelled() {
+            return Err(ServiceError::not_yet("the request for a block list was cancelled"));
+        }
+        if is_changed {
+            self.settle(inputs)?;
+        }
+        self.checkpoint = Some(checkpoint);
+        Ok(())
+    }
+
+    /// Drops the values of an object from memory. The next refresh reads what is left of it.
+    pub(super) fn forget(&mut self, object: &ObjectUuid) {
+        if self.remove(object).is_some() {
+            self.forgotten.insert(*object);
+        }
+    }
+
+    fn read_all(&mut self, inputs: &Inputs<'_>) -> Result<(), StoreError> {
+        let mut gone: BTreeSet<ObjectUuid> = self.parts.keys().copied().collect();
+        self.complete_since = 0;
+        for handle in inputs.reader.scan(&Query::default()) {
+            let handle = handle?;
+            let uuid = handle.object.uuid;
+            gone.remove(&uuid);
+            self.update(inputs, &uuid, Some(handle))?;
+        }
+        for uuid in gone.iter().take_while(|_| !inputs.reader.is_cancelled()) {
+            self.remove(uuid);
+        }
+        Ok(())
+    }
+
+    /// Whether the object was or is in the view.
+    fn update(
+        &mut self,
+        inputs: &Inputs<'_>,
+        uuid: &ObjectUuid,
+        handle: Option<ObjectHandle>,
+    ) -> Result<bool, StoreError> {
+        let handle = handle.filter(|handle| handle.stored.0 >= self.complete_since);
+        // Before the old part goes, which may be all that keeps its table.
+        let new = handle.map_or(Ok(None), |handle| inputs.part(&handle))?;
+        let old = self.remove(uuid);
+        let Some(mut new) = new else { return Ok(old.is_some()) };
+        new.base = old.filter(|old| old.table.id == new.table.id).and_then(|old| old.base);
+        self.weight += weight(&new);
+        self.parts.insert(*uuid, new);
+        if self.weight > VALUES_MAX {
+            self.trim(VALUES_MAX / 10 * 9);
+        }
+        Ok(true)
+    }
+
+    fn remove(&mut self, uuid: &ObjectUuid) -> Option<Part> {
+        let part = self.parts.remove(uuid)?;
+        self.weight -= weight(&part);
+        Some(part)
+    }
+
+    /// Leaves out the oldest objects.
+    fn trim(&mut self, weight: usize) {
+        let by_age: BTreeSet<(u64, ObjectUuid)> = self.parts.iter().map(|(uuid, part)| (part.stored, *uuid)).collect();
+        for (stored, uuid) in by_age {
+            if self.weight <= weight {
+                break;
+            }
+            self.remove(&uuid);
+            self.complete_since = self.complete_since.max(stored + 1);
+        }
+    }
+
+    /// Computes what depends on all parts together.
+    fn settle(&mut self, inputs: &Inputs<'_>) -> Result<(), StoreError> {
+        let mut by_source = BTreeMap::<HubId, Vec<&mut Part>>::new();
+        for part in self.parts.values_mut() {
+            by_source.entry(part.origin).or_default().push(part);
+        }
+        self.limits.clear();
+        for (hub, parts) in by_source {
+            let source = inputs.decisions.of(&hub);
+            self.limits.insert(hub, growth::judge(parts, &source, |part| inputs.find_base(part, &source))?);
+        }
+        let mut hasher = HASHER.build_hasher();
+        self.parts.values().filter(|part| !part.table.rows.is_empty()).for_each(|part| part.hash_content(&mut hasher));
+        (self.digest, self.decisions_revision) = (hasher.finish(), inputs.decisions.revision);
+        Ok(())
+    }
+}
+
+fn weight(part: &Part) -> usize {
+    OBJECT_WEIGHT + part.table.rows.len()
+}
+
+impl Inputs<'_> {
+    /// `None` if the object is hidden or unreadable.
+    fn part(&self, handle: &ObjectHandle) -> Result<Option<Part>, StoreError> {
+        let Some(table) = self.tables.get(self.reader, handle, self.context.access.formats(), &self.guard)? else {
+            return Ok(None);
+        };
+        let summaries = self.context.sightings.summaries(self.reader, handle)?;
+        let rows = table.rows.iter().enumerate().take_while(|_| !summaries.is_empty());
+        let sighted =
+            rows.filter_map(|(at, row)| Some((at, row.report.with(*summaries.get(&row.indicator)?)))).collect();
+        let (origin, stored) = (handle.origin, handle.stored.0);
+        Ok(Some(Part { table, origin, stored, sighted, standing: Standing::Listed, base: None }))
+    }
+
+    fn find_base(&self, part: &mut Part, source: &Source) -> Result<(), StoreError> {
+        let (uuid, revision) = (part.table.object.uuid, self.decisions.revision);
+        if part.base.as_ref().is_some_and(|base| base.revision == revision) {
+            return Ok(());
+        }
+        let is_accepted = |version: &ObjectHandle| {
+            let stored = version.stored.0;
+            !version.is_withdrawn && stored <= source.accepted_until && !source.rejects(&uuid, stored)
+        };
+        let accepted = self.reader.versions(&uuid)?.into_iter().rfind(is_accepted);
+        let version = accepted.as_ref().map(|handle| handle.object);
+        let has_row = match part.base.take().filter(|base| base.version == version) {
+            Some(same) => same.has_row,
+            None => match accepted.map_or(Ok(None), |handle| self.reader.open_superseded(&handle))? {
+                Some(authorised) => {
+                    let earlier = Table::new(&authorised, self.context.access.formats(), &self.guard);
+                    part.table.rows.iter().map(|row| earlier.contains(part.table.text(row))).collect()
+                }
+                None => Box::default(),
+            },
+        };
+        part.base = Some(Base { revision, version, has_row });
+        Ok(())
+    }
+}
