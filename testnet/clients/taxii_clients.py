@@ -15,7 +15,16 @@ import stix2validator
 from harness import eventually, hubs
 from taxii2client.common import TokenAuth
 from taxii2client.v21 import Collection, Server, as_pages
-from taxii_support import AMBER, GREEN, PASSWORD, RED, USER, indicator, peer
+from taxii_support import (
+    AMBER,
+    GREEN,
+    PASSWORD,
+    RED,
+    USER,
+    indicator,
+    peer,
+    self_signed,
+)
 
 SCHEMAS = Path(os.environ.get("CRESSET_TEST_DATA", "")) / "corpus/stix21/json-schemas/schemas"
 BATCH = 2_500
@@ -74,6 +83,9 @@ def versions_and_deleting(writer, reader):
     assert {item.name for item in source.all_versions(first.id)} == {first.name, second.name}
     assert source.query([stix2.Filter("type", "=", "malware")]) == [malware]
     assert source.related_to(malware, relationship_type="indicates") == [second]
+    assert [item["source_ref"] for item in read(reader, **{"relationships-all": malware.id})] == [first.id]
+    assert [item["id"] for item in read(reader, name=["Loader", first.name], tlp="green", revoked="false")] == [malware.id]
+    assert status_of(lambda: reader.get_objects(colour="red")) == 400
     writer.delete_object(malware.id)
     eventually("the withdrawal at the other hub", lambda: status_of(reader.get_object, malware.id) == 404)
     eventually("the rest of the bundle", lambda: len(reader.object_versions(first.id)["versions"]) == 2)
@@ -107,12 +119,14 @@ def misp_event(hub, reader, folder):
 
 
 def poll_medallion(hub, reader, folder):
-    with peer("medallion", folder) as (url, certificate):
-        remote = Collection(url, user=USER, password=PASSWORD, verify=certificate)
+    client, key = folder / "client.pem", folder / "client.key"
+    self_signed(client, key)
+    with peer("medallion", folder, client=client) as (url, certificate):
+        remote = Collection(url, user=USER, password=PASSWORD, verify=certificate, cert=(str(client), str(key)))
         (folder / "password").write_text(PASSWORD)
         settings = {"name": "medallion", "url": url, "user": USER, "key_file": str(folder / "password")}
-        settings |= {"ca": certificate, "networks": ["127.0.0.0/8"], "every": "0"}
-        hub.act("configure", "[[taxii]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+        settings |= {"ca": certificate, "networks": ["127.0.0.0/8"], "every": "0", "certificate": str(client), "key": str(key)}
+        hub.act("configure", "[[taxii]]\n" + "".join(f"{name} = {json.dumps(value)}\n" for name, value in settings.items()))
         eventually("the hub to reload", lambda: (hub.run("taxii", "status", codes=None) or {}).get("sources"))
         sent = []
         # More than a page, all with one time of addition; then a few more; then none.
@@ -126,6 +140,8 @@ def poll_medallion(hub, reader, folder):
     eventually("the polled objects at the other hub", lambda: status_of(reader.get_object, sent[-1]["id"]) == 200)
     assert {item["id"] for item in sent} <= {item["id"] for item in read(reader)}
     assert hub.run("taxii", "poll", "medallion", codes=(1,))["error"] == hub.run("taxii", "status")["sources"][0]["error"]
+    [health] = [target for target in hub.run("status", codes=None)["targets"] if target["kind"] == "taxii"]
+    assert health["error"], health
 
 
 def validate(objects):

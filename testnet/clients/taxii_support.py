@@ -5,6 +5,7 @@ As a program it is one of the two peers: taxii_support.py medallion|opentaxii FO
 
 import json
 import os
+import ssl
 import subprocess
 import sys
 import uuid
@@ -37,15 +38,20 @@ def indicator(number, marking=GREEN):
     }
 
 
+def self_signed(certificate: Path, key: Path) -> None:
+    subject = ["-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1"]
+    new_key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", str(key)]
+    subprocess.run(["openssl", "req", "-x509", *new_key, *subject, "-out", str(certificate)], check=True, capture_output=True)
+
+
 @contextmanager
-def peer(name, folder, python=sys.executable):
-    """Runs a server over HTTPS; gives the URL of its empty collection and its certificate."""
+def peer(name, folder, python=sys.executable, client: Path | None = None):
+    """Runs a server over HTTPS, only for the certificate `client` if given; gives the URL of its empty collection and its certificate."""
     folder = folder / name
     folder.mkdir()
-    subject = ["-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1"]
-    files = ["-keyout", folder / "key.pem", "-out", folder / "certificate.pem"]
-    key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    subprocess.run(["openssl", "req", "-x509", *key, *subject, *files], check=True, capture_output=True)
+    self_signed(folder / "certificate.pem", folder / "key.pem")
+    if client:
+        (folder / "client.pem").write_text(client.read_text())
     log, ready = folder / "log", folder / "collection"
     with log.open("w") as output:
         process = subprocess.Popen([python, __file__, name, folder], stdout=output, stderr=output)
@@ -107,7 +113,11 @@ def serve(name, folder):
     from werkzeug.serving import make_server
 
     app, path = {"medallion": medallion, "opentaxii": opentaxii}[name](folder)
-    tls = (str(folder / "certificate.pem"), str(folder / "key.pem"))
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(folder / "certificate.pem", folder / "key.pem")
+    if (folder / "client.pem").exists():
+        tls.load_verify_locations(folder / "client.pem")
+        tls.verify_mode = ssl.CERT_REQUIRED
     server = make_server("127.0.0.1", 0, app, threaded=True, ssl_context=tls)
     (folder / "collection").write_text(f"https://127.0.0.1:{server.server_port}{path}")
     server.serve_forever()
