@@ -112,6 +112,12 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         "POSIX time since which the oldest waits; 0 for nothing",
         oldest,
     );
+    gauge(
+        &mut registry,
+        "blocklist_values_waiting",
+        "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
+        figures.blocklist_waiting,
+    );
     gauge(&mut registry, "publishes_on_hold", "Publishes that wait for their time", figures.holds);
     gauge(
         &mut registry,

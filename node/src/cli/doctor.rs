@@ -1,5 +1,6 @@
 //! `cresset doctor`: looks at everything that a hub stands on and says what to do.
 
+mod blocklist;
 mod environment;
 mod links;
 mod membership;
@@ -100,6 +101,7 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
     checks.extend(config.siem.iter().filter(|_| !running).map(siem::check));
     if running {
         checks.extend(links::check(&client));
+        checks.extend(blocklist::check(&client));
     }
     let failed = checks.iter().any(|finding| finding.verdict == Verdict::Fail);
     output.print(&Report { config: path.display().to_string(), checks }, text);

@@ -4,6 +4,7 @@ mod account;
 mod alert;
 mod backup;
 mod benign;
+mod blocklist;
 mod client;
 mod config;
 mod consent;
@@ -233,6 +234,9 @@ pub(crate) enum Command {
     /// Watch the streams of indicators to OpenSearch, Elasticsearch and syslog.
     #[command(subcommand)]
     Siem(siem::SiemCommand),
+    /// Show the sources of the block lists, and accept or reject a sudden growth.
+    #[command(subcommand)]
+    Blocklist(blocklist::BlocklistCommand),
     /// Write what an account may see as Parquet tables.
     #[command(subcommand)]
     Lake(lake::LakeCommand),
@@ -321,6 +325,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Contribution(command) => contribution::run(&client(config)?, command, output),
         Command::Notify(command) => notify::run(&client(config)?, command, output),
         Command::Siem(command) => siem::run(&client(config)?, command, output),
+        Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
         Command::Lake(command) => lake::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),

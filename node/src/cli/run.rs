@@ -237,6 +237,7 @@ async fn live(
     if let Some(console) = gateways.console.clone() {
         servers.spawn(console.run(stop.clone()).map(Ok));
     }
+    node.control.status.block_lists.register(&gateways.feeds.block_lists);
     for gateway in gateways.all() {
         node.control.status.targets.register(&gateway);
         servers.spawn(gateway.run(stop.clone()).map(Ok));

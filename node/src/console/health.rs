@@ -1,6 +1,8 @@
 //! The checks of the health page. Unlike `cresset status` they count nothing that is stored or waits.
 
 use cresset_console::operations::{Check, Connection, Verdict};
+use cresset_feeds::BlockLists;
+use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::renewal::certificate::{self, WARN_SECONDS};
 use cresset_hub::log::{LocalLog, status};
@@ -9,6 +11,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_protocol::membership::snapshot::Validity;
 
+use crate::control::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
 use crate::control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk, STORE_WORKS, backup};
 use crate::control::status::{PeerAnswer, Status};
 
@@ -48,6 +51,14 @@ pub(super) fn of_peers(peers: &[PeerAnswer]) -> Check {
 pub(super) fn of_connection(connection: Connection) -> Option<Check> {
     let finding = format!("`{}` ({}): {}", connection.name, connection.kind, connection.error?);
     Some(check("Connection", Verdict::Warning, finding, &connection.remedy))
+}
+
+pub(super) fn of_block_lists(lists: &BlockLists) -> Result<Vec<Check>, ServiceError> {
+    let warning = |finding: &str, remedy: &str| check("Block lists", Verdict::Warning, finding, remedy);
+    let growth = (!lists.waiting().is_empty())
+        .then(|| warning("a source grew suddenly, and its new values wait for an operator", GROWTH_REMEDY));
+    let pap = lists.pap_withholds_newest()?.then(|| warning(PAP_FINDING, PAP_REMEDY));
+    Ok(growth.into_iter().chain(pap).collect())
 }
 
 fn signing(log: &LocalLog) -> Check {

@@ -64,6 +64,7 @@ pub(crate) fn operations(node: &Node, gateways: &Gateways) -> Operations {
             status: control.status.clone(),
             disk: control.disk.clone(),
             contacts: control.contacts.clone(),
+            block_lists: gateways.feeds.block_lists.clone(),
         }),
         policies: Arc::new(PolicyReader::new(services.publisher.clone())),
         logs: Arc::new(LogReader {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_console::operations::{Check, Connection, Contact, Member, Monitor, Verdict};
+use cresset_feeds::BlockLists;
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
@@ -21,12 +22,14 @@ pub(super) struct NodeMonitor {
     pub(super) status: Status,
     pub(super) disk: Disk,
     pub(super) contacts: Contacts,
+    pub(super) block_lists: Arc<BlockLists>,
 }
 
 impl Monitor for NodeMonitor {
     fn health(&self) -> Result<Vec<Check>, ServiceError> {
         let mut checks = health::of_hub(&self.log, &self.lifecycle, &self.disk, &self.status);
         checks.push(health::of_peers(&block_on(self.status.peers())?.peers));
+        checks.extend(health::of_block_lists(&self.block_lists)?);
         checks.extend(self.connections()?.into_iter().filter_map(health::of_connection));
         Ok(checks)
     }

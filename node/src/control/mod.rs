@@ -5,6 +5,7 @@
 pub(crate) mod accounts;
 pub(crate) mod alerts;
 pub(crate) mod benign;
+pub(crate) mod blocklist;
 pub(crate) mod connectors;
 pub(crate) mod consent;
 mod console;
@@ -205,6 +206,7 @@ impl Control {
             sign_us: services.sign_us.clone(),
             timestamps: Arc::default(),
             targets: Arc::default(),
+            block_lists: Arc::default(),
             started: services.log.now(),
             disk: disk.clone(),
             reviews: reviews.clone(),
@@ -340,6 +342,7 @@ impl Control {
             .merge(accounts::routes(Arc::new(admin)))
             .merge(alerts::routes(gateways.alerts.clone()))
             .merge(notify::routes(gateways.notify.clone()))
+            .merge(blocklist::routes(gateways.feeds.block_lists.clone(), self.orders.clone()))
             .merge(siem::routes(gateways.siem.clone()))
             .merge(lake::routes(gateways.lakes.clone()))
             .merge(taxii::routes(gateways.taxii.clone()))

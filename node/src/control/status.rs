@@ -35,6 +35,7 @@ use cresset_provenance::postgres::Lease;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::blocklist::GrowthWatch;
 use super::contacts::Contacts;
 use super::disk::Disk;
 use super::holds::Holds;
@@ -193,6 +194,7 @@ pub(crate) struct Status {
     pub(super) sign_us: Arc<AtomicU64>,
     pub(crate) timestamps: Arc<crate::timestamps::TimestampStatus>,
     pub(crate) targets: Arc<targets::Targets>,
+    pub(crate) block_lists: Arc<GrowthWatch>,
     pub(super) started: UnixSeconds,
     pub(super) disk: Disk,
     pub(super) reviews: Reviews,
@@ -306,6 +308,7 @@ impl Status {
         let mut backlogs: Vec<String> = self.targets.all().iter().filter_map(targets::warning).collect();
         backlogs.extend(self.holds.hold_warning());
         backlogs.extend(self.recalls.warnings());
+        backlogs.extend(self.block_lists.warnings());
         backlogs.extend(self.reviews.review_warning());
         self.warnings_with(now, backlogs)
     }

@@ -40,6 +40,7 @@ pub(crate) struct Gateways {
     pub(crate) csaf: Arc<CsafGateway>,
     pub(crate) lakes: Arc<Lakes>,
     pub(crate) siem: Arc<SiemGateway>,
+    pub(crate) feeds: Arc<FeedsGateway>,
     intelmq: Arc<IntelMqGateway>,
 }
 
@@ -65,7 +66,8 @@ impl Gateways {
         let alerts = Arc::new(Alerts::new(&context));
         let siem = Arc::new(SiemGateway::new(&context, &[]));
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
-        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, lakes, siem, csaf, intelmq })
+        let feeds = Arc::new(FeedsGateway::new(&context));
+        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, lakes, siem, csaf, feeds, intelmq })
     }
 
     /// With the operator's CSAF settings in place of the defaults.
@@ -107,7 +109,7 @@ impl Gateways {
             self.lakes.clone(),
             self.intelmq.clone(),
             self.alerts.clone(),
-            Arc::new(FeedsGateway::new(&self.context)),
+            self.feeds.clone(),
         ];
         all.extend(self.notify.clone().map(|notify| notify as Arc<dyn Gateway>));
         all

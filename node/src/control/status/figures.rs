@@ -46,6 +46,8 @@ pub(crate) struct Figures {
     pub(crate) review: cresset_hub::review::Waiting,
     /// Publishes on hold.
     pub(crate) holds: u64,
+    /// New values for block lists that wait for a person.
+    pub(crate) blocklist_waiting: u64,
     /// Withdrawals that need a person.
     pub(crate) withdrawals: Attention,
     /// Refused messages by reason.
@@ -110,6 +112,7 @@ impl Status {
             not_taken: self.ingest.not_taken.by_code(),
             review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
             holds: self.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
+            blocklist_waiting: self.block_lists.waiting().iter().map(|source| source.waiting as u64).sum(),
             withdrawals: self.recalls.attention().unwrap_or_default(),
             refused: replication.refused,
             disk_trouble: self.disk.disk_trouble(),

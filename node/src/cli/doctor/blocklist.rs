@@ -1,0 +1,24 @@
+//! Whether indicators reach the block lists.
+
+use cresset_feeds::BlockListStatus;
+
+use super::Finding;
+use crate::cli::block_on;
+use crate::cli::client::{Client, Query};
+use crate::control::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
+
+const CHECK: &str = "blocklist";
+
+/// Nothing for a hub that has nothing to block, or that runs a release without the route.
+pub(super) fn check(client: &Client) -> Vec<Finding> {
+    let answer: Result<BlockListStatus, _> = block_on(client.get(ROUTE, Query::default()));
+    let Ok(status) = answer else { return Vec::new() };
+    let waiting = status.sources.iter().filter(|source| source.waiting > 0);
+    let mut findings =
+        Vec::from_iter(waiting.map(|source| Finding::warn(CHECK, growth_finding(source), GROWTH_REMEDY)));
+    findings.extend(status.withheld_by_pap.then(|| Finding::warn(CHECK, PAP_FINDING, PAP_REMEDY)));
+    if findings.is_empty() && status.in_use_since.is_some() {
+        findings.push(Finding::ok(CHECK, "the lists are in use, and no values wait"));
+    }
+    findings
+}
