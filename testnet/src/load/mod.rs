@@ -3,6 +3,7 @@
 //! Every figure stands beside a peer or limit measured in the same run, because machines differ and are shared.
 
 mod alerts;
+mod blocklist;
 mod console;
 mod events;
 mod hostile;
@@ -76,6 +77,9 @@ pub(crate) struct Options {
     /// Observables of the first export to a lake; the second has ten times as many.
     #[arg(long, default_value_t = 200_000)]
     observables: usize,
+    /// Values of the block list.
+    #[arg(long, default_value_t = 1_000_000)]
+    listed: usize,
 }
 
 /// A part that can run alone.
@@ -105,6 +109,8 @@ enum Part {
     Postgres,
     /// Every page of the console, at `--events`.
     Console,
+    /// A block list of `--listed` values: first, unchanged, changed and with scores; memory.
+    Blocklist,
 }
 
 impl Options {
@@ -128,6 +134,7 @@ pub(crate) struct Figures {
     alerts: Option<alerts::Alerts>,
     postgres: Option<postgres::Comparison>,
     console: Option<console::Pages>,
+    blocklist: Option<blocklist::BlockList>,
     limits: limits::Limits,
 }
 
@@ -151,12 +158,22 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         alerts: None,
         postgres: None,
         console: None,
+        blocklist: None,
         limits,
     };
     let mut measure = || {
         if options.only.is_empty()
             || options.only.iter().any(|part| {
-                ![Part::Reads, Part::Lake, Part::Withdrawal, Part::Postgres, Part::Alerts, Part::Console].contains(part)
+                ![
+                    Part::Reads,
+                    Part::Lake,
+                    Part::Withdrawal,
+                    Part::Postgres,
+                    Part::Alerts,
+                    Part::Console,
+                    Part::Blocklist,
+                ]
+                .contains(part)
             })
         {
             let mut network = start(&story, &programs, &topology)?;
@@ -177,6 +194,13 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let mut network = start(&story, &programs, &topology)?;
             let hubs = (PUBLISHER, AWAY);
             figures.lake = lake::measure(&story, &runtime, &mut network, hubs, &directory, options.observables)?;
+            network.stop_all()?;
+        }
+        if options.wants(Part::Blocklist) {
+            let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
+            let mut network = start(&story, &programs, &topology)?;
+            let hubs = (PUBLISHER, AWAY);
+            figures.blocklist = Some(blocklist::measure(&story, &runtime, &mut network, hubs, options.listed)?);
             network.stop_all()?;
         }
         if options.wants(Part::Withdrawal) {

@@ -2,6 +2,7 @@
 
 use super::Figures;
 use super::alerts::{self, Alerts, Phase};
+use super::blocklist::BlockList;
 use super::console::Pages;
 use super::intelmq::IntelMq;
 use super::lake::Lake;
@@ -30,6 +31,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
     rows.extend(figures.intelmq.iter().flat_map(intelmq));
     rows.extend(figures.lake.iter().flat_map(lake));
+    rows.extend(figures.blocklist.iter().flat_map(block_list));
     rows.extend(figures.large.iter().map(large));
     rows.extend(figures.latency.iter().flat_map(latency));
     rows.extend(figures.national.iter().flat_map(national));
@@ -166,6 +168,25 @@ fn lake(measured: &Lake) -> [Row; 4] {
         alone("  peak memory", measured.peak_mib as f64, " MiB", "of the whole hub, from its start"),
         alone("  size", measured.bytes_per_row, " B", &format!("per observable, in {} files", measured.files)),
         alone("  export again after a withdrawal", measured.withdrawal_s, " s", "scans everything, writes one part"),
+    ]
+}
+
+fn block_list(measured: &BlockList) -> Vec<Row> {
+    let timed = |what: &str, ms: f64| beside(what, ms, " ms", measured.sort_ms, "to sort and join the values");
+    let changed = |what: &str, ms: f64| beside(what, ms, " ms", measured.changed_ms, "changed");
+    vec![
+        timed(&format!("block list of {} values, first after a start", measured.values), measured.first_ms),
+        beside("  of that, the guard", measured.guard_ms, " ms", measured.first_ms - measured.guard_ms, "the rest"),
+        timed("  changed", measured.changed_ms),
+        changed("  changed, with min_score", measured.scored_ms),
+        changed("  changed, as a zone", measured.zone_ms),
+        changed(&format!("  changed, as {} MiB of rules", measured.rules_mib), measured.rules_ms),
+        beside("  unchanged, status 304", measured.not_modified_ms, " ms", measured.round_trip_ms, "an empty request"),
+        beside("  unchanged, first byte", measured.first_byte_ms, " ms", measured.round_trip_ms, "an empty request"),
+        changed("  unchanged, last byte", measured.unchanged_ms),
+        changed("  withdrawal, until it shows", measured.withdrawal_ms),
+        changed("  false positive, until it shows", measured.false_positive_ms),
+        beside("  more memory, at the peak", measured.more_mib as f64, " MiB", measured.text_mib, "the list as text"),
     ]
 }
 

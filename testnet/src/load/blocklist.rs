@@ -1,0 +1,207 @@
+//! A large block list, downloaded over HTTPS from a hub that has just started.
+
+use std::hint::black_box;
+use std::ops::Range;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use cresset_interop::benign::Guard;
+use cresset_interop::observable::Observable;
+use reqwest::{Method, StatusCode};
+use serde::Serialize;
+use serde_json::json;
+use tokio::runtime::Runtime;
+
+use super::events;
+use crate::figures::{peak_mib, resident_mib};
+use crate::hub::Hub;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::story::Story;
+
+const TEXT: &str = "feeds/blocklist/text";
+const SCORED: &str = "feeds/blocklist/text?min_score=30";
+const ZONE: &str = "feeds/blocklist/rpz";
+const RULES: &str = "feeds/blocklist/suricata";
+/// Attributes of each event, and events that are published at a time.
+const ATTRIBUTES: usize = 2_000;
+const EVENTS_AT_A_TIME: usize = 10;
+/// Samples of which the median is taken.
+const SAMPLES: usize = 5;
+/// Keeps the requests below an account's rate limit.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Times are until the last byte, unless their name says otherwise.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct BlockList {
+    pub(crate) values: usize,
+    /// The hub opens and verifies every object for it.
+    pub(crate) first_ms: f64,
+    /// After one more value was published.
+    pub(crate) changed_ms: f64,
+    pub(crate) scored_ms: f64,
+    pub(crate) zone_ms: f64,
+    pub(crate) rules_ms: f64,
+    pub(crate) not_modified_ms: f64,
+    pub(crate) first_byte_ms: f64,
+    pub(crate) unchanged_ms: f64,
+    /// From the start of the command or request.
+    pub(crate) withdrawal_ms: f64,
+    pub(crate) false_positive_ms: f64,
+    /// The most resident memory, less that before the first request.
+    pub(crate) more_mib: u64,
+    pub(crate) text_mib: f64,
+    pub(crate) rules_mib: usize,
+    /// The guard checks all values, in this process. A hub does so once for each version of an object.
+    pub(crate) guard_ms: f64,
+    /// This process sorts the values and joins them.
+    pub(crate) sort_ms: f64,
+    /// A request that does nothing.
+    pub(crate) round_trip_ms: f64,
+}
+
+struct Download {
+    status: StatusCode,
+    etag: String,
+    entries: Option<usize>,
+    bytes: usize,
+    first_byte_ms: f64,
+    ms: f64,
+}
+
+/// `values` is rounded up to whole events.
+pub(super) fn measure(
+    story: &Story,
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    (hub, peer): (usize, usize),
+    values: usize,
+) -> Result<BlockList> {
+    let client = Client::with(&network.hub(hub), "resolver.example", "--kind organisation --publishes")?;
+    let large = values.div_ceil(ATTRIBUTES).max(1);
+    network.stop(peer)?;
+    story.step(&format!("Publish {} values to block", large * ATTRIBUTES), || {
+        let some =
+            |first: usize| publish(runtime, &network.hub(hub), first..large.min(first + EVENTS_AT_A_TIME), ATTRIBUTES);
+        (0..large).step_by(EVENTS_AT_A_TIME).try_for_each(some)
+    })?;
+    story.step("Restart the hub and download its lists", || {
+        network.stop(hub)?;
+        network.restart(hub)?;
+        // After a start the log opens once a peer has confirmed its head.
+        network.restart(peer)?;
+        network.wait_until_connected()?;
+        publish(runtime, &network.hub(hub), large..large + 1, 1)?;
+        network.stop(peer)?;
+        let pid = network.pid(hub).context("the hub does not run")?;
+        let before = resident_mib(pid).context("the hub's memory is unknown")?;
+        let mut figures = downloads(runtime, &network.hub(hub), &client, large)?;
+        figures.more_mib = peak_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
+        (figures.sort_ms, figures.guard_ms) = limits(&String::from_utf8(runtime.block_on(client.get(TEXT))?)?);
+        Ok(figures)
+    })
+}
+
+/// The hub has `large` large events, and one with a single value after them.
+fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) -> Result<BlockList> {
+    let get = |target: &str, etag: Option<&str>| runtime.block_on(download(client, target, etag));
+    let expect = |target: &str, entries: usize| -> Result<Download> {
+        let list = get(target, None)?;
+        ensure!(list.entries == Some(entries), "{target} has {:?} entries instead of {entries}", list.entries);
+        Ok(list)
+    };
+    let values = large * ATTRIBUTES;
+    let first = expect(TEXT, values + 1)?;
+    let text_mib = first.bytes as f64 / f64::from(1 << 20);
+    let mut figures = BlockList { values, first_ms: first.ms, text_mib, ..BlockList::default() };
+
+    let mut small = 1;
+    let mut changed = |target: &str| -> Result<Download> {
+        publish(runtime, hub, large + small..large + small + 1, 1)?;
+        small += 1;
+        expect(target, values + small)
+    };
+    figures.changed_ms = median(|| Ok(changed(TEXT)?.ms))?;
+    figures.scored_ms = median(|| Ok(changed(SCORED)?.ms))?;
+    figures.zone_ms = changed(ZONE)?.ms;
+    let rules = changed(RULES)?;
+    (figures.rules_ms, figures.rules_mib) = (rules.ms, rules.bytes >> 20);
+
+    let etag = expect(TEXT, values + small)?.etag;
+    figures.not_modified_ms = median(|| {
+        let answer = get(TEXT, Some(&etag))?;
+        ensure!(answer.status == StatusCode::NOT_MODIFIED, "an unchanged list got status {}", answer.status);
+        Ok(answer.ms)
+    })?;
+    figures.first_byte_ms = median(|| Ok(get(TEXT, None)?.first_byte_ms))?;
+    figures.unchanged_ms = median(|| Ok(get(TEXT, None)?.ms))?;
+    figures.round_trip_ms = median(|| Ok(get("servers/getVersion", None)?.ms))?;
+
+    let began = Instant::now();
+    hub.run(&["withdraw", &events::uuid(large), "--class", "error", "--reason", "benchmark"], &[0])?;
+    expect(TEXT, values + small - 1)?;
+    figures.withdrawal_ms = ms_since(began);
+    let began = Instant::now();
+    runtime.block_on(client.post("sightings/add", json!({ "value": events::value(0), "type": "1" }).to_string()))?;
+    expect(TEXT, values + small - 2)?;
+    figures.false_positive_ms = ms_since(began);
+    Ok(figures)
+}
+
+/// Events of today, so that their values have a score.
+fn publish(runtime: &Runtime, hub: &Hub<'_>, numbers: Range<usize>, attributes: usize) -> Result<()> {
+    let now = format!("\"{}\"", SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
+    let event = |number: usize| {
+        let written = format!("\"{}\"", events::FIRST_TIMESTAMP + number as u64);
+        events::event(number, attributes, Some("PAP:GREEN")).replace(&written, &now)
+    };
+    runtime.block_on(events::publish(hub.site, numbers, event))
+}
+
+async fn download(client: &Client, target: &str, etag: Option<&str>) -> Result<Download> {
+    let mut request = client.request(Method::GET, target).header("accept-encoding", "identity");
+    if let Some(etag) = etag {
+        request = request.header("if-none-match", etag);
+    }
+    let began = Instant::now();
+    let mut response = request.send().await?.error_for_status()?;
+    let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
+    let (etag, entries) = (header("etag").unwrap_or_default(), header("x-result-count").and_then(|n| n.parse().ok()));
+    let (mut bytes, mut first_byte_ms) = (0, 0.0);
+    while let Some(chunk) = response.chunk().await? {
+        if bytes == 0 {
+            first_byte_ms = ms_since(began);
+        }
+        bytes += chunk.len();
+    }
+    Ok(Download { status: response.status(), etag, entries, bytes, first_byte_ms, ms: ms_since(began) })
+}
+
+/// Milliseconds to sort and join the lines of a list, and for the guard to check them.
+fn limits(list: &str) -> (f64, f64) {
+    let mut lines: Vec<&str> = list.lines().collect();
+    // The names are random, so this order is too.
+    lines.sort_by_key(|line| line.get(4..));
+    let began = Instant::now();
+    lines.sort_unstable();
+    black_box(lines.join("\n"));
+    let sort_ms = ms_since(began);
+    let (guard, values) = (Guard::default(), Vec::from_iter(lines.into_iter().map(Observable::read)));
+    let began = Instant::now();
+    black_box(values.iter().filter(|value| guard.check(value).is_some()).count());
+    (sort_ms, ms_since(began))
+}
+
+fn median(mut sample: impl FnMut() -> Result<f64>) -> Result<f64> {
+    let mut samples = Vec::new();
+    for _ in 0..SAMPLES {
+        std::thread::sleep(PAUSE);
+        samples.push(sample()?);
+    }
+    samples.sort_by(f64::total_cmp);
+    Ok(samples[SAMPLES / 2])
+}
+
+fn ms_since(began: Instant) -> f64 {
+    began.elapsed().as_secs_f64() * 1_000.0
+}
