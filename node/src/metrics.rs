@@ -257,6 +257,7 @@ mod tests {
             not_taken: [("fork", 2), ("policy", 0)].into(),
             review: Waiting { received: 1, own: 2, overdue: 1, oldest: Some(UnixSeconds(1_790_000_000)) },
             holds: 1,
+            blocklist_waiting: 12_000,
             refused: [("bad-signature".to_owned(), 5)].into(),
             disk_trouble: Some("full"),
             gaps: 6,
@@ -283,6 +284,7 @@ mod tests {
         let text = render(&figures).unwrap();
         for line in [
             "cresset_log_leaves 9",
+            "cresset_blocklist_values_waiting 12000",
             "cresset_checkpoint_sign_seconds 0.0023",
             "cresset_objects_received_total 6",
             "cresset_objects_deferred 3",

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_feeds::{BlockLists, Standing};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AccountId, ObjectHandle, Principal, Reader};
 use cresset_hub::benign::parse_value;
@@ -86,6 +87,7 @@ pub(crate) struct ReportVerdict {
 pub(crate) struct Listing {
     pub(crate) search: Search,
     pub(crate) context: GatewayContext,
+    pub(crate) block_lists: Arc<BlockLists>,
 }
 
 pub(super) fn routes(control: Listing) -> Router {
@@ -135,7 +137,7 @@ impl Listing {
                 let (sought, itself) = (Sought::read(&explanation.value), parse_value(&explanation.value).ok());
                 let matching = object.indicators.iter().flat_map(|indicator| narrowed(indicator, &sought));
                 for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
-                    let (listed, score, reason) = self.verdict(&detector, &object, indicator)?;
+                    let (listed, score, reason) = self.verdict(&detector, &object, &value, indicator)?;
                     explanation.listed |= listed && itself.as_ref().is_some_and(|itself| covers(&value, itself));
                     let (object, country, value) = (uuid.to_owned(), country.to_owned(), value.to_string());
                     explanation.reports.push(ReportVerdict { object, country, value, listed, score, reason });
@@ -178,6 +180,7 @@ impl Listing {
         &self,
         detector: &Detector<'_>,
         object: &Examined,
+        value: &Observable,
         indicator: Indicator,
     ) -> Result<(bool, Option<u8>, String), ServiceError> {
         let (uuid, tlp, pap) = (indicator.uuid, indicator.marking.tlp, indicator.marking.pap);
@@ -185,6 +188,14 @@ impl Listing {
         let decision = decision.ok_or_else(|| ServiceError::internal("an indicator has no decision"))?;
         let is_served = object.served.contains(&uuid);
         let score = is_served.then_some(decision.score);
+        if decision.is_fit() && is_served {
+            let held = |reason: &str| Ok((false, score, format!("{reason}; see `cresset blocklist status`")));
+            match self.block_lists.standing(&object.handle.object.uuid, &value.to_string())? {
+                Standing::Listed => {}
+                Standing::Waiting(_) => return held("it waits for an operator, because its source grew suddenly"),
+                Standing::Rejected => return held("an operator rejected the growth that it came with"),
+            }
+        }
         let withheld = match (decision.is_fit() && !is_served, object.served_without_pap.contains(&uuid)) {
             (false, _) => return Ok((decision.is_fit(), score, decision.to_string())),
             (true, true) if pap == Pap::Amber => {

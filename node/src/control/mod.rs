@@ -335,7 +335,11 @@ impl Control {
             .merge(plans::routes(self.plans.clone()))
             .merge(renewal::routes(self.renewal.clone()))
             .merge(search::routes(self.search.clone()))
-            .merge(listing::routes(Listing { search: self.search.clone(), context: gateways.context.clone() }))
+            .merge(listing::routes(Listing {
+                search: self.search.clone(),
+                context: gateways.context.clone(),
+                block_lists: gateways.feeds.block_lists.clone(),
+            }))
             .merge(benign::routes(self.benign.clone()))
             .merge(subject::routes(subject::SubjectRequests::new(gateways, self.pending.clone(), self.orders.clone())))
             .merge(console::routes(gateways.console.clone()))

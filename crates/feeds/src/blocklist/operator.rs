@@ -46,12 +46,14 @@ impl BlockLists {
         self.waiting.lock().clone()
     }
 
-    /// Whether the values that the current version of an object adds are listed for the own organisation.
-    pub fn standing(&self, object: &ObjectUuid) -> Result<Standing, ServiceError> {
+    /// Whether growth keeps a value of an object, in canonical form, out of the own organisation's lists.
+    pub fn standing(&self, object: &ObjectUuid, value: &str) -> Result<Standing, ServiceError> {
         let request = Arc::new(());
-        let found =
-            self.with_own_view(Arc::downgrade(&request), |view| view.parts.get(object).map(|it| it.standing))?;
-        Ok(found.flatten().unwrap_or(Standing::Listed))
+        let find = |view: &View| {
+            let part = view.parts.get(object)?;
+            Some(part.standing_of(part.table.find(value)?))
+        };
+        Ok(self.with_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(Standing::Listed))
     }
 
     /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.

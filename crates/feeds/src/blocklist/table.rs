@@ -10,6 +10,7 @@ use cresset_interop::Formats;
 use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::{Form, Value, listed_tlp, values};
 use cresset_interop::indicator::indicators;
+use cresset_interop::observable::Observable;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -67,8 +68,11 @@ impl Table {
         let (mut rows, mut texts) = (Vec::new(), String::new());
         for indicator in indicators(formats.schema(&view.share().media_type), view).filter(|it| it.to_detect) {
             let (tlp, report) = (listed_tlp(&indicator), Report::of(&indicator, handle.stored));
-            let is_benign = guard.check_indicator(&indicator).is_some();
+            let has_benign = guard.check_indicator(&indicator).is_some();
             for Value { text, pattern, form } in values(&indicator) {
+                // A bad domain often resolves to a shared address, and is listed without it.
+                let is_benign =
+                    has_benign && (indicator.observables.len() < 2 || guard.check(&Observable::read(&text)).is_some());
                 // Nothing that a network shows is 64 KiB long.
                 if let (Ok(start), Ok(text_len), Ok(pattern_len)) =
                     (u32::try_from(texts.len()), u16::try_from(text.len()), u16::try_from(pattern.len()))
@@ -102,8 +106,9 @@ impl Table {
         self.texts.get(start..start + usize::from(row.pattern_len)).unwrap_or_default()
     }
 
-    pub(super) fn contains(&self, text: &str) -> bool {
-        self.rows.binary_search_by(|row| self.text(row).cmp(text)).is_ok()
+    /// The position of a row with this text.
+    pub(super) fn find(&self, text: &str) -> Option<usize> {
+        self.rows.binary_search_by(|row| self.text(row).cmp(text)).ok()
     }
 }
 

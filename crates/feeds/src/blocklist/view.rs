@@ -194,7 +194,7 @@ impl Inputs<'_> {
             None => match accepted.map_or(Ok(None), |handle| self.reader.open_superseded(&handle))? {
                 Some(authorised) => {
                     let earlier = Table::new(&authorised, self.context.access.formats(), &self.guard);
-                    part.table.rows.iter().map(|row| earlier.contains(part.table.text(row))).collect()
+                    part.table.rows.iter().map(|row| earlier.find(part.table.text(row)).is_some()).collect()
                 }
                 None => Box::default(),
             },

@@ -76,7 +76,7 @@ async fn a_sudden_growth_waits_until_it_is_accepted_and_is_then_streamed() {
     assert!(zone.contains(&format!("grew suddenly: {many}.\n")), "{zone}");
     bench.check();
     assert_eq!(bench.lists.waiting()[0].waiting_objects[0].uuid, uuid(2).hyphenated());
-    assert_eq!(bench.lists.standing(&uuid(2)).unwrap(), Standing::Waiting(many));
+    assert_eq!(bench.lists.standing(&uuid(2), "host-100.example").unwrap(), Standing::Waiting(many));
 
     assert_eq!(bench.order(GrowthOrder::Accept), many);
     assert!(bench.lists.waiting().is_empty());

@@ -123,8 +123,9 @@ async fn each_cause_of_a_missing_value_is_explained() {
         with("secret.example", "Tag", json!([{ "name": "tlp:red" }])),
     ];
     bench.publish(actionable(attributes)).await;
-    let context = bench.gateways(&GatewayConfig::default()).context;
-    let listing = Listing { search: bench.alone.node.control.search.clone(), context };
+    let gateways = bench.gateways(&GatewayConfig::default());
+    let (context, block_lists) = (gateways.context, gateways.feeds.block_lists.clone());
+    let listing = Listing { search: bench.alone.node.control.search.clone(), context, block_lists };
     let explain = |value: &str, min_score: u8| -> Explanation {
         let order = ListingOrder { values: vec![value.to_owned()], min_score, ..ListingOrder::default() };
         listing.explain(order).unwrap().explanations.remove(0)
