@@ -2,9 +2,9 @@
 scope: cresset
 name: db-1
 
-# Start etcd with --enable-v2. Do not use `etcd3` with Debian 12's Patroni 3.0.2: a primary that wakes from a pause overwrites the
-# leader key there, and the commits of its successor are rewound. Check another release with `make test-cluster ONLY=failover`.
-etcd:
+# Needs Patroni 3.0.3 or later. With an older one, such as Debian 12's, a primary that wakes from a pause overwrites the leader key, and
+# the commits of its successor are rewound.
+etcd3:
   hosts: [db-1.example:2379, db-2.example:2379, db-3.example:2379]
   protocol: https
   cacert: /etc/patroni/ca.pem
@@ -18,6 +18,12 @@ restapi:
   certfile: /etc/patroni/db-1.pem
   keyfile: /etc/patroni/db-1.key
   verify_client: required
+
+# The client certificate of patronictl, and of Patroni when it asks the other servers before a failover.
+ctl:
+  cacert: /etc/patroni/ca.pem
+  certfile: /etc/patroni/db-1.pem
+  keyfile: /etc/patroni/db-1.key
 
 bootstrap:
   dcs:
@@ -38,22 +44,26 @@ bootstrap:
         wal_retrieve_retry_interval: 500ms
   initdb: [data-checksums, {encoding: UTF8}]
 
-# Then, once: CREATE ROLE cresset LOGIN PASSWORD '...'; CREATE DATABASE cresset OWNER cresset;
-# With gateway processes also: GRANT pg_read_all_stats TO cresset; this shows the hub the queries of all sessions of the cluster.
+# Once the cluster runs, database.sql creates the hub's role and database.
 postgresql:
   listen: 0.0.0.0:5432
   connect_address: db-1.example:5432
   data_dir: /var/lib/postgresql/15/cresset
   bin_dir: /usr/lib/postgresql/15/bin
+  # Over TCP, Patroni would reach its own server as `localhost`, which the certificate does not name.
+  use_unix_socket: true
+  use_unix_socket_repl: true
   authentication:
-    superuser: {username: postgres, password: CHANGE-ME}
+    superuser: {username: postgres, password: CHANGE-ME, sslmode: verify-full, sslrootcert: /etc/patroni/ca.pem}
     replication: {username: replicator, password: CHANGE-ME, sslmode: verify-full, sslrootcert: /etc/patroni/ca.pem}
   parameters:
+    unix_socket_directories: /var/run/postgresql
     ssl: "on"
     ssl_cert_file: /etc/patroni/db-1.pem
     ssl_key_file: /etc/patroni/db-1.key
   pg_hba:
     - local all postgres peer
+    - local replication replicator scram-sha-256
     - hostssl all postgres samenet scram-sha-256
     - hostssl replication replicator samenet scram-sha-256
     - hostssl cresset cresset samenet scram-sha-256

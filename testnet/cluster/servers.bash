@@ -116,6 +116,14 @@ stop() {
 # on_exit COMMAND...: runs when the test ends, last first, before the servers stop. Use this instead of `trap`.
 on_exit() { exit_commands=("$(printf '%q ' "$@")" "${exit_commands[@]}"); }
 
+# make_certificate NAME: $WORK/NAME.pem and NAME.key for NAME.example and loopback, issued by $WORK/ca.pem.
+make_certificate() {
+  local request=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 2)
+  [ -e "$WORK/ca.pem" ] || "${request[@]}" -subj "/CN=Test authority" -keyout "$WORK/ca.key" -out "$WORK/ca.pem" 2>>"$WORK/openssl.log"
+  "${request[@]}" -subj "/CN=$1.example" -CA "$WORK/ca.pem" -CAkey "$WORK/ca.key" -keyout "$WORK/$1.key" -out "$WORK/$1.pem" \
+    -addext "basicConstraints=critical,CA:FALSE" -addext "subjectAltName=DNS:$1.example,IP:127.0.0.1" 2>>"$WORK/openssl.log"
+}
+
 # start_postgres NAME [SETTING=VALUE...]: one PostgreSQL server without replication. Sets POSTGRES_URL.
 start_postgres() {
   local name=$1 port bin

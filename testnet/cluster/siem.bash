@@ -1,13 +1,5 @@
 # shellcheck shell=bash
-# Servers for `siem`, on top of servers.bash.
-
-# make_certificate NAME: $WORK/NAME.pem and NAME.key for NAME.example and loopback, issued by $WORK/ca.pem.
-make_certificate() {
-  local request=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 2)
-  [ -e "$WORK/ca.pem" ] || "${request[@]}" -subj "/CN=Test authority" -keyout "$WORK/ca.key" -out "$WORK/ca.pem" 2>>"$WORK/openssl.log"
-  "${request[@]}" -subj "/CN=$1.example" -CA "$WORK/ca.pem" -CAkey "$WORK/ca.key" -keyout "$WORK/$1.key" -out "$WORK/$1.pem" \
-    -addext "basicConstraints=critical,CA:FALSE" -addext "subjectAltName=DNS:$1.example,IP:127.0.0.1" 2>>"$WORK/openssl.log"
-}
+# Servers for `siem` and `siem-rules`, on top of servers.bash.
 
 # start_opensearch PORT: plain HTTP. It keeps its data when it is started again.
 start_opensearch() {

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-from databases import Database, healthy_primary, repair_standbys
+from databases import PASSWORD, Database, healthy_primary, repair_standbys
 from harness import check, eventually
-from hubs import Hub, event, found_consortium, run, storage
+from hubs import Hub, event, found_consortium, run
 from load import Load
 from processes import Server
 from relay import Cable
@@ -21,6 +21,13 @@ from relay import Cable
 TARGET_S = 90
 REJOIN_S = 90
 FAULTS = [f"{how} {what}" for what in ("writer", "primary") for how in ("kill", "pause", "cut")] + ["cancel commit"]
+
+
+def storage(work: Path, ports: list[int]) -> str:
+    """The main database of deploy/patroni/storage.toml."""
+    hosts = json.dumps([f"127.0.0.1:{port}" for port in ports])
+    files = f'password_file = "{work / "password"}"\nca_file = "{work / "ca.pem"}"'
+    return f'[storage]\nbackend = "postgres"\n[storage.database]\nhosts = {hosts}\n{files}\n'
 
 
 class Cluster:
@@ -36,11 +43,12 @@ class Cluster:
         self.machines = [Hub(site), Hub(site.add_machine(work / "second"))]
         self.gateway, self.peer = Hub(site.add_machine(work / "gateway"), "--gateway"), Hub(peer_site)
         self.cables = {hub: Cable() for hub in self.machines}
+        (work / "password").write_text(PASSWORD)
         for hub in (*self.machines, self.gateway):
             ports = [database.port for database in self.databases]
             ports = list(map(self.cables[hub].relay, ports)) if hub in self.cables else ports
-            hub.configure(storage([f"127.0.0.1:{port}" for port in ports], 'backend = "postgres"'))
-        self.primary()
+            hub.configure(storage(work, ports))
+        self.primary().create_role()
         self.machines[0].cli("migrate", "--to", "postgres")
         for hub in (self.peer, *self.machines, self.gateway):
             cleanup.callback(hub.kill)
