@@ -57,6 +57,7 @@ mod prefetch;
 mod private_rows;
 mod rot;
 mod schema;
+mod stash;
 
 // Shared with the integration tests, which know this crate by its name.
 #[cfg(test)]

@@ -185,6 +185,22 @@ impl Store {
         Ok(found.into_iter().map(|(_, uuids)| uuids).collect())
     }
 
+    /// The single terms within a range that any object has. It costs one seek for each, however many objects have it.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn terms_within(&self, range: Term) -> Result<Vec<Term>> {
+        let (mut keys, mut found, mut next) = (self.db.keys(Cf::Index), Vec::new(), Some(range.first));
+        while let Some(from) = next {
+            keys.seek(&posting(from, FIRST_UUID.as_bytes()));
+            let term = keys.key()?.map(parse).transpose()?.map(|(term, _)| term).filter(|term| range.contains(*term));
+            found.extend(term.map(|term| Term { first: term, last: term }));
+            next = term.and_then(|term| term.checked_add(1));
+        }
+        self.count_catalog_rows(found.len() + 1);
+        Ok(found)
+    }
+
     /// Up to `limit` objects that have an unindexed version, from a uuid on.
     ///
     /// # Errors
