@@ -75,6 +75,15 @@ pub trait Format {
         false
     }
 
+    /// The positions of the fields of a unit that stay with the own organisation, because the format does not know what they mean.
+    fn unknown_fields(&self, unit: &Unit) -> Vec<usize> {
+        if self.handles_unknown_fields() {
+            return Vec::new();
+        }
+        let fields = unit.attributes.iter().enumerate();
+        fields.filter(|(_, field)| self.schema().roles(unit, field).is_empty()).map(|(at, _)| at).collect()
+    }
+
     /// Whether the [signs](crate::signs) in a unit are about the whole document, as those in a header or a disclaimer are.
     fn speaks_for_document(&self, _unit: &Unit) -> bool {
         false

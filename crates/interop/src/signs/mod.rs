@@ -21,6 +21,7 @@ mod words;
 use cresset_protocol::object::marking::{Pap, Tlp};
 
 pub use names::{FieldKind, colour, field_kind, names_victim};
+pub(crate) use pass::FIELD;
 pub use pass::{Fingerprint, Verdict, fingerprint, restrict};
 pub(crate) use text::is_only_signs;
 pub use text::{by_line, in_cell, in_field, in_text};

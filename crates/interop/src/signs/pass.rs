@@ -18,7 +18,7 @@ use crate::labels::printable;
 /// Signs, and fields that stay at home, that get a warning of their own.
 const WARNINGS_MAX: usize = 20;
 /// The type of a unit that the pass cuts off.
-const FIELD: &str = "field";
+pub(crate) const FIELD: &str = "field";
 
 /// Identifies a unit or a sign by its content, in every version of its object that leaves it unchanged.
 pub type Fingerprint = [u8; 16];
@@ -59,6 +59,13 @@ fn sign_id(of_unit: Fingerprint, element: &[PathStep], text: &str) -> Fingerprin
     digest.chain_update(text).finalize().first_chunk().copied().unwrap_or_default()
 }
 
+/// The outermost element on a path that no UUID identifies; `None` if there is none. Its position says nothing about which one it is.
+fn unidentified(element: &[PathStep]) -> Option<&[PathStep]> {
+    let start = element.iter().rposition(|step| matches!(step, PathStep::Uuid(_))).unwrap_or(0);
+    let member = element.iter().skip(start).position(|step| matches!(step, PathStep::Ordinal(_)))?;
+    element.get(..=start + member)
+}
+
 /// Applies the signs in an object, and says what they did in its warnings. It never widens a marking.
 ///
 /// # Errors
@@ -85,16 +92,14 @@ pub fn restrict(
         }
         let mut apart =
             BTreeMap::from_iter(victims.into_iter().filter(|_| !is_known_victim).map(|at| (at, Apart::Victim)));
-        if !format.handles_unknown_fields() {
-            let unknown = unit.attributes.iter().enumerate().filter(|(_, field)| schema.roles(&unit, field).is_empty());
-            apart.extend(unknown.map(|(at, _)| (at, Apart::Unknown)));
-        }
+        apart.extend(format.unknown_fields(&unit).into_iter().map(|at| (at, Apart::Unknown)));
         pass.apart.extend((!apart.is_empty()).then_some((number, apart)));
     }
     if pass.governing.is_empty() && pass.apart.is_empty() {
         return Ok(());
     }
     let object = &mut parsed.object;
+    pass.bind_to_content(schema, &object.units);
     object.units = pass.apply(std::mem::take(&mut object.units))?;
     object.marking = object.units.first().map_or(object.marking.clone(), |first| object.marking.merge(&first.marking));
     parsed.warnings.append(&mut pass.warnings);
@@ -133,6 +138,31 @@ impl<'v> Pass<'v> {
     fn new(verdicts: &'v BTreeMap<Fingerprint, Verdict>) -> Self {
         let (governing, apart, open, answered) = Default::default();
         Self { verdicts, governing, apart, open, answered, warnings: Vec::new() }
+    }
+
+    /// Adds all content of an element without a UUID to the ids of its signs, so that an answer covers no other element with that text.
+    fn bind_to_content(&mut self, schema: &dyn Schema, units: &Units) {
+        let elements = self.governing.keys().filter_map(|element| unidentified(element));
+        let mut contents: HashMap<Vec<PathStep>, Sha256> = elements.map(|it| (it.to_vec(), Sha256::new())).collect();
+        if contents.is_empty() {
+            return;
+        }
+        // An answer may add a label.
+        for unit in units.iter().skip(1).filter(|unit| unit.kind != UnitKind::Tag) {
+            let path = unit.attributes.first().map_or(&[][..], |first| first.path.as_slice());
+            for element in (1..=path.len()).filter_map(|length| path.get(..length)) {
+                if let Some(content) = contents.get_mut(element) {
+                    content.update(unit.uuid.map_or([0; 16], |uuid| uuid.0));
+                    content.update(fingerprint(schema, &unit));
+                }
+            }
+        }
+        for (element, governing) in &mut self.governing {
+            let Some(content) = unidentified(element).and_then(|element| contents.get(element)) else { continue };
+            for (_, id, _) in &mut governing.findings {
+                *id = content.clone().chain_update(*id).finalize().first_chunk().copied().unwrap_or_default();
+            }
+        }
     }
 
     fn apply(&mut self, units: Units) -> Result<Units, MarkingError> {
@@ -213,7 +243,9 @@ impl<'v> Pass<'v> {
                 unit.attributes.push(field);
                 continue;
             };
-            let (name, is_victim) = (printable(keys(&field).next_back().unwrap_or_default()), *reason == Apart::Victim);
+            let custom = keys(&field).find(|key| key.starts_with("x_"));
+            let name = printable(custom.or(keys(&field).next_back()).unwrap_or_default());
+            let is_victim = *reason == Apart::Victim;
             self.warn(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectVersion;
-use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{Handling, Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
@@ -16,7 +16,7 @@ use super::schema::StixSchema;
 use super::shown::{self, Defaults};
 use super::stored::{Outside, Stored};
 use super::survey::Survey;
-use super::{intake, references, skipped, units};
+use super::{custom, intake, references, skipped, units};
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
@@ -42,9 +42,13 @@ impl Format for StixFormat {
         }
     }
 
-    /// Custom properties and extensions are part of STIX, and travel with their object.
+    /// Extensions and well-known custom properties have no role, and travel with their object.
     fn handles_unknown_fields(&self) -> bool {
         true
+    }
+
+    fn unknown_fields(&self, unit: &Unit) -> Vec<usize> {
+        custom::unknown_fields(unit)
     }
 
     fn takes_sequence(&self) -> bool {

@@ -4,6 +4,8 @@
 //! to them for one property and everything inside it, and never takes away. A bundle is transport and has no marking.
 
 mod acs;
+mod anonymous;
+mod custom;
 mod definition;
 mod document;
 mod event;

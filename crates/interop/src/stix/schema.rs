@@ -1,6 +1,7 @@
 //! The roles of STIX's properties (`protocol-spec/06-policy.md`, section 11).
 //!
-//! Custom properties and extensions have none: they travel with their object, unless an obligation changes it.
+//! Custom properties and extensions have none: those that [`custom`](super::custom) lets travel go with their object, unless an
+//! obligation changes it.
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
@@ -91,7 +92,7 @@ fn of_derived(key: &str) -> FieldRoles {
     }
 }
 
-fn of_property(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
+pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
     let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
     let (structure, type_name) = (FieldRoles::STRUCTURE | FieldRoles::VOCABULARY, unit.type_name.as_str());
     match property {

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_protocol::object::cti::{PathStep, UnitKind};
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{Handling, Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
 use super::definition::id_of_colour;
 use super::document::{Edited, OBJECTS, Shape, strings, token};
+use super::lattice::with;
 use super::selector::{self, Step};
 use super::units::{CREATOR, REFERENCE};
 use super::validate::{Invalid, is_essential, is_observable, text, validate};
@@ -15,6 +16,7 @@ use super::well_known::colour_of;
 use crate::format::{Loss, RebuildError};
 use crate::json::{self, DocumentBuilder, Value, is_derived, keys};
 use crate::labels::narrowest_tlp;
+use crate::signs::FIELD;
 
 /// Stands in for a required text.
 const WITHHELD: &str = "(withheld)";
@@ -105,13 +107,17 @@ fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     header.finish().ok_or(RebuildError::Conflict)
 }
 
-/// The strictest marking of each object, but for its optional references: their targets have labels of their own.
+/// The strictest marking of each object, but for its optional references: their targets have labels of their own. Nor does it
+/// count that an unknown property stays at this hub: whoever sees that gets the object as its producer marked it.
 fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
     let mut markings = HashMap::<PathStep, Marking>::new();
     for unit in view.units().iter().filter(|unit| unit.type_name != REFERENCE) {
         if let Some(step) = unit.attributes.first().filter(|field| !is_derived(field)).and_then(|it| it.path.get(1)) {
             let known = markings.entry(step.clone()).or_insert_with(|| unit.marking.clone());
-            *known = known.merge(&unit.marking);
+            let at_home = || with(known, Handling { groups: Some(BTreeSet::new()), ..Handling::new(Tlp::Clear) });
+            if unit.type_name != FIELD || !at_home().at_least_as_strict_as(&unit.marking) {
+                *known = known.merge(&unit.marking);
+            }
         }
     }
     markings

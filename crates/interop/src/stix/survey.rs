@@ -9,6 +9,7 @@ use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 
+use super::anonymous::{Placeholder, placeholder};
 use super::document::{Document, not_stix, strings};
 use super::inheritance::{self, Node};
 use super::lattice::{restriction, strictest, unrestricted, widest, with};
@@ -62,6 +63,7 @@ pub(super) struct Facts<'a> {
     is_personal: bool,
     /// Whether it names a victim when it is a target.
     is_identifying: bool,
+    placeholder: Option<Placeholder>,
 }
 
 /// The objects of a document in order, and behind them those outside it that count for it.
@@ -111,6 +113,8 @@ struct Mentions<'a> {
     used: Vec<(Cow<'a, str>, usize, Option<Marking>)>,
     targets: HashSet<Cow<'a, str>>,
     senders: HashSet<Cow<'a, str>>,
+    /// The names of campaigns.
+    campaigns: HashSet<Cow<'a, str>>,
 }
 
 /// Reads objects one by one.
@@ -316,7 +320,12 @@ impl<'a> Survey<'a> {
         let creators: HashSet<_> = self.objects.iter().filter_map(|facts| facts.creator.clone()).collect();
         for facts in &mut self.objects {
             let is_explained = mentions.senders.contains(&facts.id) || creators.contains(&facts.id);
-            if facts.is_identifying && mentions.targets.contains(&facts.id) {
+            let is_anonymous = match &facts.placeholder {
+                Some(Placeholder::Generic) => true,
+                Some(Placeholder::Campaign(name)) => mentions.campaigns.contains(name.as_str()),
+                None => false,
+            };
+            if facts.is_identifying && !is_anonymous && mentions.targets.contains(&facts.id) {
                 facts.marking = with_role(&facts.marking, IdentifierRole::Victim);
             } else if facts.is_personal && !is_explained {
                 facts.marking = with_role(&facts.marking, IdentifierRole::Unknown);
@@ -382,6 +391,7 @@ impl<'a> Reader<'a> {
             is_identifying: matches!(&*class, "individual" | "organization" | "system")
                 || type_name == "infrastructure"
                 || (is_observable(&type_name) && type_name != "software"),
+            placeholder: (type_name == "identity").then(|| placeholder(object)).flatten(),
             id,
             type_name,
         };
@@ -417,6 +427,9 @@ impl<'a> Mentions<'a> {
         for entry in object.get("granular_markings").into_iter().flat_map(Value::members) {
             self.used
                 .extend(text(&entry, "marking_ref").map(|id| (id, at, Some(selected_limits(&facts.parts, &entry)))));
+        }
+        if facts.type_name() == "campaign" && !facts.is_foreign {
+            self.campaigns.extend(text(object, "name"));
         }
         if facts.type_name() == "email-message" && !facts.is_foreign {
             self.senders.extend(["from_ref", "sender_ref"].iter().filter_map(|it| text(object, it)));

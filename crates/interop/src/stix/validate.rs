@@ -203,6 +203,11 @@ pub(crate) fn is_observable(type_name: &str) -> bool {
     look_up(&OBSERVABLE_TYPES, type_name).is_some()
 }
 
+/// Whether STIX defines a type as a domain or relationship object.
+pub(super) fn is_domain_object(type_name: &str) -> bool {
+    look_up(&DOMAIN_TYPES, type_name).is_some()
+}
+
 fn look_up(table: &[(&str, &'static [&'static str])], type_name: &str) -> Option<&'static [&'static str]> {
     table.iter().find(|(known, _)| *known == type_name).map(|(_, keys)| *keys)
 }

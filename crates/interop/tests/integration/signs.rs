@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use cresset_interop::intake::{Amendment, Context};
 use cresset_interop::signs::{self, Verdict};
-use cresset_interop::{About, Formats, Parsed, Warning};
+use cresset_interop::stix::StixFormat;
+use cresset_interop::{About, Format, Formats, Parsed, Warning};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use cresset_test_support::{data, files_under};
 use serde_json::{Value, json};
@@ -160,6 +161,66 @@ fn an_answer_does_not_cover_the_same_tag_on_another_attribute() {
     };
     let tlp = |number| marking_of(&answered(&tagged(1), Verdict::FalseAlarm, &tagged(number)), "canary.example").tlp;
     assert_eq!([tlp(1), tlp(2)], [Tlp::Green, Tlp::Red]);
+}
+
+#[test]
+fn an_answer_does_not_cover_the_same_text_in_another_element_without_a_uuid() {
+    let plain = |cve: &str| {
+        let notes = json!([{ "category": "description", "text": "Plant 7, do not share" }]);
+        let mut advisory = advisory("/vulnerabilities", json!([{ "cve": cve, "notes": notes }]));
+        advisory["document"]["category"] = json!("csaf_base");
+        advisory
+    };
+    let asked = plain("CVE-2026-990001");
+    let is_held = |cve| marking_of(&answered(&asked, Verdict::FalseAlarm, &plain(cve)), "Plant 7").held.is_some();
+    assert_eq!(["CVE-2026-990001", "CVE-2026-990002"].map(is_held), [false, true]);
+}
+
+#[test]
+fn a_false_alarm_leaves_a_colour_that_was_not_in_question() {
+    // Without any label, the colour contradicts nothing, and only the victim is asked about.
+    let document = bundle(json!({ "x_opencti_description": "TLP:RED\nVictim: Example Clinic" })).to_string();
+    let read = |verdicts: &BTreeMap<signs::Fingerprint, Verdict>| {
+        let mut parsed = StixFormat.parse_one(document.as_bytes()).unwrap();
+        signs::restrict(&StixFormat, &mut parsed, verdicts).unwrap();
+        parsed
+    };
+    let Some(Warning::OpenSigns(open)) = read(&BTreeMap::new()).warnings.pop() else { panic!("no question") };
+    let marking = marking_of(&read(&BTreeMap::from([(open[0], Verdict::FalseAlarm)])), "canary.example");
+    assert_eq!((marking.tlp, marking.held, marking.identifier_role), (Tlp::Red, None, None));
+}
+
+#[test]
+fn stix_properties_of_unknown_meaning_stay_at_home_without_their_object() {
+    const GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
+    const EXTENSION: &str = "extension-definition--0b1c2d3e-0000-4000-8000-000000000007";
+    let stays = |mut properties: Value| {
+        properties["object_marking_refs"] = json!([GREEN]);
+        let parsed = one(&bundle(properties));
+        assert_eq!(marking_of(&parsed, "canary.example").groups, None);
+        let is_told = parsed.warnings.iter().any(|it| matches!(it, Warning::FieldStaysHome { is_victim: false, .. }));
+        assert_eq!(marking_of(&parsed, "Plant 7").groups.is_some(), is_told);
+        is_told
+    };
+    for unknown in [
+        json!({ "x_acme_site": "Plant 7" }),
+        json!({ "site": { "name": "Plant 7" } }),
+        json!({ "external_references": [{ "source_name": "Blog", "x_site": "Plant 7" }] }),
+    ] {
+        assert!(stays(unknown.clone()), "{unknown}");
+    }
+    for known in [
+        json!({ "x_mitre_platforms": ["Plant 7"] }),
+        json!({ "x_opencti_description": "Plant 7" }),
+        json!({ "x_misp_attributes": [{ "x_site": "Plant 7" }] }),
+        json!({ "extensions": { EXTENSION: { "extension_type": "property-extension", "x_site": "Plant 7" } } }),
+        json!({ "extensions": { EXTENSION: { "extension_type": "toplevel-property-extension" } }, "site": "Plant 7" }),
+        json!({ "x_site": "Plant 7", "granular_markings": [{ "marking_ref": GREEN, "selectors": ["x_site"] }] }),
+    ] {
+        assert!(!stays(known.clone()), "{known}");
+    }
+    // TLP:CLEAR is public as a whole.
+    assert_eq!(marking_of(&one(&bundle(json!({ "x_acme_site": "Plant 7" }))), "Plant 7").groups, None);
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn sighting(number: usize, at: &str) -> Value {
     json!({
         "type": "sighting", "spec_version": "2.1", "id": format!("sighting--8e2e2d2b-17d4-4cbf-938f-{number:012}"),
         "created": day(1), "modified": day(1), "sighting_of_ref": id(1), "where_sighted_refs": [at],
-        "x_seen_at": "Hospital Zq1", "object_marking_refs": [GREEN],
+        "x_opencti_description": "Hospital Zq1", "object_marking_refs": [GREEN],
     })
 }
 

@@ -306,6 +306,26 @@ fn a_bundle_behind_a_comment_or_in_a_code_fence_is_not_read_as_a_list() {
 }
 
 #[test]
+fn a_target_whose_name_is_a_placeholder_is_no_victim() {
+    let is_victim = |mut target: Value| {
+        (target["identity_class"], target["sectors"]) = (json!("organization"), json!(["energy"]));
+        let document = bundle(&[
+            object("campaign", 1, GREEN, json!({ "name": "Ferry" })),
+            object("identity", 2, GREEN, target),
+            relationship(3, GREEN, "targets", id("campaign", 1), id("identity", 2)),
+        ]);
+        marking_of(&parsed(&document), "identity", 2).identifier_role == Some(IdentifierRole::Victim)
+    };
+    for name in ["Targeting Information", "Energy sector", "Identity (Ferry)"] {
+        assert!(!is_victim(json!({ "name": name, "x_cta_country": ["EE"] })), "{name}");
+        assert!(is_victim(json!({ "name": name, "description": "The plant at the river" })), "{name}");
+    }
+    for name in ["Alpine Energy", "Target", "Identity (Alpine Energy)"] {
+        assert!(is_victim(json!({ "name": name })), "{name}");
+    }
+}
+
+#[test]
 fn targets_are_victims_and_a_reviewer_says_whose_a_mailbox_is() {
     let identity = |number, class| object("identity", number, GREEN, json!({ "name": "n", "identity_class": class }));
     let document = bundle(&[
