@@ -6,7 +6,7 @@ use cresset_interop::stix::graph::{Graph, Link};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
-use cresset_provenance::catalog::CatalogEntry;
+use cresset_provenance::catalog::{CatalogEntry, Term};
 use cresset_provenance::objects::ObjectRecord;
 use parking_lot::Mutex;
 
@@ -14,6 +14,8 @@ use super::{Catalog, Query, Scan, stored_view};
 
 /// The time from which documents were stored with their links. The row is written once the earlier ones have theirs.
 const LINKED_SINCE: &str = "catalog/linked-since";
+/// Is there once all documents are indexed with the variants of their links.
+const HAS_VARIANTS: &str = "catalog/link-variants";
 /// Documents that one lookup reads from the index. Further ones are read on demand.
 const FEW: usize = 16;
 
@@ -30,7 +32,10 @@ impl Catalog {
         if record.format == STIX_MEDIA_TYPE {
             let (graph, hasher) = (Graph::of(units), self.hasher()?);
             let links = if record.origin == self.me { graph.links() } else { graph.received_links() };
-            links.into_iter().for_each(|link| entry.add(hasher.link(link)));
+            for link in links {
+                entry.add(hasher.link(link));
+                graph.variants(link).iter().for_each(|variant| entry.add(hasher.link_variant(link, Some(variant))));
+            }
         }
         Ok(())
     }
@@ -49,8 +54,18 @@ impl Catalog {
 
     /// All live documents that may have a link.
     pub(crate) fn linked_by(&self, link: Link) -> Result<Scan<'_>, StoreError> {
+        self.stix_with(self.hasher()?.link(link))
+    }
+
+    /// The terms of all variants in which documents may have a link.
+    pub(crate) fn variants_of(&self, link: Link) -> Result<Vec<Term>, StoreError> {
+        self.store.terms_within(self.hasher()?.link_variant(link, None))
+    }
+
+    /// All live STIX documents that may have a term.
+    pub(crate) fn stix_with(&self, term: Term) -> Result<Scan<'_>, StoreError> {
         let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() };
-        self.store.scan(query.with_terms(vec![vec![self.hasher()?.link(link)]]))
+        self.store.scan(query.with_terms(vec![vec![term]]))
     }
 
     /// Indexes the documents that an earlier release has stored, unless that is done. Returns the time at which it was.
@@ -59,8 +74,10 @@ impl Catalog {
         if let Some(since) = *cached {
             return Ok(since);
         }
-        if let Some(bytes) = self.store.cursor(LINKED_SINCE)?.and_then(|row| row.try_into().ok()) {
-            return Ok(*cached.insert(UnixSeconds(u64::from_be_bytes(bytes))));
+        let linked = self.store.cursor(LINKED_SINCE)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes);
+        let since = linked.map_or(now, UnixSeconds);
+        if linked.is_some() && self.store.cursor(HAS_VARIANTS)?.is_some() {
+            return Ok(*cached.insert(since));
         }
         for record in self.scan(&Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() }) {
             let record = record?;
@@ -69,7 +86,8 @@ impl Catalog {
             let (title, entry) = self.entry(&record, view.units(), verified.as_ref())?;
             self.store.set_catalog_entry(&record.object, title, entry)?;
         }
-        self.store.change_cursors([(LINKED_SINCE.to_owned(), Some(now.0.to_be_bytes().to_vec()))])?;
-        Ok(*cached.insert(now))
+        let rows = [(LINKED_SINCE, since.0.to_be_bytes().to_vec()), (HAS_VARIANTS, vec![1])];
+        self.store.change_cursors(rows.map(|(name, value)| (name.to_owned(), Some(value))))?;
+        Ok(*cached.insert(since))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::fields::texts;
 use cresset_interop::observable::{IndexKey, Sought, mentioned_in, of_unit_in, readings, values_in};
-use cresset_interop::stix::graph::Link;
+use cresset_interop::stix::graph::{Link, Variant};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
@@ -23,6 +23,7 @@ const TLP: u8 = 35;
 const ORIGIN: u8 = 36;
 const FORMAT: u8 = 37;
 const LINK: u8 = 38;
+const LINK_VARIANT: u8 = 39;
 
 /// Something that an object has. Letter case never matters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +73,15 @@ impl Hasher<'_> {
     pub(super) fn link(self, Link { id, relation }: Link) -> Hashed {
         let both = [id.0.as_slice(), [relation.number()].as_slice()].concat();
         self.0.nested(LINK, &[(id.0.as_slice(), 5), (both.as_slice(), 2)])
+    }
+
+    /// Without a variant it matches all variants of the link.
+    pub(super) fn link_variant(self, Link { id, relation }: Link, variant: Option<&Variant>) -> Hashed {
+        let link = [id.0.as_slice(), [relation.number()].as_slice()].concat();
+        match variant {
+            Some(variant) => self.0.nested(LINK_VARIANT, &[(link.as_slice(), 4), (variant.to_bytes().as_slice(), 3)]),
+            None => self.0.nested(LINK_VARIANT, &[(link.as_slice(), 4)]),
+        }
     }
 
     /// Matches every link to an id.

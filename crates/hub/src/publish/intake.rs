@@ -51,6 +51,20 @@ pub fn take_in(
     options: Options,
     user: Option<u32>,
 ) -> Result<(Vec<u8>, Amendments), PublishError> {
+    let (mut document, mut amendments) = amend(service, format, bytes, options, user)?;
+    if related::applies_to(format) {
+        document = related::renumber_resent(service, document, &mut amendments)?;
+    }
+    Ok((document, amendments))
+}
+
+fn amend(
+    service: &Publisher,
+    format: &dyn Format,
+    bytes: Vec<u8>,
+    options: Options,
+    user: Option<u32>,
+) -> Result<(Vec<u8>, Amendments), PublishError> {
     let secret = secret(service)?;
     let mut normalised = normalise_with(service, format, bytes, &secret)?;
     if related::applies_to(format) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
 
 /// As strict as both, also after a default was agreed for the source: that must not lift a stated TLP:AMBER.
@@ -17,6 +18,11 @@ pub(super) fn strictest(one: &Marking, other: &Marking) -> Marking {
 /// A marking with further limits; their PAP does not count.
 pub(super) fn with(marking: &Marking, limits: Handling) -> Marking {
     Marking::stated(Handling { pap: Pap::Clear, ..limits }).map_or_else(|_| marking.clone(), |it| marking.merge(&it))
+}
+
+/// For comparisons that ignore the destroy-by time, which a retention period makes different in every document.
+pub(super) fn with_fixed_deadline(marking: &Marking) -> Marking {
+    with(marking, Handling { destroy_by: Some(UnixSeconds(0)), ..Handling::new(Tlp::Clear) })
 }
 
 /// A marking that adds nothing to another.

@@ -59,6 +59,13 @@ impl Progress {
 /// A document to mark again, the cause, and the index at which that is stored.
 type Task = (ObjectUuid, ObjectUuid, u64);
 
+/// The stored next version of a document.
+struct Marked {
+    record: ObjectRecord,
+    /// It has only the restrictions of a change that also releases something.
+    is_partial: bool,
+}
+
 /// Follows the change feed for as long as the node runs.
 pub(crate) async fn run(service: Arc<Publisher>) {
     let handle = |changes: &[catalog::Change]| -> Result<(), ServiceError> {
@@ -114,7 +121,7 @@ pub(super) fn after_answer(
         Visit::Next
     })?;
     let queue = waiting.into_iter().map(|document| (document, definition, u64::MAX)).collect();
-    work_off(service, &mut service.related.progress.lock(), queue).map(drop)
+    work_off(service, queue).map(drop)
 }
 
 fn is_own_stix(record: &ObjectRecord) -> bool {
@@ -130,13 +137,19 @@ fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
 /// Passes on what a stored version says, and returns the documents that were published again. With `checks_itself` it is marked again
 /// first.
 fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    let mut progress = service.related.progress.lock();
-    if let Some(changed) = progress.done.get(&new.object) {
-        return Ok(changed.clone());
+    let (related, uuid, index) = (&service.related, new.object.uuid, new.object.index.0);
+    let _spreading = related.spreading.enter([uuid].into());
+    let done = {
+        // Whoever has just made this version notes it before unlocking the document.
+        let _marking = related.marking.enter([uuid].into());
+        related.progress.lock().done.get(&new.object).cloned()
+    };
+    if let Some(changed) = done {
+        return Ok(changed);
     }
-    let (uuid, index) = (new.object.uuid, new.object.index.0);
-    let documents = checks_itself.then_some(uuid).into_iter().chain(dependents(service, &progress, new)?);
-    let changed = work_off(service, &mut progress, documents.map(|document| (document, uuid, index)).collect())?;
+    let documents = checks_itself.then_some(uuid).into_iter().chain(dependents(service, new)?);
+    let changed = work_off(service, documents.map(|document| (document, uuid, index)).collect())?;
+    let mut progress = related.progress.lock();
     if progress.done.len() >= DONE_MAX {
         progress.done.clear();
         progress.marked_at.clear();
@@ -146,28 +159,19 @@ fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Resul
 }
 
 /// Marks documents again, each because of a cause, and then those that depend on the ones that have changed.
-fn work_off(
-    service: &Publisher,
-    progress: &mut Progress,
-    mut queue: VecDeque<Task>,
-) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+fn work_off(service: &Publisher, mut queue: VecDeque<Task>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let (mut changed, mut failure) = (BTreeSet::<ObjectRef>::new(), None::<ServiceError>);
-    while let Some((document, cause, index)) = queue.pop_front() {
-        if progress.has_seen(&document, index) {
-            continue;
-        }
-        let size = service.store.log_size(&service.log.id)?.0;
-        let outcome = mark_again(service, progress, &document, &cause);
-        progress.marked_at.extend(outcome.is_ok().then_some((document, size)));
-        match outcome {
+    while let Some(task @ (document, cause, _)) = queue.pop_front() {
+        match work_on(service, task) {
             Ok(None) => {}
-            Ok(Some(record)) => {
+            Ok(Some(Marked { record, is_partial })) => {
+                let index = record.object.index.0;
                 changed.insert(record.object);
-                queue.extend(
-                    dependents(service, progress, &record)?
-                        .into_iter()
-                        .map(|next| (next, document, record.object.index.0)),
-                );
+                match dependents(service, &record) {
+                    Ok(documents) => queue.extend(documents.into_iter().map(|next| (next, document, index))),
+                    Err(error) => failure = failure.or(Some(error.into())),
+                }
+                queue.extend(is_partial.then_some((document, cause, index)));
             }
             Err(error) if matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity) => {
                 let object = document.hyphenated();
@@ -176,17 +180,31 @@ fn work_off(
             Err(error) => failure = failure.or(Some(error)),
         }
     }
-    failure.map_or(Ok(()), Err)?;
-    progress.done.extend(changed.iter().map(|object| (*object, BTreeSet::new())));
+    if let Some(error) = failure {
+        // The background task takes over, and must not skip them.
+        service.related.progress.lock().done.retain(|object, _| !changed.contains(object));
+        return Err(error);
+    }
     Ok(changed.into_iter().map(|object| object.uuid).collect())
 }
 
+/// Marks one document again, unless it has seen the cause. The caller passes the new version on, so that is noted as done.
+fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option<Marked>, ServiceError> {
+    let related = &service.related;
+    let _marking = related.marking.enter([document].into());
+    if related.progress.lock().has_seen(&document, index) {
+        return Ok(None);
+    }
+    let size = service.store.log_size(&service.log.id)?.0;
+    let marked = mark_again(service, &document, &cause)?;
+    let mut progress = related.progress.lock();
+    progress.marked_at.insert(document, size);
+    progress.done.extend(marked.iter().map(|marked| (marked.record.object, BTreeSet::new())));
+    Ok(marked)
+}
+
 /// The live own documents whose markings or values a stored version may change.
-fn dependents(
-    service: &Publisher,
-    progress: &Progress,
-    record: &ObjectRecord,
-) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let (uuid, mut lookup) = (record.object.uuid, Lookup::new(service)?);
     let Some(new) = open(service, record)? else { return Ok(BTreeSet::new()) };
     let (owner, since) = lookup.standing(&uuid)?;
@@ -208,9 +226,8 @@ fn dependents(
         if counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX) { Visit::Stop } else { Visit::Next }
     })?;
     let mut affected = BTreeSet::new();
-    for (holder, links) in
-        found.into_values().filter(|(holder, _)| !progress.has_seen(&holder.uuid, record.object.index.0))
-    {
+    found.retain(|document, _| !service.related.progress.lock().has_seen(document, record.object.index.0));
+    for (holder, links) in found.into_values() {
         let Some(old) = lookup.open(&holder)? else { continue };
         let may_change = |link: &Link| {
             let nodes = sources.get(link).map_or(&[][..], Vec::as_slice);
@@ -281,29 +298,33 @@ fn known_objects(
 }
 
 /// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
-fn mark_again(
-    service: &Publisher,
-    progress: &mut Progress,
-    uuid: &ObjectUuid,
-    cause: &ObjectUuid,
-) -> Result<Option<ObjectRecord>, ServiceError> {
+fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Result<Option<Marked>, ServiceError> {
     let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
-    let current = record.object.version;
-    if progress.issued.get(uuid).is_some_and(|issued| *issued > current) {
+    let (current, progress) = (record.object.version, &service.related.progress);
+    if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
         return Err(ServiceError::not_yet("the previous change is not signed yet"));
     }
-    progress.issued.remove(uuid);
+    progress.lock().issued.remove(uuid);
     let (Some(stored), Some((_, Some(view)))) = (open(service, &record)?, service.local_version(uuid)?) else {
         return Err(ServiceError::integrity("it cannot be read"));
     };
     let version = ObjectVersion(current.0.saturating_add(VERSION_STEP));
     let native = graph::restated(&view, &stored.graph, version, cause);
-    let native = Arc::new(native.map_err(|error| ServiceError::integrity(error.to_string()))?);
+    let mut native = native.map_err(|error| ServiceError::integrity(error.to_string()))?;
     drop(view);
     let order = next_order(service, uuid, (current, version))?;
     let planned = plan(service, &native, &order)?.pop().ok_or_else(|| ServiceError::integrity("it has no plan"))?;
     let change = graph::compare(&stored.units, &planned.parsed.object.units);
+    let has_hold_window = !order.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
+    // A reviewer has decided to keep its held parts at this hub. That also holds for the version that is made here.
+    let is_kept = review::is_settled(&service.review, uuid, current)?;
+    // A restriction must not wait, and must not take along what has to.
+    let is_partial = change == Change::Mixed && (has_hold_window || is_kept);
+    if is_partial {
+        native = graph::as_tightening(&native).map_err(|error| ServiceError::integrity(error.to_string()))?;
+    }
+    let native = Arc::new(native);
     let release = |order: PublishOrder, hold_s| {
         let request =
             Request { native: native.clone(), terms: Terms::Order(order), publisher: None, hold_s, keep_at_home: true };
@@ -314,8 +335,6 @@ fn mark_again(
         let addressing = Addressing { only: true, ..Addressing::default() };
         release(PublishOrder { addressing, ..order.clone() }, Some(0))
     };
-    // A reviewer has decided to keep its held parts at this hub. That also holds for the version that is made here.
-    let is_kept = review::is_settled(&service.review, uuid, current)?;
     if is_kept && change >= Change::Stricter {
         review::settle(&service.review, uuid, version)?;
     }
@@ -323,7 +342,6 @@ fn mark_again(
         Change::None => return Ok(None),
         Change::Wider if is_kept => return Ok(None),
         Change::Wider => release(order.clone(), None)?,
-        Change::Mixed if is_kept => recall_whole(&"restricting it would also release what a reviewer has kept")?,
         Change::Stricter | Change::Mixed => match release(order.clone(), Some(0)) {
             // Nobody is there to approve it. The restriction must not wait, so the rest of the document does.
             Err(error) if error.kind == ErrorKind::Invalid || service.membership.snapshot().stopped.is_some() => {
@@ -335,9 +353,9 @@ fn mark_again(
     tracing::info!(object = %uuid.hyphenated(), ?change, "a stored STIX document follows a later object");
     let next = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
     if next.is_none() && answer.hold.is_none() {
-        progress.issued.insert(*uuid, version);
+        progress.lock().issued.insert(*uuid, version);
     }
-    Ok(next)
+    Ok(next.map(|record| Marked { record, is_partial }))
 }
 
 /// To the same recipients, and with the same label in the release record.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
-use cresset_interop::stix::graph::{Context, Graph, Link, Node, Relation, Standing};
+use cresset_interop::stix::graph::{Context, Graph, Link, Node, Relation, Standing, Variant};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
@@ -15,13 +15,20 @@ use super::lookup::{Age, Holder, Lookup, Visit, open};
 use super::rows;
 use crate::catalog::ownership::Owner;
 
-/// Documents that are opened for one id in one class. Their copies have passed their markings on to each other.
+/// Documents that are opened for one id in one class and variant. Their copies have passed their markings on to each other.
 const COPIES_MAX: usize = 4;
-/// Documents, and objects in each, that are read for naming one id in one class.
+/// Documents, and objects in each, that are read for naming one id in one class and variant.
 const NAMERS_MAX: usize = 16;
 
 /// Documents with the links that they were found by.
 type Found = BTreeMap<ObjectUuid, (Rc<Holder>, BTreeSet<Link>)>;
+
+/// The documents that were visited. Counted apart, so that nobody can hide the owner's documents behind copies of their own.
+#[derive(Default)]
+struct Counts {
+    trusted: usize,
+    foreign: usize,
+}
 
 struct Gathering<'a, 's, 'g> {
     lookup: &'a mut Lookup<'s>,
@@ -84,12 +91,10 @@ impl Gathering<'_, '_, '_> {
         let mut note = |link: Link, holder: &Rc<Holder>| {
             found.entry(holder.uuid).or_insert_with(|| (holder.clone(), BTreeSet::new())).1.insert(link);
         };
-        let (owner, mut counts) = (self.owner, HashMap::<(Link, bool), usize>::new());
-        self.lookup.each_holder(links, &self.uuid, |link, holder| {
-            let (is_trusted, most) =
-                (holder.owner.may_change(owner), if is_to_version(&link) { COPIES_MAX } else { NAMERS_MAX });
-            // Counted apart, so that nobody can hide the owner's documents behind copies of their own.
-            let count = counts.entry((link, is_trusted)).or_default();
+        let owner = self.owner;
+        let mut visit = |counts: &mut Counts, link: Link, holder: &Rc<Holder>| {
+            let (is_trusted, most) = (holder.owner.may_change(owner), documents_max(&link));
+            let count = if is_trusted { &mut counts.trusted } else { &mut counts.foreign };
             *count += 1;
             if *count <= most {
                 note(link, holder);
@@ -99,7 +104,18 @@ impl Gathering<'_, '_, '_> {
             } else {
                 Visit::Next
             }
-        })?;
+        };
+        let mut by_link = BTreeMap::<Link, Counts>::new();
+        self.lookup
+            .each_holder(links, &self.uuid, |link, holder| visit(by_link.entry(link).or_default(), link, holder))?;
+        // Where some were left out, one of them may have other limits than all that were taken.
+        by_link.retain(|link, counts| link.has_variants() && counts.trusted.max(counts.foreign) >= documents_max(link));
+        for link in by_link.into_keys() {
+            let mut by_variant = HashMap::<usize, Counts>::new();
+            self.lookup.each_holder_by_variant(link, &self.uuid, |variant, holder| {
+                visit(by_variant.entry(variant).or_default(), link, holder)
+            })?;
+        }
         if let Some(cause) = &self.cause
             && let Some(content) = self.lookup.open(cause)?
         {
@@ -131,8 +147,13 @@ impl Gathering<'_, '_, '_> {
             let Some(content) = (if links.is_empty() { None } else { self.lookup.open(&holder)? }) else { continue };
             let mut seen = BTreeSet::new();
             for link in links.into_iter().filter(|link| !is_to_version(link) || seen.insert(link.id)) {
-                let most = if is_to_version(&link) { usize::MAX } else { NAMERS_MAX };
-                for node in content.graph.linked(link).take(most) {
+                let mut counts = HashMap::<Variant, usize>::new();
+                let is_taken = |node: &&Node| {
+                    let count = counts.entry(node.variant(link)).or_default();
+                    *count += 1;
+                    is_to_version(&link) || *count <= NAMERS_MAX
+                };
+                for node in content.graph.linked(link).filter(is_taken) {
                     match is_trusted {
                         true => self.context.add(node, &content.units, Standing::Trusted),
                         false if !is_to_version(&link) || node.is_definition() => {
@@ -147,6 +168,10 @@ impl Gathering<'_, '_, '_> {
         }
         Ok(())
     }
+}
+
+fn documents_max(link: &Link) -> usize {
+    if is_to_version(link) { COPIES_MAX } else { NAMERS_MAX }
 }
 
 fn is_to_version(link: &Link) -> bool {

@@ -1,11 +1,11 @@
 //! Finds and opens the STIX documents that have some links.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_interop::stix::graph::{Graph, Link};
+use cresset_interop::stix::graph::{Graph, Link, Variant};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::units::Units;
@@ -64,6 +64,8 @@ pub(super) struct Lookup<'s> {
     holders: HashMap<ObjectUuid, Option<Rc<Holder>>>,
     /// The links of the request's own documents.
     unstored: HashMap<Link, BTreeSet<ObjectUuid>>,
+    /// The same by variant.
+    unstored_variants: HashMap<Link, BTreeMap<Variant, BTreeSet<ObjectUuid>>>,
 }
 
 /// What to do with a document that has a link.
@@ -76,7 +78,7 @@ pub(super) enum Visit {
 impl<'s> Lookup<'s> {
     pub(super) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
         service.catalog.link_earlier_documents(service.log.now())?;
-        Ok(Self { service, holders: HashMap::new(), unstored: HashMap::new() })
+        Ok(Self { service, holders: HashMap::new(), unstored: HashMap::new(), unstored_variants: HashMap::new() })
     }
 
     /// Treats a stored document as absent.
@@ -88,6 +90,9 @@ impl<'s> Lookup<'s> {
     pub(super) fn add_unstored(&mut self, uuid: ObjectUuid, content: Arc<Content>) -> Result<(), StoreError> {
         for link in content.graph.links() {
             self.unstored.entry(link).or_default().insert(uuid);
+            for variant in content.graph.variants(link) {
+                self.unstored_variants.entry(link).or_default().entry(variant).or_default().insert(uuid);
+            }
         }
         let (owner, since) = self.standing(&uuid)?;
         self.holders.insert(uuid, Some(Rc::new(Holder { uuid, owner, since, source: Source::Request(content) })));
@@ -142,11 +147,46 @@ impl<'s> Lookup<'s> {
             };
             let unstored = Vec::from_iter(self.unstored.get(link).into_iter().flatten().copied().take(UNSTORED_MAX));
             let many = many.into_iter().flatten().map(|record| record.map(|record| record.object.uuid));
-            for document in unstored.into_iter().chain(few.into_iter().flatten()).map(Ok).chain(many) {
-                let Some(holder) = self.holder(&document?)?.filter(|holder| holder.uuid != *except) else { continue };
-                if let Visit::Stop = visit(*link, &holder) {
-                    break;
-                }
+            let documents = unstored.into_iter().chain(few.into_iter().flatten()).map(Ok).chain(many);
+            self.visit_each(documents, except, |holder| visit(*link, holder))?;
+        }
+        Ok(())
+    }
+
+    /// The same for each variant of one link, unless it has only one. `visit` gets a number for the variant.
+    pub(super) fn each_holder_by_variant(
+        &mut self,
+        link: Link,
+        except: &ObjectUuid,
+        mut visit: impl FnMut(usize, &Rc<Holder>) -> Visit,
+    ) -> Result<(), StoreError> {
+        let service = self.service;
+        let stored = service.catalog.variants_of(link)?;
+        let unstored = self.unstored_variants.get(&link).into_iter().flat_map(|variants| variants.values());
+        let unstored = Vec::from_iter(unstored.map(|all| Vec::from_iter(all.iter().copied().take(UNSTORED_MAX))));
+        if stored.len() + unstored.len() < 2 {
+            return Ok(());
+        }
+        for (variant, term) in stored.iter().enumerate() {
+            let documents = service.catalog.stix_with(*term)?.map(|record| record.map(|record| record.object.uuid));
+            self.visit_each(documents, except, |holder| visit(variant, holder))?;
+        }
+        for (variant, documents) in (stored.len()..).zip(unstored) {
+            self.visit_each(documents.into_iter().map(Ok), except, |holder| visit(variant, holder))?;
+        }
+        Ok(())
+    }
+
+    fn visit_each(
+        &mut self,
+        documents: impl Iterator<Item = Result<ObjectUuid, StoreError>>,
+        except: &ObjectUuid,
+        mut visit: impl FnMut(&Rc<Holder>) -> Visit,
+    ) -> Result<(), StoreError> {
+        for document in documents {
+            let Some(holder) = self.holder(&document?)?.filter(|holder| holder.uuid != *except) else { continue };
+            if let Visit::Stop = visit(&holder) {
+                break;
             }
         }
         Ok(())

@@ -11,6 +11,7 @@ mod follow;
 mod gather;
 mod identity;
 mod lookup;
+mod resent;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -29,9 +30,10 @@ pub use answers::MarkingAnswers;
 pub(super) use follow::after_release;
 pub(crate) use follow::run;
 pub(super) use identity::separate_reused_ids;
+pub(super) use resent::renumber_resent;
 pub(super) use rows::note_self_marked;
 
-use super::{PublishError, Publisher, marks};
+use super::{PublishError, Publisher, UnderWay, marks};
 use crate::review::Remembered;
 use lookup::{Content, Lookup};
 
@@ -39,8 +41,12 @@ use lookup::{Content, Lookup};
 #[derive(Default)]
 pub(crate) struct Related {
     opened: lookup::Cache,
-    /// Held while stored documents are marked again.
+    /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
     progress: Mutex<follow::Progress>,
+    /// Documents that are passing their markings on. Locked before `marking`.
+    spreading: UnderWay,
+    /// Documents that are being marked again.
+    marking: UnderWay,
 }
 
 /// Whether the documents of a format depend on each other.
@@ -84,12 +90,20 @@ pub(super) fn read(
     let mut marked = Vec::with_capacity(alone.len());
     for (document, parsed) in documents.into_iter().zip(alone) {
         let graph = Graph::of(&parsed.object.units).with_label_of(document);
-        let context = gather::context(&mut lookup, parsed.object.uuid, &graph, graph::restated_for(document))?;
+        let cause = graph::restated_for(document);
+        let context = gather::context(&mut lookup, parsed.object.uuid, &graph, cause)?;
         let parsed = context.parse(document, parsed).map_err(PublishError::Parse)?;
         for (mut parsed, answers) in Remembered::beside(&service.store, vec![parsed])? {
             marks::apply_labels(engine, &StixFormat, &answers, &mut parsed)?;
             context.examine(&mut parsed, |parsed| marks::apply_detectors(service, &StixFormat, &answers, parsed))?;
             context.restrict_dependents(document, &mut parsed).map_err(PublishError::Parse)?;
+            if cause.is_some()
+                && graph::is_tightening(document, parsed.object.version)
+                && let Some(record) = service.catalog.current(&parsed.object.uuid)?.live()
+                && let Some(stored) = lookup::open(service, &record)?
+            {
+                graph::keep_markings(&stored.units, &mut parsed.object);
+            }
             if has_several {
                 add(&mut lookup, document, &parsed)?;
             }

@@ -1,13 +1,16 @@
 //! The keys of the index of STIX ids, and the ones to look up for a document.
 //!
 //! A key holds a coarse class of the marking. Most neighbours are marked alike and cannot change each other, so they are never opened.
+//! Markings of one restricted class can still differ, so the index also has each [`Variant`] of such a key.
 
 use std::collections::BTreeSet;
 
+use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
 
 use super::{Graph, Node};
+use crate::stix::lattice::with_fixed_deadline;
 
 /// What the index knows of a marking. Ordered so that a mix of markings has the greatest of their classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -96,7 +99,27 @@ pub struct Link {
     pub relation: Relation,
 }
 
+/// The markings under which an object has a link: that of the object, and that of the part with the id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Variant([Marking; 2]);
+
+impl Variant {
+    /// Equal variants have equal bytes. The index stores a keyed hash of them.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.0.iter().flat_map(codec::encode).collect()
+    }
+}
+
 impl Link {
+    /// Whether the objects with this link can restrict in different ways, so that a sample of them does not stand for the others.
+    pub fn has_variants(self) -> bool {
+        match self.relation {
+            Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => class.is_restricted(),
+            Relation::Received => true,
+            Relation::Targets => false,
+        }
+    }
+
     /// Any version of an object.
     pub fn to_versions(id: ObjectUuid) -> impl Iterator<Item = Self> {
         Class::all().map(move |class| Self { id, relation: Relation::Has(class) })
@@ -137,6 +160,14 @@ impl Graph {
         restricted.map(|node| Link { id: node.uuid, relation: Relation::Received }).collect()
     }
 
+    /// The variants in which the document has one of its links.
+    pub fn variants(&self, link: Link) -> BTreeSet<Variant> {
+        if !link.has_variants() {
+            return BTreeSet::new();
+        }
+        self.linked(link).map(|node| node.variant(link)).collect()
+    }
+
     /// The links to stored objects on which the markings of this document may depend, but for marking definitions.
     pub fn dependencies(&self) -> BTreeSet<Link> {
         let mut links = BTreeSet::new();
@@ -158,6 +189,11 @@ impl Graph {
 }
 
 impl Node {
+    /// The variant in which it has a link.
+    pub fn variant(&self, link: Link) -> Variant {
+        Variant([&self.marking, self.names.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
+    }
+
     /// The links to stored objects whose markings may depend on this one. Its namers are left out if they know its marking already.
     pub fn dependents(&self, is_marking_known: bool) -> Vec<Link> {
         if self.is_definition() {

@@ -4,6 +4,7 @@
 //! indexed, and those under which its neighbours are found. The neighbours form a [`Context`], in which the document is parsed.
 
 mod context;
+mod floors;
 mod link;
 mod node;
 mod restate;
@@ -16,11 +17,16 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 pub use context::{Context, Standing};
-pub use link::{Class, Link, Relation};
+pub use floors::keep_markings;
+pub use link::{Class, Link, Relation, Variant};
 pub use node::Node;
-pub use restate::{Identity, documents, identities, renamed, restated, restated_for, self_marked};
+pub use restate::{
+    Identity, as_tightening, documents, identities, is_tightening, renamed, renumbered, restated, restated_for,
+    self_marked, uuid_and_version,
+};
 
 use super::document::OBJECTS;
+use super::lattice::with_fixed_deadline;
 
 /// The STIX objects of one document.
 #[derive(Default)]
@@ -121,6 +127,11 @@ impl Graph {
         self.nodes().filter(|node| restate::is_content(&node.id)).map(|node| node.uuid).collect()
     }
 
+    /// Whether another document has the same objects in the same order, however they are marked and cut into units.
+    pub fn has_objects_of(&self, other: &Self) -> bool {
+        self.nodes.iter().map(|node| node.digest).eq(other.nodes.iter().map(|node| node.digest))
+    }
+
     fn at<'g>(&'g self, positions: Option<&'g Vec<usize>>) -> impl Iterator<Item = &'g Node> + use<'g> {
         positions.into_iter().flatten().filter_map(|position| self.nodes.get(*position))
     }
@@ -146,6 +157,17 @@ pub fn compare(before: &Units, after: &Units) -> Change {
         return Change::Mixed;
     }
     changes.last().copied().unwrap_or(Change::None)
+}
+
+/// Whether two copies have the same units under the same markings, apart from destroy-by times.
+pub fn are_marked_alike(one: &Units, other: &Units) -> bool {
+    let are_alike = |one: &Unit, other: &Unit| {
+        (one.kind, &one.type_name, one.uuid, &one.attributes)
+            == (other.kind, &other.type_name, other.uuid, &other.attributes)
+            && (one.marking == other.marking
+                || with_fixed_deadline(&one.marking) == with_fixed_deadline(&other.marking))
+    };
+    one.len() == other.len() && one.iter().zip(other.iter()).all(|(one, other)| are_alike(&one, &other))
 }
 
 /// By the digests of object and field. The title and the container's creator follow from these, and are left out.

@@ -15,6 +15,8 @@ use crate::stix::{StixFormat, colour_of};
 
 /// The member of the header that names the document for whose sake a stored one is marked again.
 const RESTATED: &str = "restated";
+/// The member that names a version which must release nothing new. A reviewer's answer makes another version, which may.
+const TIGHTENING: &str = "tightening";
 
 /// What tells a new version of a bundle from another bundle with the same id.
 pub struct Identity {
@@ -87,6 +89,53 @@ pub fn restated(
 pub fn restated_for(document: &[u8]) -> Option<ObjectUuid> {
     let value = json::parse_large(document).ok()?;
     ObjectUuid::parse_hyphenated(&Document::of(&value).ok()?.header_member(RESTATED)?.text()?).ok()
+}
+
+/// A [`restated`] document that only restricts: nothing in it becomes wider than in the stored version.
+///
+/// # Errors
+/// Not STIX.
+pub fn as_tightening(document: &[u8]) -> Result<Vec<u8>, ParseError> {
+    with_header(document, |header| {
+        header.other.extend(header.version.map(|version| (TIGHTENING.to_owned(), version.to_string())));
+    })
+}
+
+/// Whether [`as_tightening`] made a document, as this version.
+pub fn is_tightening(document: &[u8], version: ObjectVersion) -> bool {
+    let stated = || {
+        let value = json::parse_large(document).ok()?;
+        Document::of(&value).ok()?.header_member(TIGHTENING)?.raw.parse::<u64>().ok()
+    };
+    stated() == Some(version.0)
+}
+
+/// The UUID and version of a normalised document.
+pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> {
+    let value = json::parse_large(document).ok()?;
+    let document = Document::of(&value).ok()?;
+    Some((document.uuid(NO_SECRET), ObjectVersion(document.version()?)))
+}
+
+/// A normalised document with another version. If it `is_restated`, it keeps the restrictions of the stored one, as with [`restated`].
+///
+/// # Errors
+/// Not STIX.
+pub fn renumbered(document: &[u8], version: ObjectVersion, is_restated: bool) -> Result<Vec<u8>, ParseError> {
+    with_header(document, |header| {
+        header.version = Some(version.0);
+        let cause = token(&header.uuid.hyphenated());
+        header.other.extend(is_restated.then(|| (RESTATED.to_owned(), cause)));
+    })
+}
+
+fn with_header(document: &[u8], change: impl FnOnce(&mut Header)) -> Result<Vec<u8>, ParseError> {
+    let (value, mut out) = (json::parse_large(document)?, Vec::with_capacity(document.len() + 128));
+    let document = Document::of(&value)?;
+    let mut header = document.header(NO_SECRET);
+    change(&mut header);
+    header.write(&mut out, document.content.raw);
+    Ok(out)
 }
 
 /// For a document with a publisher's label: its UUID and version, and the positions of the objects whose own last marking is the same.

@@ -8,7 +8,10 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::catalog::CatalogEntry;
 
 use super::*;
-use crate::publish::{Claim, MarkingAnswers, hold};
+use crate::catalog::Catalog;
+use crate::order::PublishOrder;
+use crate::publish::submit::{self, Request, Terms};
+use crate::publish::{Claim, MarkingAnswers, hold, plan_as_marked};
 use crate::review;
 use crate::startup::fixture::settled_counters;
 use crate::withdrawal::{Class, Order};
@@ -17,6 +20,14 @@ const SET: Set = Set(1);
 
 fn uuid_of(answer: &PublishAnswer) -> ObjectUuid {
     ObjectUuid::parse_hyphenated(&answer.objects[0].uuid).unwrap()
+}
+
+/// Leaves a document in the index by its format alone.
+fn remove_links(catalog: &Catalog, record: &ObjectRecord) {
+    let summary = catalog.store.details(record).unwrap().unwrap().summary().unwrap().to_vec();
+    let mut entry = CatalogEntry::new(summary, 0);
+    entry.add(catalog.store.term_hasher().unwrap().term(37, STIX_MEDIA_TYPE.as_bytes()));
+    catalog.store.set_catalog_entry(&record.object, String::new(), entry).unwrap();
 }
 
 impl Hubs {
@@ -185,6 +196,126 @@ async fn many_green_reports_do_not_hide_a_restricting_neighbour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn many_reports_with_terms_of_use_do_not_hide_a_stricter_one() {
+    let terms = SET.definition(1, "statement", "Copyright Ferry Labs");
+    let (source, named) = (SET.indicator(2, GREEN, "open.example.org"), SET.organisation(3, "", "Canary Clinic"));
+    let report = |number, colour: &str, members: &[&Value]| {
+        let mut report = SET.report(number, colour, members);
+        report["object_marking_refs"] = json!([colour, terms["id"]]);
+        report
+    };
+    let mut reports = Vec::from_iter((10..30).map(|number| report(number, GREEN, &[&source, &named])));
+    reports.push(report(30, RED, &[&named]));
+    for way in ["one document", "many documents", "an index without variants"] {
+        let mut hubs = Hubs::start().await;
+        hubs.publish(&[terms.clone(), source.clone()], None).await;
+        // Documents are found in the order of their ids, so the stricter report is the last.
+        let bundles = reports.chunks(if way == "one document" { reports.len() } else { 1 });
+        let file = Vec::from_iter(bundles.map(|objects| hubs.bundle(objects).to_string())).join("\n");
+        hubs.send(file, PublishQuery::default()).await;
+        if way == "an index without variants" {
+            let catalog = &hubs.origin.services.catalog;
+            settled_counters(catalog).await;
+            for record in Vec::from_iter(catalog.scan(&Query::default()).map(Result::unwrap)) {
+                remove_links(catalog, &record);
+            }
+            catalog.store.remove_cursor("catalog/link-variants").unwrap();
+            hubs = hubs.restart().await;
+        }
+        hubs.publish(std::slice::from_ref(&named), Some("green")).await;
+        let seen = (hubs.has_text("open.example.org", false), hubs.has_text("Canary Clinic", true));
+        assert_eq!(seen, (true, false), "{way}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_restricts_and_releases_restricts_at_once_and_releases_after_the_hold_window() {
+    let mut hubs = Hubs::configured(|config| config.publish.hold = 60).await;
+    let waiting = SET.indicator(1, &SET.id("marking-definition", 9), "waiting.example.org");
+    let (shared, other) = (SET.indicator(2, GREEN, "shared.example.org"), SET.indicator(3, GREEN, "other.example.org"));
+    let second = [later(&shared, RED), SET.definition(9, "tlp", "green")];
+    for objects in [&[waiting.clone(), shared, other.clone()][..], &second[..]] {
+        let bundle = hubs.bundle(objects).to_string();
+        hubs.send(bundle, PublishQuery { hold_s: Some(0), ..PublishQuery::default() }).await;
+    }
+    hubs.assert_serves(SET, &[&other]);
+    hubs.until(|hubs| !hold::list(&hubs.origin.services.publisher).unwrap().is_empty()).await;
+    assert!(!hubs.has_text("waiting.example.org", true));
+
+    hubs.origin.pass(60);
+    block_in_place(|| hold::pass(&hubs.origin.services.publisher)).unwrap();
+    hubs.replicate();
+    hubs.assert_serves(SET, &[&waiting, &other]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_recall_keeps_no_other_request_waiting() {
+    let mut hubs = Hubs::start().await;
+    let indicator = SET.indicator(1, GREEN, "zq1.example.org");
+    let first = uuid_of(&hubs.publish(std::slice::from_ref(&indicator), None).await);
+    let (publisher, catalog) = (hubs.origin.services.publisher.clone(), hubs.origin.services.catalog.clone());
+    settled_counters(&catalog).await;
+    // The recall cannot end while its document is locked.
+    let locked = publisher.related.marking.enter([first].into());
+    let (bundle, recaller) = (hubs.bundle(&[later(&indicator, RED)]), publisher.clone());
+    let cause = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
+    let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
+    let recall =
+        tokio::spawn(async move { recaller.publish(Some(1_001), bundle.to_string().into_bytes(), query).await });
+    hubs.until(|_| catalog.current(&cause).unwrap().live().is_some()).await;
+    settled_counters(&catalog).await;
+
+    let other = SET.indicator(2, GREEN, "other.example.org");
+    let unrelated = hubs.publish(std::slice::from_ref(&other), None);
+    tokio::time::timeout(Duration::from_secs(120), unrelated).await.expect("it waits for the recall");
+    assert!(!recall.is_finished());
+    drop(locked);
+    recall.await.unwrap().unwrap();
+    hubs.replicate();
+    hubs.assert_serves(SET, &[&other]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
+    let mut hubs = Hubs::start().await;
+    let [mut alone, mut member] =
+        [1, 2].map(|number| SET.indicator(number, GREEN, &format!("host{number}.example.org")));
+    (alone["x_ticket"], member["x_ticket"]) = (json!("Zq1"), json!("Zq1"));
+    let uuid = ObjectUuid::parse_hyphenated(id_of(&alone).trim_start_matches("indicator--")).unwrap();
+    for file in [alone.to_string(), hubs.bundle(&[member]).to_string()] {
+        // Release 0.2.0 had no pass for signs, and shared all custom properties.
+        let publisher = hubs.origin.services.publisher.clone();
+        let order = PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
+        let (native, order) =
+            publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
+        let planned = plan_as_marked(&publisher, StixFormat.parse_one(&native).unwrap(), &order).unwrap().remove(0);
+        let stored = planned.plan.version.0;
+        // The background task would mark it again by itself, as it does not for what was stored before the upgrade.
+        let locked = publisher.related.marking.enter([planned.plan.object].into());
+        block_in_place(|| publisher.release_now(planned, &order)).unwrap();
+        hubs.replicate();
+        assert!(hubs.has_text("Zq1", false));
+
+        let (native, order) =
+            publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
+        let (native, terms) = (native.into(), Terms::Order(order));
+        let request = Request { native, terms, publisher: None, hold_s: None, keep_at_home: false };
+        let again = block_in_place(|| submit::release(&publisher, &request)).unwrap();
+        drop(locked);
+        assert_eq!(again.objects[0].version, stored + 2);
+        assert_eq!(hubs.send(file, PublishQuery::default()).await.objects[0].refused, None);
+        assert!(!hubs.has_text("Zq1", false));
+    }
+    assert_eq!(hubs.served(SET).len(), 2);
+
+    // The own organisation still gets the property, under the object's label.
+    let catalog = &hubs.origin.services.catalog;
+    let (_, view) = hubs.origin.services.publisher.local_version(&uuid).unwrap().unwrap();
+    let objects = to_stix(&catalog.formats, &view.unwrap()).unwrap().objects;
+    assert!(objects.iter().any(|object| serde_json::from_str::<Value>(&object.json).unwrap() == alone));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_a_reviewer_has_kept_stays_when_another_object_is_recalled() {
     let kept = SET.indicator(1, &SET.id("marking-definition", 9), "kept.example.org");
     let shared = SET.indicator(2, GREEN, "shared.example.org");
@@ -263,10 +394,7 @@ async fn documents_that_were_stored_without_links_are_found() {
     settled_counters(catalog).await;
     // As release 0.2.0 left it: found by its format, without links, and without the row that says that all have them.
     let record = catalog.current(&uuid).unwrap().live().unwrap();
-    let summary = catalog.store.details(&record).unwrap().unwrap().summary().unwrap().to_vec();
-    let mut entry = CatalogEntry::new(summary, 0);
-    entry.add(catalog.store.term_hasher().unwrap().term(37, STIX_MEDIA_TYPE.as_bytes()));
-    catalog.store.set_catalog_entry(&record.object, String::new(), entry).unwrap();
+    remove_links(catalog, &record);
     catalog.store.remove_cursor("catalog/linked-since").unwrap();
 
     let mut hubs = hubs.restart().await;

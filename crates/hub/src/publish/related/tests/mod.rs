@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use crate::catalog::Query;
+use crate::config::HubConfig;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishAnswer;
 use crate::startup::Services;
@@ -64,8 +65,7 @@ impl Set {
     }
 
     fn sighting(self, number: u32, marking: &str, of: &Value, at: &Value) -> Value {
-        let properties =
-            json!({ "sighting_of_ref": of["id"], "where_sighted_refs": [at["id"]], "x_seen_at": at["name"] });
+        let properties = json!({ "sighting_of_ref": of["id"], "where_sighted_refs": [at["id"]], "x_opencti_description": at["name"] });
         self.object("sighting", number, marking, properties)
     }
 
@@ -113,7 +113,11 @@ struct Hubs {
 
 impl Hubs {
     async fn start() -> Self {
-        let origin = TestHub::start(|_| ()).await;
+        Self::configured(|_| ()).await
+    }
+
+    async fn configured(configure: impl FnOnce(&mut HubConfig)) -> Self {
+        let origin = TestHub::start(configure).await;
         let peer = origin.start_peer("EE", Formats::default()).await;
         Self { origin, peer, replicated: 0, bundles: 0 }
     }
