@@ -12,6 +12,7 @@ use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::folder::Folder;
 use cresset_hub::state::shared_keys::SharedKeys;
 use cresset_hub::state::software_keys::SoftwareKeys;
+use cresset_hub::suppression::learn_from_backups;
 use cresset_provenance::backup::{RestoreError, Staged, latest};
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{Embedded, MigrateError, delete_outdated_fences, prepare_restore};
@@ -102,6 +103,11 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     let newest = directory.join(latest(&directory)?.0).join("national");
     if let Err(error) = learn_revocations(&Folder::from(&newest), &Folder::from(&config.hub.fence_dir())) {
         warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
+    }
+    if let Err(error) = learn_from_backups(&directory, &config.hub.fence_dir()) {
+        warnings.push(format!(
+            "values that were erased after this backup may be published again; erase them again: {error}"
+        ));
     }
     let restored = staged.commit()?;
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cresset_gateway::Gateway;
 use cresset_hub::access::Query;
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::subject::EraseRequest;
 use cresset_hub::withdrawal::{Order, parse_class};
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_protocol::membership::contacts::{Contact, ContactCard};
@@ -147,4 +148,25 @@ async fn subscribers_hear_of_arrivals_and_deadlines_and_the_sender_gets_a_receip
     tokio::time::timeout(Duration::from_secs(60), story).await.unwrap();
     stop.cancel();
     running.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_value_does_not_return_in_an_alert_or_its_update() {
+    let net = Net::start().await;
+    let alert = net.at.alert(form("green", &[])).await;
+    let (value, reason) = ("Joan Canary".to_owned(), "request 7".to_owned());
+    let request =
+        EraseRequest { value, rest: Default::default(), reason, objects: Vec::new(), items: Default::default() };
+    block_in_place(|| net.gateway.hub.services.subjects.erase(&request, 1_001)).unwrap();
+
+    let text = "Registered by Joan Canary".to_owned();
+    let first = net.at.send(&operator(), AlertForm { title: text.clone(), ..form("green", &[]) }).await;
+    let next = net.at.update(&operator(), alert, UpdateForm { note: text, ..UpdateForm::default() }).await;
+    for refused in [first, next] {
+        let message = refused.unwrap_err().to_string();
+        assert!(message.contains("was erased") && !message.contains("Canary"), "{message}");
+    }
+    net.sync();
+    assert_eq!(net.ee.listed().len(), 1);
+    net.at.clear(&operator(), alert, "Over".into()).await.unwrap();
 }

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::history::Published;
 use super::report::outcome_answer;
-use super::{Planned, Publisher, execute, plan_as_marked, read_with_warnings};
+use super::{Planned, Publisher, execute, plan_as_marked, read_with_warnings, returning};
 use crate::error::ServiceError;
 use crate::order::PublishOrder;
 
@@ -29,11 +29,12 @@ impl Publisher {
         planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
     }
 
-    /// Releases a plan and waits for the log. It blocks.
-    pub fn release_now(&self, planned: Planned, order: &PublishOrder) -> Result<(), ServiceError> {
+    /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
+    pub fn release_now(&self, mut planned: Planned, order: &PublishOrder) -> Result<(), ServiceError> {
         self.first_contact.check(self.log.now())?;
         self.log.leaving.check()?;
         self.disk_takes_writes()?;
+        returning::screen_release(self, std::slice::from_mut(&mut planned), None)?;
         let mut outcomes = execute(self, vec![planned], order).into_iter();
         outcomes.try_for_each(|outcome| outcome_answer(self, outcome).map(drop).map_err(|(_, error)| error))
     }

@@ -59,7 +59,7 @@ impl Sightings {
         Ok(all)
     }
 
-    /// Stores sightings, each with the name of its source; returns those that are new.
+    /// Stores sightings, each with the name of its source; returns those that are new. A name that has an erased value is left out.
     pub fn report(&self, principal: &Principal, seen: Vec<(Sighting, String)>) -> Result<Vec<Reported>, StoreError> {
         let authority = if principal.client.kind.is_own() { Authority::Hub } else { Authority::Organisation };
         self.store_as(principal, authority, seen)
@@ -77,10 +77,12 @@ impl Sightings {
         seen: Vec<(Sighting, String)>,
     ) -> Result<Vec<Reported>, StoreError> {
         let Principal { account, organisation, .. } = *principal;
+        let erased = self.publisher.suppressions.values();
+        let screened = |source: String| if erased.is_in(&source) { String::new() } else { source };
         let reported = seen.into_iter().map(|(sighting, source)| Reported {
             sighting,
             stored: self.log.now(),
-            reporter: Reporter::Account { account, organisation, source },
+            reporter: Reporter::Account { account, organisation, source: screened(source) },
             authority,
         });
         let mut reported: Vec<Reported> = reported.collect();

@@ -27,8 +27,8 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Ledger {
     folder: Folder,
     pending: Mutex<BTreeSet<ObjectRef>>,
-    /// Held while a copy is erased.
-    pub(super) erasing: Mutex<()>,
+    /// Held while a copy is erased. True if an interrupted erasure may have left the rest of a copy in the stash.
+    pub(super) erasing: Mutex<bool>,
 }
 
 impl Ledger {
@@ -41,7 +41,7 @@ impl Ledger {
             folder.write(FILE, &bytes)?;
             write_copy(&folder, &bytes)?;
         }
-        Ok(Self { pending: Mutex::new(all), erasing: Mutex::new(()), folder })
+        Ok(Self { pending: Mutex::new(all), erasing: Mutex::new(true), folder })
     }
 
     pub(super) fn add(&self, object: ObjectRef) -> Result<(), DataDirError> {
@@ -79,8 +79,12 @@ fn read(folder: &Folder, name: &str) -> Result<BTreeSet<ObjectRef>, DataDirError
 }
 
 impl Subjects {
-    /// Erases the listed versions that are in the store.
+    /// Finishes an interrupted erasure, and erases the listed versions that are in the store.
     pub(crate) fn apply_ledger(&self) {
+        let finished = self.finish_interrupted(&mut self.ledger.erasing.lock());
+        if let Err(error) = finished {
+            tracing::warn!(%error, "an interrupted erasure is not finished yet");
+        }
         let pending = self.ledger.pending.lock().clone();
         for object in pending {
             match self.erase_again(&object) {

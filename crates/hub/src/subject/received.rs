@@ -1,15 +1,20 @@
 //! Erases a value from other hubs' objects. A view verifies with hashes in place of any of its fields, so the rest of it can stay.
+//!
+//! The copy is destroyed before its rest takes its place, and no peer can send that again. So the rest is stashed first.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 
+use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use minicbor::bytes::ByteVec;
 
 use super::eraser::{Eraser, Method, elements_around, is_about};
 use super::{Needle, Subjects};
@@ -17,6 +22,9 @@ use crate::catalog::stored_view;
 use crate::error::ServiceError;
 use crate::publish::revise::Edit;
 use crate::withdrawal::Destruction;
+
+/// The stash with the record, the share and the payload of a rest.
+const REST: &str = "subject/rest";
 
 /// What became of a received copy.
 pub(super) enum Outcome {
@@ -42,7 +50,8 @@ impl Subjects {
         needle: &Needle,
         is_ordered: bool,
     ) -> Result<Option<Outcome>, ServiceError> {
-        let (_only_one, catalog) = (self.ledger.erasing.lock(), &self.publisher.catalog);
+        let (mut is_unfinished, catalog) = (self.ledger.erasing.lock(), &self.publisher.catalog);
+        self.finish_interrupted(&mut is_unfinished)?;
         let Some(record) = catalog.store.object(object)? else { return Ok(None) };
         let has_value = |view: &VerifiedView| view.units().iter().any(|unit| needle.is_in_unit(&unit));
         let Some(view) = catalog.open_if_readable(object)?.filter(has_value) else { return Ok(None) };
@@ -50,14 +59,42 @@ impl Subjects {
         if is_ordered || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
             self.ledger.add(*object).map_err(|error| ServiceError::internal(error.to_string()))?;
         }
-        let rest = rest.map(|rest| self.new_copy(&record, &rest)).transpose()?;
-        Ok(Some(match (self.destroy_copy(&record)?, rest) {
-            (Destruction::Destroyed, Some(rest)) => match self.withdrawals.store_unless_withdrawn(rest)? {
-                true => Outcome::Redacted,
-                false => Outcome::Whole(Destruction::Destroyed),
-            },
-            (destruction, _) => Outcome::Whole(destruction),
-        }))
+        let Some(rest) = rest else { return Ok(Some(Outcome::Whole(self.destroy_copy(&record)?))) };
+        *is_unfinished = true;
+        self.stash_rest(&record, &rest)?;
+        let outcome = self.replace_copy(&record, &rest)?;
+        *is_unfinished = false;
+        Ok(Some(outcome))
+    }
+
+    /// Repeats the replacement that a crash or an error has interrupted, if any. `is_unfinished` is the content of the ledger's lock.
+    pub(super) fn finish_interrupted(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
+        if *is_unfinished {
+            let store = &self.publisher.store;
+            match store.stashed(REST)?.and_then(|stashed| read_rest(&stashed)) {
+                Some((record, rest)) => drop(self.replace_copy(&record, &rest)?),
+                None => store.discard_stashed(REST)?,
+            }
+            *is_unfinished = false;
+        }
+        Ok(())
+    }
+
+    pub(super) fn stash_rest(&self, record: &ObjectRecord, rest: &Redacted) -> Result<(), StoreError> {
+        // These two may have the value, and are derived again.
+        let record = ObjectRecord { title: String::new(), observables: Vec::new(), ..record.clone() };
+        let front = codec::encode(&(record, ByteVec::from(rest.view.share().to_bytes())));
+        self.publisher.store.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
+    }
+
+    /// Destroys a copy, stores its stashed rest, and empties the stash. It can be repeated after any of these steps.
+    fn replace_copy(&self, record: &ObjectRecord, rest: &Redacted) -> Result<Outcome, ServiceError> {
+        let (store, copy) = (&self.publisher.store, self.new_copy(record, rest)?);
+        let stored = store.object(&record.object)?;
+        let destruction = stored.map_or(Ok(Destruction::Destroyed), |stored| self.destroy_copy(&stored))?;
+        let is_stored = destruction == Destruction::Destroyed && self.withdrawals.store_unless_withdrawn(copy)?;
+        store.discard_stashed(REST)?;
+        Ok(if is_stored { Outcome::Redacted } else { Outcome::Whole(destruction) })
     }
 
     pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<Destruction, ServiceError> {
@@ -122,4 +159,12 @@ impl Subjects {
         let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
         catalog.new_object(record, view.units(), stored.finish()?)
     }
+}
+
+fn read_rest(stashed: &[u8]) -> Option<(ObjectRecord, Redacted)> {
+    let mut decoder = minicbor::Decoder::new(stashed);
+    let (record, share): (ObjectRecord, ByteVec) = decoder.decode().ok()?;
+    let payload = stashed.get(decoder.position()..)?.to_vec();
+    let view = verify(&payload, &PublishShare::from_bytes(&share).ok()?).ok()?;
+    Some((record, Redacted { payload, view }))
 }

@@ -4,17 +4,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cresset_interop::convert::to_stix;
+use cresset_interop::sightings::{Sighting, SightingKind};
+use cresset_policy::Client;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
-use super::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
+use super::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Needle, Rest};
+use crate::access::{AccountId, Principal};
 use crate::error::ServiceError;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishedObject;
 use crate::review;
 use crate::startup::Services;
 use crate::startup::fixture::TestHub;
+use crate::suppression::{copy_to_backups, learn_from_backups};
 use crate::withdrawal::tests::{replicate, two_hubs};
 use crate::withdrawal::{Class, Order, Selection};
 
@@ -286,6 +290,89 @@ async fn a_received_batch_loses_only_the_person_also_when_it_arrives_later() {
     withdraw(owner, first, Class::Error);
     replicate(owner, &peer);
     assert_eq!(events(&first), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
+    let (hub, peer) = two_hubs().await;
+    let (subjects, needle) = (&peer.subjects, Needle::new("203.0.113.7").unwrap());
+    for steps in 1..=3 {
+        let uuid = publish(&hub.services, "intelmq", &batch(10, &format!("batch {steps}"))).await;
+        replicate(&hub.services, &peer);
+        let record = peer.catalog.current(&uuid).unwrap().live().unwrap();
+        let view = peer.catalog.open(&record.object).unwrap().unwrap();
+        block_in_place(|| {
+            // True, as after a start.
+            let mut is_unfinished = subjects.ledger.erasing.lock();
+            *is_unfinished = true;
+            let rest = subjects.redacted(&record, &view, &needle).unwrap().unwrap();
+            subjects.stash_rest(&record, &rest).unwrap();
+            match steps {
+                1 => {}
+                2 => peer.withdrawals.hide(&record).unwrap(),
+                _ => drop(subjects.destroy_copy(&record).unwrap()),
+            }
+        });
+        block_in_place(|| subjects.apply_ledger());
+        let rest = served(&peer, &uuid);
+        assert!(rest.matches("source.ip").count() == 9 && !needle.is_in(&rest), "{steps}: {rest}");
+        assert_eq!(peer.log.store.cursor("subject/rest").unwrap(), None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
+    let (hub, peer) = two_hubs().await;
+    let uuid = publish(&hub.services, "intelmq", &batch(10, "nothing")).await;
+    replicate(&hub.services, &peer);
+    erase(&peer, "203.0.113.7");
+    block_in_place(|| peer.subjects.apply_ledger());
+    let object = peer.catalog.current(&uuid).unwrap().live().unwrap().object;
+    let is_kept =
+        || peer.log.store.object_records(&uuid).unwrap().iter().any(|it| it.object == object && it.data_key.is_some());
+
+    peer.withdrawals.place_hold(uuid, "a court order").unwrap();
+    assert_eq!(erase(&peer, "203.0.113.8").objects[0].legal_hold.as_deref(), Some("a court order"));
+    block_in_place(|| peer.subjects.apply_ledger());
+    assert!(is_kept() && served(&peer, &uuid).is_empty());
+    peer.withdrawals.release_hold(&uuid).unwrap();
+    block_in_place(|| peer.subjects.apply_ledger());
+    assert!(!is_kept());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_backup_learns_the_list_from_its_directory_without_the_fence() {
+    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
+    erase(&hub.services, NAME);
+    let (store, fence) = (hub.services.log.store.clone(), hub.config.fence_dir());
+    copy_to_backups(&store, backups.path()).unwrap();
+    let names = store.cursor_names("suppression/entry/").unwrap();
+    store.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
+    drop(store);
+    std::fs::remove_file(fence.join("suppressed.cbor")).unwrap();
+
+    learn_from_backups(backups.path(), &fence).unwrap();
+    let hub = hub.restart().await;
+    assert!(refusal(&hub.services, "yara", &files(NAME).remove(3).1).await.contains("subject allow"));
+    std::fs::write(backups.path().join("suppressed.cbor"), b"\xa3\x00damaged").unwrap();
+    assert!(learn_from_backups(backups.path(), &fence).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sighting_counts_without_a_source_that_has_an_erased_value() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    let uuid = publish(owner, "misp", &event(1_780_000_000, "tlp:green", "")).await;
+    erase(owner, NAME);
+    let seen = |number: u8, source: String| {
+        let (attribute, seen, kind) = (ObjectUuid([2; 16]), owner.log.now(), SightingKind::Seen);
+        (Sighting { uuid: ObjectUuid([number; 16]), event: uuid, attribute, seen, kind }, source)
+    };
+    let (account, organisation) = (AccountId::generate().unwrap(), ObjectUuid([1; 16]));
+    let principal = Principal { account, organisation, client: Client::ORGANISATION };
+    let reported = vec![seen(3, format!("laptop of {NAME}")), seen(4, "sensor".to_owned())];
+    assert_eq!(owner.sightings.report(&principal, reported).unwrap().len(), 2);
+    assert_eq!((find(owner, NAME).items.len(), find(owner, "sensor").items.len()), (0, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::codec;
 
 use super::entry::Entry;
+use crate::state::data_dir::DataDirError;
 use crate::state::folder::{create_private, write};
 
 const FILE: &str = "suppressed.cbor";
@@ -20,18 +21,24 @@ impl Journal {
         Self(directory.to_owned())
     }
 
+    pub(super) fn path(&self) -> PathBuf {
+        self.0.join(FILE)
+    }
+
     /// Its entries up to the first damage, and whether it has none.
     pub(super) fn read(&self) -> (Vec<Entry>, bool) {
-        let bytes = fs::read(self.0.join(FILE)).unwrap_or_else(|error| {
-            if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(%error, "cannot read the copy of the suppression list beside the fence");
+        let bytes = match fs::read(self.path()) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            Err(error) => {
+                tracing::warn!(%error, path = %self.path().display(), "cannot read a copy of the suppression list");
+                return (Vec::new(), false);
             }
-            Vec::new()
-        });
+        };
         let (mut decoder, mut entries) = (minicbor::Decoder::new(&bytes), Vec::new());
         while decoder.position() < bytes.len() {
             let Ok(entry) = decoder.decode() else {
-                tracing::warn!("the copy of the suppression list beside the fence is cut short or damaged");
+                tracing::warn!(path = %self.path().display(), "a copy of the suppression list is cut short or damaged");
                 return (entries, false);
             };
             entries.push(entry);
@@ -42,7 +49,7 @@ impl Journal {
     pub(super) fn append(&self, entries: &[Entry]) {
         let append = || {
             create_private(&self.0).map_err(io::Error::other)?;
-            let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(self.0.join(FILE))?;
+            let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(self.path())?;
             let length = file.metadata()?.len();
             // Half an entry would hide those that follow.
             file.write_all(&encode(entries)).inspect_err(|_| drop(file.set_len(length)))?;
@@ -51,8 +58,8 @@ impl Journal {
         append().unwrap_or_else(warn);
     }
 
-    pub(super) fn replace(&self, entries: &[Entry]) {
-        create_private(&self.0).and_then(|()| write(&self.0.join(FILE), &encode(entries))).unwrap_or_else(warn);
+    pub(super) fn replace(&self, entries: &[Entry]) -> Result<(), DataDirError> {
+        create_private(&self.0).and_then(|()| write(&self.path(), &encode(entries)))
     }
 }
 
@@ -60,6 +67,6 @@ fn encode(entries: &[Entry]) -> Vec<u8> {
     entries.iter().map(codec::encode).collect::<Vec<_>>().concat()
 }
 
-fn warn(error: impl std::fmt::Display) {
+pub(super) fn warn(error: impl std::fmt::Display) {
     tracing::warn!(%error, "cannot copy the suppression list; until the next start, a restore would lose its latest entries");
 }

@@ -1,7 +1,9 @@
 //! The suppression list: keyed digests of erased values and withdrawn objects, which keep them from being published again.
 //!
-//! The list is in the database, so backups have it, and beside the fence, so a restore does not take it back.
+//! The list is in the database, so backups have it, and beside the fence, so a restore does not take it back. A backup directory
+//! has a copy as of its newest backup, for a restore on another machine.
 
+mod backup;
 mod entry;
 mod journal;
 mod key;
@@ -27,6 +29,7 @@ use crate::catalog::Catalog;
 use crate::error::ServiceError;
 use crate::log::LocalLog;
 
+pub use backup::{copy_to_backups, learn_from_backups};
 pub(crate) use key::Key;
 pub use needle::Needle;
 pub(crate) use screening::Arrival;
@@ -82,7 +85,7 @@ impl Suppressions {
             list.extend(copied);
         }
         if !is_same {
-            journal.replace(list.entries());
+            journal.replace(list.entries()).unwrap_or_else(journal::warn);
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use cresset_hub::catalog::unreadable;
 use cresset_hub::state::software_keys::SoftwareKeys;
+use cresset_hub::suppression::copy_to_backups;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::backup::{Backup, BackupManifest, Restored, other_key_copies};
 use cresset_provenance::{Store, StoreError};
@@ -51,6 +52,9 @@ pub(crate) fn back_up(
             .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
     } else if let Err(error) = set_last_time(store, now) {
         warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
+    }
+    if let Err(error) = copy_to_backups(store, directory) {
+        warnings.push(format!("a restore of an earlier backup would not learn what was erased since: {error}"));
     }
     let loss = unreadable::summary(store.unreadable());
     warnings.extend(loss.map(|loss| format!("{loss}, in this backup too; keep the earlier backups")));
