@@ -316,3 +316,16 @@ fn labels_are_explained_without_a_hub() {
     let (_, error) = hub.run(&["marking", "page.html"], 1);
     assert!(error.contains("it is XML") && error.contains("hint: "), "{error}");
 }
+
+#[test]
+fn a_restore_changes_nothing_before_its_backup_is_verified() {
+    let hub = Hub::initialised();
+    // A hub that has moved to PostgreSQL loses its outdated fences when the restore prepares its target.
+    let fence = hub.path("data/fence/prov-1.fence");
+    fs::create_dir_all(hub.path("data/fence")).unwrap();
+    for file in [&fence, &hub.path("data/moved-to-postgres")] {
+        fs::write(file, "").unwrap();
+    }
+    let (_, stderr) = hub.run(&["restore", "backups", "--name", "incomplete"], 5);
+    assert!(stderr.contains("no complete backup") && fence.exists(), "{stderr}");
+}

@@ -71,3 +71,24 @@ pub fn good_token() -> (TokenVerifier, String, tempfile::TempDir) {
     let (tokens, folder) = hub(&[&provider.published]);
     (tokens.unwrap(), provider.token(&header(Algorithm::ES256, "current"), &claims()), folder)
 }
+
+/// The key of a provider, for tests that play one.
+pub struct SigningKey(Provider);
+
+impl SigningKey {
+    /// A new key.
+    pub fn generate() -> Self {
+        Self(Provider::new(Algorithm::ES256))
+    }
+
+    /// The key set that the provider publishes.
+    pub fn key_set(&self) -> Value {
+        json!({ "keys": [self.0.published] })
+    }
+
+    /// A token with these claims that is valid now.
+    pub fn sign(&self, mut claims: Value) -> String {
+        claims["exp"] = json!(get_current_timestamp() + 600);
+        self.0.token(&header(Algorithm::ES256, "current"), &claims)
+    }
+}

@@ -87,6 +87,13 @@ impl TestConsortium {
         Arc::new(move || UnixSeconds(now.load(Ordering::SeqCst)))
     }
 
+    /// Starts EE or LU beside AT, on the same clock. The hubs are not connected.
+    pub async fn start_peer(&self, country: &str, formats: Formats) -> Services {
+        let config = config(self.directory.path(), country);
+        DataDir::new(&config).set_chain(&self.chain).unwrap();
+        start_services(&config, self.clock(), formats).await
+    }
+
     /// The keys of AT.
     pub fn keys(&self) -> Arc<dyn KeyStore> {
         cresset_token::open(&self.config.keys).unwrap()
@@ -135,13 +142,6 @@ impl TestHub {
     /// The same with these formats.
     pub async fn start_with(formats: Formats) -> Self {
         Self::run(TestConsortium::found(|_| ()), formats).await
-    }
-
-    /// Starts EE or LU beside it, on the same clock. The hubs are not connected.
-    pub async fn start_peer(&self, country: &str, formats: Formats) -> Services {
-        let config = config(self.directory.path(), country);
-        DataDir::new(&config).set_chain(&self.chain).unwrap();
-        start_services(&config, self.clock(), formats).await
     }
 
     /// Stops the hub and starts it again on the same files.

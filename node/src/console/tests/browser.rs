@@ -44,6 +44,10 @@ impl Bench {
     }
 
     pub(super) async fn configured(configure: impl FnOnce(&mut HubConfig)) -> Self {
+        Self::with_console(&ConsoleConfig::default(), configure).await
+    }
+
+    pub(super) async fn with_console(console: &ConsoleConfig, configure: impl FnOnce(&mut HubConfig)) -> Self {
         let hub = TestNode::start(configure).await;
         let (node, directory) = (&hub.node, hub.config.data_dir.join("national"));
         let (accounts, config) = (Arc::new(Accounts::open(&directory).unwrap()), GatewayConfig::default());
@@ -52,8 +56,7 @@ impl Bench {
             Gateways::open(&node.services, contributions, submissions, accounts, &directory, &config, Vec::new())
                 .unwrap();
         let (alerts, operations) = (gateways.alerts.clone(), operations(node, &gateways));
-        let console =
-            Console::new(&gateways.context, &ConsoleConfig::default(), alerts).unwrap().with_operations(operations);
+        let console = Console::new(&gateways.context, console, alerts).unwrap().with_operations(operations);
         Self { context: gateways.context.clone(), console, hub }
     }
 
@@ -106,16 +109,40 @@ impl Bench {
         tls.peer_certificates.push(certificate.der().to_vec());
         Browser::sign_in(id, self.console.router().layer(Extension(Arc::new(tls))), "/signin/certificate", &[]).await
     }
+
+    /// A new person who publishes, through the provider of [`super::provider`].
+    pub(super) async fn by_oidc(&self, subject: &str) -> Browser {
+        let id = self.account(AccountKind::Person, &[Right::Publishes]).id;
+        self.context.accounts.change(&id, |account| account.subject = Some(subject.to_owned())).unwrap();
+        let mut browser = Browser::new(id, self.console.router());
+        let redirect = browser.get("/signin/oidc").await;
+        browser.keep_cookie(&redirect);
+        let [state, nonce] = ["&state=", "&nonce="].map(|name| between(redirect.header("location"), name, '&'));
+        let reply = browser.get(&format!("/signin/callback?state={state}&code={subject}.{nonce}")).await;
+        browser.with_session(&reply).await
+    }
 }
 
 impl Browser {
     async fn sign_in(account: AccountId, router: Router, path: &str, form: &[(&str, &str)]) -> Self {
-        let user = user_number(&account);
-        let mut browser = Self { account, user, router, cookie: String::new(), token: String::new() };
+        let browser = Self::new(account, router);
         let reply = browser.post(path, form).await;
-        browser.cookie = reply.header("set-cookie").split(';').next().unwrap().to_owned();
-        browser.token = between(&browser.get("/log").await.text(), r#"name="token" value=""#, '"');
-        browser
+        browser.with_session(&reply).await
+    }
+
+    fn new(account: AccountId, router: Router) -> Self {
+        Self { user: user_number(&account), account, router, cookie: String::new(), token: String::new() }
+    }
+
+    fn keep_cookie(&mut self, reply: &Reply) {
+        assert!(reply.status.is_redirection(), "{}", reply.text());
+        self.cookie = reply.header("set-cookie").split(';').next().unwrap().to_owned();
+    }
+
+    async fn with_session(mut self, signed_in: &Reply) -> Self {
+        self.keep_cookie(signed_in);
+        self.token = between(&self.get("/log").await.text(), r#"name="token" value=""#, '"');
+        self
     }
 
     pub(super) async fn get(&self, target: &str) -> Reply {

@@ -63,6 +63,26 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn two_people_who_signed_in_by_oidc_count_as_two() {
+    let (_provider, console) = provider::start();
+    let bench =
+        Bench::with_console(&console, |config| config.policy.second_person = SecondPerson::OidcOrCertificate).await;
+    bench.require_second_person().await;
+    let (first, second) = (bench.by_oidc("analyst-1").await, bench.by_oidc("analyst-2").await);
+    let plan = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
+    let digest = first.digest(&plan).await;
+    let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
+    assert!(first.post(&plan, &approve).await.text().contains("cannot approve your own plan"));
+    assert!(bench.person(&[Publishes]).await.post(&plan, &approve).await.text().contains(UNCOUNTED));
+    assert!(first.post(&plan, &release).await.text().contains("nobody has approved it"));
+
+    second.submit(&plan, &approve).await;
+    assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
+    let approval = bench.record(1).unwrap().approval.unwrap();
+    assert_eq!((approval.publisher, approval.approvers[0].user), (first.user, second.user));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_approver_sees_what_a_submission_would_replace() {
     const ID: &str = "indicator--8e2e2d2b-17d4-4cbf-938f-000000000001";
     let bundle = |number: u8, modified: &str| {

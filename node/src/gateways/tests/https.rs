@@ -17,6 +17,7 @@ mod large;
 mod listener;
 mod matrix;
 mod numbers;
+mod outputs;
 mod principals;
 mod reading;
 mod search;

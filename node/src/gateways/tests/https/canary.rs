@@ -168,7 +168,7 @@ impl Case {
 }
 
 /// Whether a text has a canary, in any case, or a field that may encode one.
-fn has_canary(text: &str) -> bool {
+pub(super) fn has_canary(text: &str) -> bool {
     text.to_lowercase().contains(CANARY) || text.contains("log.txt")
 }
 
@@ -220,7 +220,7 @@ async fn publish_cases(bench: &Bench, restrictions: &[Value]) -> Vec<(String, St
 }
 
 /// Asks for everything in every format, and expects all control values and no canary.
-async fn assert_exports_are_clean(bench: &Bench, key: &str, published: &[(String, String)]) {
+pub(super) async fn assert_exports_are_clean(bench: &Bench, key: &str, published: &[(String, String)]) {
     let mut requests = Vec::new();
     for target in ["/events/index", "/feed/manifest.json", "/feed/hashes.csv", "/tags/index", "/galaxies/index"] {
         requests.push(("GET", target.to_owned(), Value::Null));
