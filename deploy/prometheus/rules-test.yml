@@ -29,6 +29,7 @@ tests:
       - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 0+0x3000}
       - {series: 'cresset_database_unusable', values: 0+0x3000}
       - {series: 'cresset_review_overdue', values: 0+0x3000}
+      - {series: 'cresset_blocklist_values_waiting', values: 0+0x3000}
       - {series: 'cresset_withdrawals_awaiting_confirmation', values: 0+0x3000}
       - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
       - {series: 'cresset_objects_deferred', values: 0+0x3000}
@@ -64,6 +65,7 @@ tests:
       - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 1+0x3000}
       - {series: 'cresset_database_unusable', values: 1+0x3000}
       - {series: 'cresset_review_overdue', values: 1+0x3000}
+      - {series: 'cresset_blocklist_values_waiting', values: 1+0x3000}
       - {series: 'cresset_withdrawals_awaiting_confirmation', values: 1+0x3000}
       - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
       - {series: 'cresset_objects_deferred', values: 1+0x3000}
@@ -90,6 +92,7 @@ tests:
           - {labels: '{alertname="CressetDeliveryFailing"}', value: 1}
           - {labels: '{alertname="CressetSourceFailing"}', value: 1}
           - {labels: '{alertname="CressetReviewOverdue"}', value: 1}
+          - {labels: '{alertname="CressetBlockListGrowth"}', value: 1}
           - {labels: '{alertname="CressetWithdrawalNeedsPerson"}', value: 1}
           - {labels: '{alertname="CressetUpgradeNeeded"}', value: 1}
           - {labels: '{alertname="CressetReleasesStopped"}', value: 1}

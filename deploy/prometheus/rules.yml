@@ -128,6 +128,13 @@ groups:
         annotations:
           summary: "Items in the review queue are overdue."
           description: "Run `cresset review list`."
+      - alert: CressetBlockListGrowth
+        expr: cresset_blocklist_values_waiting > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A source grew suddenly, and its new values stay out of the block lists."
+          description: "Run `cresset blocklist status`, then accept or reject the source."
       - alert: CressetWithdrawalNeedsPerson
         expr: cresset_withdrawals_awaiting_confirmation + cresset_withdrawals_overdue > 0
         for: 15m
