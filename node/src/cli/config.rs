@@ -34,7 +34,6 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     config.checks()?;
     cresset_notify::check_files(&config.notify).map_err(crate::config::ConfigError::from)?;
     config.check_siem()?;
-    config.timestamp_authority()?;
     let mut settings = settings(&config, &detectors);
     match crate::storage::check(&config.hub)?.as_slice() {
         [] => settings.push(("storage.backend", "embedded".to_owned())),
