@@ -4,6 +4,7 @@ use cresset_protocol::object::marking::Tlp;
 use thiserror::Error;
 
 use crate::extract::Unread;
+use crate::intake::IntakeError;
 use crate::signs::Fingerprint;
 
 /// Something that was read in the safest way, and that a person should put right.
