@@ -7,6 +7,8 @@ use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
 use cresset_hub::access::{AccountId, Principal};
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::national;
 use cresset_hub::text::time;
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
@@ -176,6 +178,26 @@ async fn a_cached_list_is_not_served_beyond_the_label_of_a_new_version() {
     assert_eq!(both().await, ["a.example\n"; 2]);
     hub.publish(MISP_MEDIA_TYPE, event(1, 3, "a.example", &["tlp:amber", "PAP:GREEN"])).await;
     assert_eq!(both().await, ["a.example\n", ""]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cached_list_follows_embargoes_and_the_policy() {
+    let (hub, key) = start().await;
+    let constituent = hub.account_of("Grid", AccountKind::Constituent, &[]);
+    let embargo = format!("cresset:not-before=\"{}\"", time(hub.context.hub.now().0 + 3_600));
+    let mut later = attribute("domain", "b.example");
+    later["Tag"] = json!([{ "name": embargo }]);
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[attribute("domain", "a.example"), later], GREEN)).await;
+    let both = async || [hub.get(&key, TEXT).await.text(), hub.get(&constituent, TEXT).await.text()];
+    assert_eq!(both().await, ["a.example\nb.example\n", "a.example\n"]);
+    hub.hub.pass(3_600);
+    assert_eq!(both().await, ["a.example\nb.example\n"; 2]);
+    let policies = r#"@id("own-only") @words("only our own systems")
+        forbid (principal, action == Action::"export", resource) when { !principal.own };"#;
+    let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+    let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
+    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    assert_eq!(both().await, ["a.example\nb.example\n", ""]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
