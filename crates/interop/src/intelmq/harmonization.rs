@@ -91,12 +91,18 @@ impl FieldType {
             Self::Url => (is(|text| text.split_once("://").is_some_and(|(_, rest)| !rest.is_empty())), "a URL"),
             Self::Country => (is(|text| text.len() == 2 && text.is_ascii()), "a country code of two letters"),
             Self::Time => (is(|text| seconds(text).is_some()), "a time in ISO 8601"),
-            Self::Integer => (is(|text| text.parse::<i64>().is_ok()), "an integer"),
+            Self::Integer => (is(|text| integer(text).is_some()), "an integer"),
             Self::Number => (is(|text| text.parse::<f64>().is_ok()), "a number"),
             Self::Boolean => (matches!(value.raw, "true" | "false" | "0" | "1"), "true or false"),
         };
         if is_valid { Ok(()) } else { Err(expected) }
     }
+}
+
+/// Also a whole number with a point, as pandas writes a column that has gaps.
+pub(super) fn integer(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    whole.parse().ok().filter(|_| fraction.bytes().all(|digit| digit == b'0'))
 }
 
 /// IntelMQ also takes names of one label, such as `localhost`.

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
 use super::events::{ObjectWriter, quoted};
-use super::harmonization::{FieldType, Source, TYPE, is_empty, is_host_name};
+use super::harmonization::{FieldType, Source, TYPE, integer, is_empty, is_host_name};
 use crate::fields::seconds;
 use crate::json;
 
@@ -104,8 +104,15 @@ fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
         FieldType::Url => unchanged(is_url(&text)),
         FieldType::Country => unchanged(json.starts_with('"') && text.bytes().all(|byte| byte.is_ascii_alphanumeric())),
         FieldType::Time => time(&text).map(respelled),
-        FieldType::Integer if name == "asn" => unchanged(text.parse::<u32>().is_ok_and(|number| number > 0)),
-        FieldType::Integer if name == "port" => unchanged(text.len() <= 5),
+        FieldType::Integer => {
+            let range = match name {
+                "asn" => 1..=i64::from(u32::MAX),
+                "port" => 0..=99_999,
+                _ => i64::MIN..=i64::MAX,
+            };
+            let number = integer(&text).filter(|number| range.contains(number))?;
+            Some(if text.contains('.') { Cow::Owned(number.to_string()) } else { Cow::Borrowed(json) })
+        }
         FieldType::Number if name == "accuracy" => {
             unchanged(text.parse::<f64>().is_ok_and(|percent| (0.0..=100.0).contains(&percent)))
         }
