@@ -4,15 +4,17 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{Query, Reader};
+use cresset_hub::access::{AuthorisedView, Memo, Query, Reader};
 use cresset_hub::publish::submit::options;
-use cresset_interop::files::{FileKind, RuleSet};
+use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
 use cresset_policy::Surface;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
@@ -29,14 +31,40 @@ const SET_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Parameters {
     /// Nothing stricter than this label, for example `green`.
     tlp: Option<String>,
-    /// Also YARA rules that need an external variable, such as `filename`, or a module that YARA-X may lack.
+    /// The external variables and further modules that your YARA scanner has, for example `filename,filepath,magic`. Adds the
+    /// rules that need no others.
+    define: Option<String>,
+    /// Also YARA rules that need any external variable or further module. The set then loads only if your scanner has all of them.
     externals: Option<bool>,
+}
+
+/// A rule file as a grant shows it, once for each label that `tlp` can cut it at, the strictest last. It is cached, so that a file
+/// is opened and checked once and not for each download.
+struct Checked(Vec<CheckedFile>);
+
+impl Checked {
+    fn of(kind: FileKind, authorised: &AuthorisedView) -> Self {
+        let all = authorised.view().units();
+        let up_to = |ceiling: Tlp| {
+            let units: Units =
+                all.iter().filter(|unit| unit.marking.tlp <= ceiling).map(|it| it.into_owned()).collect();
+            CheckedFile::new(kind, &units)
+        };
+        let labels: BTreeSet<Tlp> = all.markings().map(|marking| marking.tlp).collect();
+        Self(labels.into_iter().map(up_to).collect())
+    }
+}
+
+impl Memo for Checked {
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|file| size_of::<CheckedFile>() + file.bytes()).sum()
+    }
 }
 
 /// All YARA rules as one file.
 ///
-/// A rule whose name is taken gets a suffix. Wildcards and global rules count only for the file that they came in. `X-TLP` has the
-/// strictest label.
+/// A rule whose name is taken gets a suffix. Wildcards and global rules count only for the file that they came in. A rule that
+/// YARA or YARA-X would refuse is replaced by a comment that says why. `X-TLP` has the strictest label.
 #[utoipa::path(get, path = "/feeds/rules/yara", tag = "Rules and files", params(Parameters), responses(
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
@@ -64,10 +92,13 @@ pub(crate) async fn sigma(
 
 async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKind) -> Result<Response, HttpError> {
     let parameters = axum::extract::Query::<Parameters>::try_from_uri(uri);
-    let Parameters { tlp, externals } = parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;
+    let Parameters { tlp, define, externals } =
+        parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;
     // In a query string, `+` is a space.
     let ceiling = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label.unwrap_or(Tlp::Red);
-    let (started, access, set) = (Instant::now(), context.access.clone(), RuleSet::new(kind, externals == Some(true)));
+    let defined = define.as_deref().unwrap_or_default().split(',').map(str::trim);
+    let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
+    let (started, access) = (Instant::now(), context.access.clone());
     let written =
         read_as(&access, caller, Surface::Feed, move |reader| write(&context, reader, kind, set, ceiling)).await;
     pad_search(started).await;
@@ -89,18 +120,22 @@ fn write(
     handles.sort_by_key(|handle| handle.stored);
     let (membership, mut text, mut strictest) = (context.publisher.membership.snapshot(), String::new(), Tlp::Clear);
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(authorised) = reader.open(handle)? else { continue };
-        let units = authorised.view().units().iter().filter(|unit| unit.marking.tlp <= ceiling);
-        let units: Units = units.map(|unit| unit.into_owned()).collect();
+        let Some(checked) = reader.derive(handle, |view| Some(Checked::of(kind, &view)))? else { continue };
+        let Some(file) = checked.0.iter().rfind(|file| file.tlp() <= ceiling) else { continue };
+        // Each read of TLP:RED is logged, also that of a cached file.
+        if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
+            continue;
+        }
         let origin = membership.roster.hub(&handle.origin).map_or("a former member", |hub| hub.country.as_str());
-        let added = set.add(handle.object.uuid, origin, &units);
+        let added = set.add_checked(handle.object.uuid, origin, file);
         if text.len() + added.len() > SET_BYTES_MAX {
             let message =
                 "The rule set has more than 64 MiB: narrow it with `tlp`, or fetch single files from /feeds/files.";
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
-        let labels = units.markings().map(|marking| marking.tlp).filter(|_| !added.is_empty());
-        strictest = labels.fold(strictest, Tlp::max);
+        if !added.is_empty() {
+            strictest = strictest.max(file.tlp());
+        }
         text.push_str(&added);
     }
     Ok((text, strictest))

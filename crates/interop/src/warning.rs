@@ -227,7 +227,9 @@ pub enum Warning {
         floor: Tlp,
     },
     /// A YARA rule that a plain scanner cannot compile.
-    #[error("rule `{rule}` needs the external variable `{name}`: rule sets have it only with `externals=true`")]
+    #[error(
+        "rule `{rule}` needs the external variable or module `{name}`: rule sets have it only with `define={name}` or `externals=true`"
+    )]
     ExternalVariable {
         /// The rule.
         rule: String,
@@ -245,6 +247,17 @@ pub enum Warning {
     /// More such rules than are listed.
     #[error("{0} further invalid rules stay at this hub")]
     MoreInvalidRules(usize),
+    /// A rule that would keep a rule set from loading in YARA, YARA-X or pySigma.
+    #[error("rule `{rule}` is shared, but left out of rule sets with the rules that use it: {fault}; {}", fault.hint)]
+    UnloadableRule {
+        /// Its name or title, control characters escaped.
+        rule: String,
+        /// What the tool refuses, and where.
+        fault: IntakeError,
+    },
+    /// More such rules than are listed.
+    #[error("{0} further rules are shared, but left out of rule sets")]
+    MoreUnloadableRules(usize),
     /// A Sigma filter that would change what the rules of others detect.
     #[error("filter `{rule}` applies to rules of other files: it is shared, but left out of rule sets")]
     FilterOfOtherFiles {

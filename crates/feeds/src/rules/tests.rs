@@ -82,3 +82,18 @@ async fn a_hidden_or_withdrawn_file_is_absent() {
     }
     sees_nothing(&cleared).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_has_only_rules_that_load_with_what_the_reader_defines() {
+    let hub = start().await;
+    let key = hub.account(AccountKind::Constituent, &[]);
+    let rules = "rule typo { condition: filesize == \"1\" }\nrule named { condition: filename == \"a.exe\" }\n";
+    publish(&hub, rules.as_bytes(), None, "green").await;
+    // The later requests get the cached file.
+    for (query, has_named) in [("", false), ("?define=filepath,filename", true), ("?externals=true", true), ("", false)]
+    {
+        let set = hub.get(&key, &format!("/feeds/rules/yara{query}")).await.text();
+        assert!(set.contains("// Left out: typo does not load: ") && !set.contains("rule typo"), "{set}");
+        assert_eq!(set.contains("rule named"), has_named, "{query}");
+    }
+}

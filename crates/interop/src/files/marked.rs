@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::{HeldReason, Marking, MarkingError, Pap, 
 
 use super::document::{Document, FileKind};
 use super::inspect::inspect;
-use super::part::{External, Part, PartKind, users};
+use super::part::{External, Part, PartKind, require_valid_rule, users};
 use super::{sigma, yara};
 use crate::format::Warning;
 use crate::intake::IntakeError;
@@ -31,11 +31,13 @@ pub(super) struct Marked {
 /// Lints a file and cuts it.
 pub(super) fn parts(document: &Document) -> Result<Vec<Part>, IntakeError> {
     let text = document.text.as_deref().unwrap_or_default();
-    Ok(match document.kind {
-        FileKind::Sigma => sigma::read(text)?.into_iter().map(|item| item.part).collect(),
-        FileKind::Yara => yara::read(text)?.into_iter().map(|item| item.part).collect(),
+    let parts: Vec<Part> = match document.kind {
+        FileKind::Sigma => sigma::items(text)?.into_iter().map(|item| item.part).collect(),
+        FileKind::Yara => yara::items(text)?.into_iter().map(|item| item.part).collect(),
         FileKind::File => vec![Part { range: 0..text.len(), body: 0..text.len(), ..Part::default() }],
-    })
+    };
+    require_valid_rule(text, &parts)?;
+    Ok(parts)
 }
 
 impl Marked {
@@ -109,14 +111,20 @@ impl Marked {
             self.warnings.push(Warning::InvalidRule { rule, fault: fault.in_file(text) });
         }
         self.warnings.extend(Some(faults.count()).filter(|more| *more > 0).map(Warning::MoreInvalidRules));
+        let mut unloadable = 0;
         for part in self.parts.iter().filter(|part| part.kind == PartKind::Content && part.fault.is_none()) {
-            let rule = || printable(&part.name);
-            self.warnings.extend(part.external.as_ref().map(|external| match external {
-                External::Name(name) => Warning::ExternalVariable { rule: rule(), name: printable(name) },
-                External::Aggregation => Warning::SigmaAggregation { rule: rule() },
-                External::Rules => Warning::FilterOfOtherFiles { rule: rule() },
-            }));
+            let (Some(external), rule) = (&part.external, printable(&part.name)) else { continue };
+            unloadable += usize::from(matches!(external, External::Unloadable(_)));
+            self.warnings.push(match external {
+                External::Name(name) => Warning::ExternalVariable { rule, name: printable(name) },
+                External::Aggregation => Warning::SigmaAggregation { rule },
+                External::Rules => Warning::FilterOfOtherFiles { rule },
+                External::Unloadable(_) if unloadable > FAULTS_LISTED_MAX => continue,
+                External::Unloadable(fault) => Warning::UnloadableRule { rule, fault: fault.in_file(text) },
+            });
         }
+        let more = unloadable.saturating_sub(FAULTS_LISTED_MAX);
+        self.warnings.extend((more > 0).then_some(Warning::MoreUnloadableRules(more)));
     }
 
     /// A rule is as restricted as each rule that it needs, directly or not.

@@ -4,6 +4,7 @@
 //! (`protocol-spec/15-files.md`). A rule file is linted and cut into one unit per rule; the texts of the units, one after another,
 //! are the file again. Any other file is inspected for labels. [`RuleSet`] joins the rule files of many objects into one that their tools load.
 
+mod checked;
 mod document;
 mod format;
 mod inspect;
@@ -19,6 +20,7 @@ mod units;
 mod yaml;
 mod yara;
 
+pub use checked::CheckedFile;
 pub use document::{FILE_BYTES_MAX, FileKind, accept_uninspected};
 pub use format::FileFormat;
 pub(crate) use saved::intended_kind;

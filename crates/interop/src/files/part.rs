@@ -36,6 +36,8 @@ pub(super) enum External {
     Rules,
     /// A converter for the aggregations of Sigma 1. pySigma loads such a rule, and then fails to convert the set.
     Aggregation,
+    /// A correction, because one of the tools that must load a set refuses it. The rule is still shared: its author's tool may accept it.
+    Unloadable(Fault),
 }
 
 /// The parts of a file follow each other without a gap.
@@ -59,6 +61,8 @@ pub(super) struct Part {
     pub(super) external: Option<External>,
     /// Why its tools would not load it.
     pub(super) fault: Option<Fault>,
+    /// Whether that is only the fault of a rule that it needs.
+    pub(super) has_inherited_fault: bool,
 }
 
 impl Part {
@@ -87,11 +91,26 @@ pub(super) struct Fault {
     at: usize,
     cause: String,
     hint: &'static str,
+    /// Whether it only keeps a rule out of rule sets.
+    pub(super) is_minor: bool,
 }
 
 impl Fault {
     pub(super) fn new(at: usize, cause: impl Into<String>, hint: &'static str) -> Self {
-        Self { at, cause: cause.into(), hint }
+        Self { at, cause: cause.into(), hint, is_minor: false }
+    }
+
+    pub(super) fn minor(self) -> Self {
+        Self { is_minor: true, ..self }
+    }
+
+    pub(super) fn cause(&self) -> &str {
+        &self.cause
+    }
+
+    /// The same fault, found in a stretch that begins at an offset of the file.
+    pub(super) fn shifted(self, start: usize) -> Self {
+        Self { at: start + self.at, ..self }
     }
 
     pub(super) fn in_file(&self, text: &str) -> IntakeError {
@@ -117,13 +136,15 @@ pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p Part>) -> Vec<V
     users
 }
 
-/// A rule fails with the rules that it needs. A file fails if no rule is left, with its first fault.
-pub(super) fn spread_faults(text: &str, mut parts: Vec<&mut Part>, no_rule: &str) -> Result<(), IntakeError> {
+/// A rule fails with the rules that it needs. A file fails if it has no rule at all.
+pub(super) fn spread_faults(mut parts: Vec<&mut Part>, no_rule: &str) -> Result<(), IntakeError> {
+    if parts.iter().all(|part| part.kind != PartKind::Content) {
+        return Err(IntakeError::new(no_rule, "publish a file that has one"));
+    }
     for part in &mut parts {
         part.needs.sort_unstable();
         part.needs.dedup();
     }
-    let first = parts.iter().find_map(|part| part.fault.clone());
     let users = users(parts.iter().map(|part| &**part));
     let mut failed: Vec<usize> = (0..).zip(&parts).filter(|(_, it)| it.fault.is_some()).map(|(at, _)| at).collect();
     while let Some(position) = failed.pop() {
@@ -132,14 +153,18 @@ pub(super) fn spread_faults(text: &str, mut parts: Vec<&mut Part>, no_rule: &str
             let Some(part) = parts.get_mut(*user).filter(|part| part.fault.is_none()) else { continue };
             let cause = format!("it needs the invalid rule `{name}`");
             part.fault = Some(Fault::new(part.body.start, cause, "correct that rule"));
+            part.has_inherited_fault = true;
             failed.push(*user);
         }
     }
-    match first {
-        _ if parts.iter().any(|part| part.kind == PartKind::Content && part.fault.is_none()) => Ok(()),
-        Some(fault) => Err(fault.in_file(text)),
-        None => Err(IntakeError::new(no_rule, "publish a file that has one")),
-    }
+    Ok(())
+}
+
+/// Refuses a file that has no valid rule, with its first fault.
+pub(super) fn require_valid_rule(text: &str, parts: &[Part]) -> Result<(), IntakeError> {
+    let has_valid = parts.iter().any(|part| part.kind == PartKind::Content && part.fault.is_none());
+    let first = parts.iter().filter(|part| !part.has_inherited_fault).find_map(|part| part.fault.as_ref());
+    first.filter(|_| !has_valid).map_or(Ok(()), |fault| Err(fault.in_file(text)))
 }
 
 /// Where a file's header ends: after the last blank line among its first comments, given the white space between them. What stands directly above a rule is
@@ -178,7 +203,7 @@ pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {
 pub(super) fn splice(out: &mut String, text: &str, within: Range<usize>, mut edits: Vec<(Range<usize>, String)>) {
     edits.sort_by_key(|(range, _)| (range.start, range.end));
     // A YAML alias gives the place of its anchor again.
-    edits.dedup();
+    edits.dedup_by_key(|(range, _)| range.clone());
     let mut at = within.start;
     for (range, replacement) in edits {
         out.push_str(text.get(at..range.start).unwrap_or_default());

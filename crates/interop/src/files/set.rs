@@ -1,4 +1,4 @@
-//! Joins the rule files of many objects into one that `yara-x` or pySigma loads.
+//! Joins the rule files of many objects into one that YARA, YARA-X or pySigma loads.
 //!
 //! Each file keeps its comments and so its licence. No file may change what another one detects: a name that is taken gets a
 //! suffix, and YARA's wildcards and global rules are confined to their own file.
@@ -6,19 +6,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 
-use super::document::{FileKind, derived_uuid, digest};
-use super::part::{External, Part, PartKind, splice};
-use super::{sigma, units, yara};
+use super::checked::{CheckedFile, Rules};
+use super::document::{FileKind, derived_uuid};
+use super::part::{External, Part, PartKind, splice, users};
+use super::{sigma, yara};
 use crate::labels::printable;
+
+/// The length of a name's suffix.
+const SUFFIX_BYTES: usize = 9;
 
 /// A rule set that is written one object at a time.
 pub struct RuleSet {
     kind: FileKind,
     with_externals: bool,
-    /// Rule names and ids, and YARA's modules.
+    /// The external variables and modules that the reader's scanner has.
+    defined: BTreeSet<String>,
+    /// Names that no rule may have, because scanners or other rules use them.
+    reserved: BTreeSet<String>,
+    /// Rule names and ids.
     taken: BTreeSet<String>,
     imported: BTreeSet<String>,
     /// Digests of the files so far.
@@ -28,68 +35,93 @@ pub struct RuleSet {
 impl RuleSet {
     /// An empty set. Without `with_externals` it leaves out YARA rules that need a variable or module which a plain scanner lacks.
     pub fn new(kind: FileKind, with_externals: bool) -> Self {
-        let taken = yara::MODULES.map(str::to_owned).into();
-        Self { kind, with_externals, taken, imported: BTreeSet::new(), files: BTreeSet::new() }
+        let reserved = yara::reserved_names().filter(|_| kind == FileKind::Yara).map(str::to_owned).collect();
+        let (defined, taken, imported, files) = Default::default();
+        Self { kind, with_externals, defined, reserved, taken, imported, files }
+    }
+
+    /// Includes the YARA rules that need no external variables and modules but these.
+    #[must_use]
+    pub fn with_defined<'n>(mut self, names: impl IntoIterator<Item = &'n str>) -> Self {
+        self.defined.extend(names.into_iter().map(str::to_owned));
+        self.reserved.extend(self.defined.iter().cloned());
+        self
     }
 
     /// The text to append for the visible units of an object. It is empty for a file that the set has already.
     pub fn add(&mut self, uuid: ObjectUuid, origin: &str, units: &Units) -> String {
-        let text = units::rebuild(self.kind, units).ok().and_then(|(document, _)| document.text).unwrap_or_default();
-        let tlp = units.markings().map(|marking| marking.tlp).max().unwrap_or(Tlp::Red);
-        if text.is_empty() || !self.files.insert(digest(&[text.as_bytes()])) {
+        let file = CheckedFile::new(self.kind, units);
+        self.add_checked(uuid, origin, &file)
+    }
+
+    /// Like [`Self::add`], for a file of the set's kind that was checked before.
+    pub fn add_checked(&mut self, uuid: ObjectUuid, origin: &str, file: &CheckedFile) -> String {
+        if file.text.is_empty() || !self.files.insert(file.digest) {
             return String::new();
         }
-        let source = format!("{tlp}, object {} from {}", uuid.hyphenated(), printable(origin));
-        // Another hub's text is linted again: one fault would keep the whole set from loading.
-        let written = match self.kind {
-            FileKind::Sigma => sigma::read(&text).map(|items| self.sigma(uuid, &source, &text, &items)),
-            FileKind::Yara => yara::read(&text).map(|items| self.yara(uuid, &source, &text, &items)),
-            FileKind::File => Ok(String::new()),
-        };
-        let comment = if self.kind == FileKind::Sigma { "#" } else { "//" };
-        written.unwrap_or_else(|_| format!("{comment} Left out: {source} has no rule that can be loaded.\n"))
+        let source = format!("{}, object {} from {}", file.tlp(), uuid.hyphenated(), printable(origin));
+        match &file.rules {
+            Ok(Rules::Sigma(items)) => self.sigma(uuid, &source, &file.text, items),
+            Ok(Rules::Yara(items)) => self.yara(uuid, &source, &file.text, items),
+            Ok(Rules::None) => String::new(),
+            Err(cause) => self.note(&source, &format!("has no rule that can be loaded: {cause}")),
+        }
+    }
+
+    /// The comment that stands in for a rule. It has no character that could end it.
+    fn note(&self, subject: &str, reason: &str) -> String {
+        let marker = if self.kind == FileKind::Sigma { "#" } else { "//" };
+        format!("{marker} Left out: {subject} {}.\n", reason.replace(|c: char| !(' '..='~').contains(&c), "?"))
     }
 
     /// Takes a name, or the first free one of its alternatives.
     fn take(&mut self, name: &str, alternative: impl Fn(u32) -> String) -> String {
         let mut candidates = std::iter::once(name.to_owned()).chain((0..).map(alternative));
-        candidates.find(|candidate| self.taken.insert(candidate.clone())).unwrap_or_default()
+        candidates.find(|it| !self.reserved.contains(it) && self.taken.insert(it.clone())).unwrap_or_default()
     }
 
     fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::Item]) -> String {
-        let mut renamed = BTreeMap::new();
-        for name in items.iter().flat_map(|item| &item.names).map(|name| name.text.as_str()).collect::<BTreeSet<_>>() {
-            let given = self.take(name, |attempt| match uuid::Uuid::try_parse(name) {
-                Ok(_) => derived_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
-                Err(_) => with_suffix(name, uuid, attempt),
-            });
-            renamed.extend((given != name).then_some((name, given)));
-        }
-        let (mut out, mut header) = (String::new(), "");
+        // By each name as written: what its first rule is called in the set, and how many rules have it.
+        let mut renamed = BTreeMap::<&str, (String, u32)>::new();
+        let mut edits = Vec::new();
         for item in items {
-            if item.part.kind == PartKind::Header {
-                header = text.get(item.part.range.clone()).unwrap_or_default();
+            let mut own = Vec::new();
+            for name in &item.names {
+                let earlier = renamed.get(name.text.as_str()).map_or(0, |(_, count)| *count);
+                let given = self.take(&name.text, |attempt| sigma_name(&name.text, uuid, earlier + attempt));
+                own.extend((given != name.text).then(|| (name.range.clone(), given.clone())));
+                renamed.entry(name.text.as_str()).or_insert((given, 0)).1 += 1;
+            }
+            edits.push(own);
+        }
+        let parts: Vec<&Part> = items.iter().map(|item| &item.part).collect();
+        let reasons = with_dependents(&parts, parts.iter().map(|part| own_reason(part)).collect());
+        let (mut out, mut header) = (String::new(), "");
+        for ((item, mut edits), reason) in items.iter().zip(edits).zip(reasons) {
+            let part = &item.part;
+            if part.kind == PartKind::Header {
+                header = text.get(part.range.clone()).unwrap_or_default();
                 continue;
             }
-            let external = item.part.external.as_ref().map(|external| match external {
-                // No hub may filter the rules of another.
-                External::Rules => "filters rules of other files",
-                _ => "needs an aggregation of Sigma 1",
-            });
-            if let Some(reason) = fault(&item.part).or(external) {
-                out.push_str(&format!("# Left out: {} {reason}.\n", printable(&item.part.name)));
+            if let Some(reason) = reason {
+                out.push_str(&self.note(&printable(&part.name), &reason));
                 continue;
             }
-            let names = item.names.iter().chain(&item.references);
-            let edits = names.filter_map(|name| Some((name.range.clone(), renamed.get(name.text.as_str())?.clone())));
+            for name in &item.references {
+                let given = renamed.get(name.text.as_str()).filter(|(given, _)| *given != name.text);
+                edits.extend(given.map(|(given, _)| (name.range.clone(), given.clone())));
+            }
+            // Only comments stay of what surrounds a rule, so that each rule is exactly one document.
+            let above = text.get(part.range.start..part.body.start).unwrap_or_default();
+            let above = above.get(..above.rfind('\n').map_or(0, |end| end + 1)).unwrap_or_default();
             let mut rule = String::new();
-            splice(&mut rule, text, item.part.range.clone(), edits.collect());
-            out.push_str(&format!("---\n# {source}\n{}", std::mem::take(&mut header)));
-            // pySigma refuses empty documents, so each rule gets exactly one marker.
-            for line in rule.split_inclusive('\n').filter(|line| !line.starts_with('%') && line.trim_end() != "...") {
-                out.push_str(if sigma::is_separator(line) { line.trim_start_matches(['-', ' ']) } else { line });
-            }
+            splice(&mut rule, text, part.range.start + above.len()..part.body.end, edits);
+            out.push_str(&format!("---\n# {source}\n"));
+            push_comments(&mut out, std::mem::take(&mut header));
+            push_comments(&mut out, above);
+            out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(without_separator));
             out.extend((!out.ends_with('\n')).then_some('\n'));
+            push_comments(&mut out, text.get(part.body.end..part.range.end).unwrap_or_default());
         }
         if items.iter().any(|item| item.part.kind == PartKind::Template) {
             out.push_str("---\naction: reset\n");
@@ -97,13 +129,34 @@ impl RuleSet {
         out
     }
 
+    /// Why a set cannot have a YARA rule or import, if it needs no other that is left out.
+    fn yara_reason(&mut self, item: &yara::Item) -> Option<String> {
+        if let Some(reason) = own_reason(&item.part) {
+            return Some(reason);
+        }
+        // The rule of another file must not stand in for a variable.
+        let is_lacking =
+            |name: &&String| !(self.with_externals || self.defined.contains(*name)) || self.taken.contains(*name);
+        if let Some(name) = item.externals.iter().find(is_lacking) {
+            return Some(format!("needs `{}`", printable(name)));
+        }
+        self.reserved.extend(item.externals.iter().cloned());
+        None
+    }
+
     fn yara(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::Item]) -> String {
         let is_rule = |item: &yara::Item| item.part.kind == PartKind::Content;
-        let name_of = |item: &yara::Item| match is_rule(item) && item.part.fault.is_none() {
-            true => self.take(&item.part.name, |attempt| with_suffix(&item.part.name, uuid, attempt)),
-            false => String::new(),
+        let name_of = |item: &yara::Item| {
+            let name = item.part.name.as_str();
+            let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
+            match is_rule(item) && item.part.fault.is_none() {
+                true => self.take(name, |attempt| with_suffix(stem, uuid, attempt)),
+                false => String::new(),
+            }
         };
         let names: Vec<String> = items.iter().map(name_of).collect();
+        let parts: Vec<&Part> = items.iter().map(|item| &item.part).collect();
+        let reasons = with_dependents(&parts, items.iter().map(|item| self.yara_reason(item)).collect());
         let joined = |positions: &[usize], separator: &str| {
             positions.iter().filter_map(|at| names.get(*at)).map(String::as_str).collect::<Vec<_>>().join(separator)
         };
@@ -118,19 +171,13 @@ impl RuleSet {
                 }
             }
         }
-        let mut order: Vec<_> = items.iter().zip(&names).zip(is_early).enumerate().collect();
-        order.sort_by_key(|(_, (_, is_early))| !is_early);
-        let (mut out, mut lacking) = (format!("\n// {source}\n"), BTreeMap::<usize, &External>::new());
-        for (position, ((item, name), is_early)) in order {
+        let mut order: Vec<_> = items.iter().zip(&names).zip(reasons).zip(is_early).collect();
+        order.sort_by_key(|(_, is_early)| !is_early);
+        let mut out = format!("\n// {source}\n");
+        for (((item, name), reason), is_early) in order {
             let part = &item.part;
-            if let Some(reason) = fault(part) {
-                out.push_str(&format!("// Left out: {} {reason}.\n", printable(&part.name)));
-                continue;
-            }
-            let external = part.external.as_ref().or_else(|| part.needs.iter().find_map(|at| lacking.get(at).copied()));
-            if let Some(external @ External::Name(needed)) = external.filter(|_| !self.with_externals) {
-                lacking.insert(position, external);
-                out.extend(is_rule(item).then(|| format!("// Left out: {name} needs `{}`.\n", printable(needed))));
+            if let Some(reason) = reason {
+                out.extend(is_rule(item).then(|| self.note(&printable(&part.name), &reason)));
                 continue;
             }
             let mut edits: Vec<_> =
@@ -143,7 +190,7 @@ impl RuleSet {
                 edits.push((end..end, ")".to_owned()));
             }
             let is_repeated = part.kind == PartKind::Import && !self.imported.insert(part.name.clone());
-            edits.extend(is_repeated.then(|| (part.body.clone(), String::new())));
+            edits.extend(is_repeated.then(|| (item.name.clone(), String::new())));
             splice(&mut out, text, part.range.clone(), edits);
             out.extend((!out.ends_with('\n')).then_some('\n'));
         }
@@ -151,8 +198,51 @@ impl RuleSet {
     }
 }
 
-fn fault(part: &Part) -> Option<&'static str> {
-    part.fault.as_ref().map(|_| "is invalid")
+/// Why no set can have a rule, whatever its reader's tools offer.
+fn own_reason(part: &Part) -> Option<String> {
+    match (&part.fault, &part.external) {
+        (Some(fault), _) => Some(format!("is invalid: {}", fault.cause())),
+        (None, Some(External::Unloadable(fault))) => Some(format!("does not load: {}", fault.cause())),
+        // No hub may filter the rules of another.
+        (None, Some(External::Rules)) => Some("filters rules of other files".to_owned()),
+        (None, Some(External::Aggregation)) => Some("needs an aggregation of Sigma 1".to_owned()),
+        (None, Some(External::Name(_)) | None) => None,
+    }
+}
+
+/// Gives a reason also to each part that needs one with a reason, directly or not.
+fn with_dependents(parts: &[&Part], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
+    let users = users(parts.iter().copied());
+    let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
+    while let Some(position) = open.pop() {
+        let name = parts.get(position).map(|part| printable(&part.name)).unwrap_or_default();
+        for user in users.get(position).into_iter().flatten() {
+            let Some(reason) = reasons.get_mut(*user).filter(|reason| reason.is_none()) else { continue };
+            *reason = Some(format!("needs `{name}`"));
+            open.push(*user);
+        }
+    }
+    reasons
+}
+
+fn without_separator(line: &str) -> &str {
+    if sigma::is_separator(line) { line.trim_start_matches(['-', ' ']) } else { line }
+}
+
+/// Appends the comments and empty lines among some lines of YAML.
+fn push_comments(out: &mut String, lines: &str) {
+    for line in lines.lines().map(|line| without_separator(line).trim_start()) {
+        if line.is_empty() || line.starts_with('#') {
+            out.extend([line, "\n"]);
+        }
+    }
+}
+
+fn sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
+    match uuid::Uuid::try_parse(name) {
+        Ok(_) => derived_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
+        Err(_) => with_suffix(name, uuid, attempt),
+    }
 }
 
 /// `name_1a2b3c4d`, after the object that it is in.

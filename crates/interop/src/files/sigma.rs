@@ -17,6 +17,8 @@ use crate::labels::printable;
 
 /// Keys of which a rule has several.
 const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
+/// Filters of one rule. Each puts its condition into further brackets, which pySigma parses recursively.
+const FILTERS_MAX: usize = 8;
 
 /// A part of a Sigma file with the places that [`RuleSet`](super::RuleSet) rewrites.
 #[derive(Default)]
@@ -54,8 +56,8 @@ fn value_of<'t>(text: &'t str, key: &str) -> Option<&'t str> {
         .map(|(_, it)| it.trim())
 }
 
-/// The parts of a file. A rule with a fault is among them, unless no valid one is left.
-pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
+/// The parts of a file, also the rules that have a fault.
+pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     check_text(text, |c| (c.is_control() && !"\t\r\n".contains(c)) || "\u{2028}\u{2029}\u{fffe}\u{ffff}".contains(c))?;
     if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
         return Err(too_many("rules", PARTS_MAX));
@@ -80,7 +82,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
     let mut items = file.items;
     items.last_mut().into_iter().for_each(|last| last.part.range.end = text.len());
     resolve(&mut items);
-    spread_faults(text, items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
+    spread_faults(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
     Ok(items)
 }
 
@@ -140,23 +142,24 @@ impl File<'_> {
                 let no_rule = || invalid(at, "`action: repeat` needs a valid rule before it");
                 let (needed, previous) = self.previous.as_ref().ok_or_else(no_rule)?;
                 item.part.needs.push(*needed);
-                item.part.external = self.items.get(*needed).and_then(|repeated| repeated.part.external.clone());
+                let repeated = self.items.get(*needed).and_then(|repeated| repeated.part.external.clone());
+                item.part.external = repeated.filter(|external| matches!(external, External::Aggregation));
                 let changes = std::mem::replace(&mut root, self.budget.copy(previous, at)?);
-                root.update(changes);
+                root.update(changes)?;
             }
             Some((at, _)) => return Err(invalid(at, "`action` must be one of global, reset, repeat")),
             None if root.get("correlation").or(root.get("filter")).is_some() => {
-                lint::rule(&root)?;
+                check(&mut item.part, &root)?;
                 return refer(self.text, item, &root);
             }
             None => {
                 item.part.needs.extend(self.template.as_ref().map(|(needed, _)| *needed));
                 if let Some((_, Some(template))) = &self.template {
-                    root.update(self.budget.copy(template, at)?);
+                    root.update(self.budget.copy(template, at)?)?;
                 }
             }
         }
-        lint::rule(&root)?;
+        check(&mut item.part, &root)?;
         root.get("title").and_then(Node::text).unwrap_or_default().clone_into(&mut item.part.name);
         if detection::has_aggregation(&root) {
             item.part.external = Some(External::Aggregation);
@@ -164,6 +167,15 @@ impl File<'_> {
         self.previous = Some((position, root));
         Ok(())
     }
+}
+
+/// Lints a rule. One with a minor fault is shared, and left out of rule sets.
+fn check(part: &mut Part, root: &Node) -> Result<(), Fault> {
+    match lint::rule(root) {
+        Err(fault) if fault.is_minor => part.external = Some(External::Unloadable(fault)),
+        other => other?,
+    }
+    Ok(())
 }
 
 /// Each line with its offset.
@@ -278,7 +290,7 @@ fn name(text: &str, node: &Node) -> Result<Name, Fault> {
 fn resolve(items: &mut [Item]) {
     // `None` for a name that several rules have.
     let mut positions = BTreeMap::<String, Option<usize>>::new();
-    let is_served = |item: &Item| !item.is_filter && item.part.external.is_none();
+    let is_served = |item: &Item| !item.is_filter && !matches!(item.part.external, Some(External::Aggregation));
     let is_served: Vec<bool> = items.iter().map(is_served).collect();
     for (position, item) in items.iter().enumerate().filter(|(_, item)| item.part.kind == PartKind::Content) {
         for name in &item.names {
@@ -286,6 +298,7 @@ fn resolve(items: &mut [Item]) {
             *known = known.filter(|known| *known == position);
         }
     }
+    let mut filters = BTreeMap::<usize, usize>::new();
     for (position, Item { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
         for Name { text, range } in references.iter() {
             match positions.get(text) {
@@ -293,7 +306,15 @@ fn resolve(items: &mut [Item]) {
                     let cause = format!("`{}` is a filter or has `|` in its condition", printable(text));
                     part.fault.get_or_insert(invalid(range.start, &cause));
                 }
-                Some(Some(needed)) if *needed != position => part.needs.push(*needed),
+                Some(Some(needed)) if *needed != position => {
+                    part.needs.push(*needed);
+                    let count = filters.entry(*needed).or_default();
+                    *count += usize::from(*is_filter);
+                    if *is_filter && *count > FILTERS_MAX {
+                        let cause = format!("`{}` has more than {FILTERS_MAX} filters", printable(text));
+                        part.external = Some(External::Unloadable(Fault::new(range.start, cause, "join them")));
+                    }
+                }
                 Some(None) => {
                     let cause = format!("two rules are called `{}`", printable(text));
                     part.fault.get_or_insert(Fault::new(range.start, cause, "give each rule its own id and name"));

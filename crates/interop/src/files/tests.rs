@@ -1,9 +1,10 @@
 mod limits;
+mod sets;
 mod sigma_rules;
 mod signed_files;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{CtiObject, UnitKind};
+use cresset_protocol::object::cti::{CtiObject, PathStep, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
@@ -104,6 +105,23 @@ fn file_of(kind: FileKind, units: &Units) -> Vec<u8> {
 fn set(kind: FileKind, with_externals: bool, files: &[&str]) -> String {
     let mut set = RuleSet::new(kind, with_externals);
     (1..).zip(files).map(|(number, text)| set.add(ObjectUuid([number; 16]), "AT", &object(text).units)).collect()
+}
+
+/// What another hub could send: a valid object with one field replaced.
+fn received(kind: FileKind, key: &str, value: &str) -> Units {
+    let text = match kind {
+        FileKind::Yara => "rule a { condition: true }",
+        _ => "title: T\nlogsource: {product: p}\ndetection: {s: a, condition: s}\n",
+    };
+    let mut units = object(text).units;
+    units.change(|unit| {
+        for field in unit.attributes.iter_mut().filter(|field| field.path.last() == Some(&PathStep::Key("text".into())))
+        {
+            *field.path.last_mut().unwrap() = PathStep::Key(key.into());
+            field.value = serde_json::Value::from(value).to_string();
+        }
+    });
+    units
 }
 
 #[test]
@@ -231,7 +249,9 @@ fn an_invalid_yara_rule_fails_alone_with_those_that_need_it() {
         );
         assert!(complaints.contains("rule `user` stays at this hub: it needs the invalid rule `bad`"), "{complaints}");
         let set = set(FileKind::Yara, false, &[&text]);
-        assert!(set.ends_with(&format!("{first}// Left out: bad is invalid.\n// Left out: user is invalid.\n{last}")));
+        assert!(set.contains(&format!("{first}// Left out: bad is invalid: ")), "{set}");
+        let user = "// Left out: user is invalid: it needs the invalid rule `bad`.";
+        assert!(set.ends_with(&format!(".\n{user}\n{last}")), "{set}");
     }
 }
 
@@ -268,36 +288,6 @@ fn a_rebuilt_file_keeps_its_answers() {
     let answers = units::rebuild(FileKind::Yara, &object.units).unwrap().0.answers;
     let rule = object.units.get(1).unwrap().uuid.unwrap().hyphenated();
     assert_eq!(Vec::from_iter(answers), [(rule, "cresset:identifier=\"attacker\"".to_owned())]);
-}
-
-#[test]
-fn a_yara_set_keeps_files_apart() {
-    let first = "import \"pe\"\nrule a { condition: pe.is_pe }\nrule thor { condition: filename == \"x\" }\nrule b { condition: thor }";
-    let second = "import \"pe\"\nrule a { condition: true }\nrule all_a { condition: any of (a*) }\nglobal rule small { condition: filesize < 9 }";
-    let expected = "
-// TLP:GREEN, object 01010101-0101-0101-0101-010101010101 from AT
-import \"pe\"
-rule a { condition: pe.is_pe }
-// Left out: thor needs `filename`.
-// Left out: b needs `filename`.
-
-// TLP:GREEN, object 02020202-0202-0202-0202-020202020202 from AT
- rule small { condition: filesize < 9 }
-rule a_02020202 { condition: small and (true) }
-rule all_a { condition: small and (any of (a_02020202)) }
-";
-    assert_eq!(set(FileKind::Yara, false, &[first, second, first]), expected);
-    assert!(set(FileKind::Yara, true, &[first]).ends_with("rule b { condition: thor }\n"));
-}
-
-#[test]
-fn a_sigma_set_renames_ids_and_names_with_their_references() {
-    let set = set(FileKind::Sigma, false, &[SIGMA, &format!("---\n{}...\n", SIGMA.replace("4625", "4771"))]);
-    assert_eq!((set.matches("---\n").count(), set.matches("DRL 1.1").count()), (6, 2));
-    assert!(set.contains("name: failed_02020202\n") && set.contains("rules: [failed_02020202, "), "{set}");
-    // Reading it as one file finds each reference, and no id or name twice.
-    let needs: Vec<_> = sigma::read(&set).unwrap().into_iter().map(|item| item.part.needs).collect();
-    assert_eq!(needs, [vec![], vec![], vec![0, 1], vec![], vec![], vec![3, 4]]);
 }
 
 #[test]

@@ -1,17 +1,17 @@
 //! One YAML document as a tree that knows where each value stands.
 
 mod dialect;
+mod scalar;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::LazyLock;
 
 use cresset_protocol::limits::NESTING_DEPTH_MAX;
-use regex::Regex;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
 
 use super::part::{Fault, check_rule_size};
+pub(super) use scalar::Type;
 
 /// Lines and commas of one document, which bound its values. The parser may buffer a whole `[…]` before its first event.
 const SEPARATORS_MAX: usize = 200_000;
@@ -19,6 +19,9 @@ const SEPARATORS_MAX: usize = 200_000;
 const JOINS_MAX: usize = 16;
 /// All that the aliases and templates of one file may copy, by [`Node::weight`].
 const COPIED_BYTES_MAX: usize = 32 << 20;
+/// Values that the aliases of one document may copy, and the length of a key: pySigma's limits.
+const ALIASED_MAX: usize = 10_000;
+const KEY_BYTES_MAX: usize = 1_000;
 const CORRECT: &str = "correct the file there; check the indentation, and quote values with `:`, `*` or `%`";
 
 #[derive(Clone)]
@@ -35,15 +38,6 @@ pub(super) enum Value {
     List(Vec<Node>),
     /// Keys are scalars. Of equal keys the last one counts.
     Map(Vec<(Node, Node)>),
-}
-
-/// What a scalar is in YAML 1.1, which pySigma reads.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Type {
-    String,
-    Number,
-    Boolean,
-    Date,
 }
 
 /// What a file may still copy. A few aliases can stand for gigabytes.
@@ -99,21 +93,28 @@ impl Node {
         self.is(Type::String)
     }
 
+    /// Whether it is a number that Python can make a float of.
+    pub(super) fn is_finite_number(&self) -> bool {
+        self.is(Type::Number) && self.text().is_some_and(scalar::is_finite)
+    }
+
     /// Adds the members of another map, also to the maps inside this one. Any other value replaces this one.
-    pub(super) fn update(&mut self, other: Self) {
+    pub(super) fn update(&mut self, other: Self) -> Result<(), Fault> {
         match (&mut self.value, other.value) {
             (Value::Map(members), Value::Map(others)) => {
                 let keys = members.iter().map(|(key, _)| key.text().unwrap_or_default().to_owned());
                 let positions: BTreeMap<String, usize> = keys.zip(0..).collect();
                 for (key, value) in others {
                     match positions.get(key.text().unwrap_or_default()).and_then(|at| members.get_mut(*at)) {
-                        Some((_, known)) => known.update(value),
+                        Some((_, known)) => known.update(value)?,
                         None => members.push((key, value)),
                     }
                 }
             }
+            (_, Value::Map(_)) => return Err(invalid(other.at, "a map cannot be merged into a list or a value")),
             (_, value) => *self = Self { at: other.at, value },
         }
+        Ok(())
     }
 
     /// The items of a list, or the keys and values of a map.
@@ -125,6 +126,10 @@ impl Node {
     /// About the memory that it takes.
     fn weight(&self) -> usize {
         2 * size_of::<Self>() + self.text().map_or(0, str::len) + self.children().map(Self::weight).sum::<usize>()
+    }
+
+    fn count(&self) -> usize {
+        self.children().map(|child| child.count() + 1).sum()
     }
 
     fn height(&self) -> usize {
@@ -167,6 +172,12 @@ struct Reader<'t> {
     /// The last place that was looked up, in characters and as an offset in the source: the parser counts characters.
     last: (usize, usize),
     anchors: BTreeMap<usize, Node>,
+    anchor_names: BTreeSet<&'t str>,
+    /// Values that aliases have copied.
+    aliased: usize,
+    /// Whether the last event began `[…]` or `{…}`, and whether the next value is inside one.
+    opens_flow: bool,
+    is_in_flow: bool,
     budget: &'t mut Budget,
     /// The quoted and block scalars so far.
     texts: Vec<Range<usize>>,
@@ -176,8 +187,20 @@ struct Reader<'t> {
 
 impl<'t> Reader<'t> {
     fn new(source: &'t str, start: usize, budget: &'t mut Budget) -> Self {
-        let (parser, anchors) = (Parser::new_from_str(source), BTreeMap::new());
-        Self { source, parser, start, last: (0, 0), anchors, budget, texts: Vec::new(), misindented: None }
+        Self {
+            source,
+            parser: Parser::new_from_str(source),
+            start,
+            last: (0, 0),
+            anchors: BTreeMap::new(),
+            anchor_names: BTreeSet::new(),
+            aliased: 0,
+            opens_flow: false,
+            is_in_flow: false,
+            budget,
+            texts: Vec::new(),
+            misindented: None,
+        }
     }
 
     fn document(&mut self) -> Result<Option<Node>, Fault> {
@@ -206,6 +229,10 @@ impl<'t> Reader<'t> {
                     let end = self.offset(&span.end);
                     self.texts.push(at..end);
                 }
+                if matches!(&event, Event::SequenceStart(..) | Event::MappingStart(..)) {
+                    let end = self.offset(&span.end);
+                    self.opens_flow = self.source.get(at..end).is_some_and(|start| start.contains(['[', '{']));
+                }
                 Ok((event, self.start + at))
             }
             Some(Err(error)) => {
@@ -232,17 +259,31 @@ impl<'t> Reader<'t> {
         let too_deep = || invalid(at, &format!("nested deeper than {NESTING_DEPTH_MAX}"));
         let (value, anchor) = match event {
             _ if depth > NESTING_DEPTH_MAX => return Err(too_deep()),
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => (plain(text.into_owned(), at)?, anchor),
+            Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && dialect::ends_early_in_flow(&text) => {
+                return Err(invalid(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
+            }
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
+                let kind = scalar::type_of(&text).map_err(|cause| invalid(at, cause))?;
+                (kind.map_or(Value::Null, |kind| Value::Scalar(text.into_owned(), kind)), anchor)
+            }
             Event::Scalar(text, _, anchor, tag)
                 if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
             {
                 (Value::Scalar(text.into_owned(), Type::String), anchor)
             }
-            Event::SequenceStart(anchor, None) => (Value::List(self.children(depth)?), anchor),
+            Event::SequenceStart(anchor, None) => {
+                let items = self.children(depth)?;
+                items.iter().try_for_each(check_value)?;
+                (Value::List(items), anchor)
+            }
             Event::MappingStart(anchor, None) => (Value::Map(self.members(depth)?), anchor),
             Event::Alias(anchor) => {
                 let original = self.anchors.get(&anchor).ok_or_else(|| invalid(at, "an alias refers to itself"))?;
                 let copy = self.budget.copy(original, at)?;
+                self.aliased += copy.count();
+                if self.aliased > ALIASED_MAX {
+                    return Err(invalid(at, &format!("aliases copy more than {ALIASED_MAX} values")));
+                }
                 return if depth + copy.height() > NESTING_DEPTH_MAX { Err(too_deep()) } else { Ok(copy) };
             }
             // A tag can ask a careless loader to run code.
@@ -256,16 +297,23 @@ impl<'t> Reader<'t> {
         };
         let node = Node { at, value };
         if anchor > 0 {
+            let name = dialect::anchor_at(self.source, at - self.start);
+            if !dialect::is_anchor_name(name) || !self.anchor_names.insert(name) {
+                return Err(invalid(at, "an anchor needs a name of its own, of letters, digits, `_` and `-`"));
+            }
             self.anchors.insert(anchor, self.budget.copy(&node, at)?);
         }
         Ok(node)
     }
 
+    /// The values of the list or map that the last event began.
     fn children(&mut self, depth: usize) -> Result<Vec<Node>, Fault> {
-        let mut children = Vec::new();
+        let (mut children, was_in_flow) = (Vec::new(), self.is_in_flow);
+        self.is_in_flow |= self.opens_flow;
         loop {
             match self.next()? {
                 (Event::SequenceEnd | Event::MappingEnd, _) => {
+                    self.is_in_flow = was_in_flow;
                     children.shrink_to_fit();
                     return Ok(children);
                 }
@@ -278,7 +326,9 @@ impl<'t> Reader<'t> {
     fn members(&mut self, depth: usize) -> Result<Vec<(Node, Node)>, Fault> {
         let (mut children, mut merged, mut members) = (self.children(depth)?.into_iter(), Vec::new(), Vec::new());
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
-            match key.text().ok_or_else(|| invalid(key.at, "a key must be a name"))? {
+            check_value(&value)?;
+            let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);
+            match name.ok_or_else(|| invalid(key.at, "a key must be a name"))? {
                 "<<" if value.items().iter().all(|map| matches!(map.value, Value::Map(_))) => {
                     merged.extend(value.items().iter().rev().flat_map(Node::members).cloned());
                 }
@@ -291,29 +341,6 @@ impl<'t> Reader<'t> {
     }
 }
 
-/// A scalar without quotes, typed as <https://yaml.org/type/> says.
-fn plain(text: String, at: usize) -> Result<Value, Fault> {
-    const WORDS: &str = "yes Yes YES no No NO true True TRUE false False FALSE on On ON off Off OFF";
-    static NUMBER_OR_DATE: LazyLock<Option<Regex>> = LazyLock::new(|| {
-        let integer = "0b[01_]+|0[0-7_]*|0x[0-9a-fA-F_]+|[1-9][0-9_]*(:[0-5]?[0-9])*";
-        let float = r"([0-9][0-9_]*\.[0-9_]*|\.[0-9][0-9_]*)([eE][-+][0-9]+)?";
-        let time = r"([Tt]| +)[0-9]{1,2}:[0-9]{2}:[0-9]{2}(\.[0-9]*)? *(Z|[-+][0-9:]+)?";
-        Regex::new(&format!("^([-+]?({integer}|{float})|[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}({time})?)$")).ok()
-    });
-    let is_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first))
-        && NUMBER_OR_DATE.as_ref().is_some_and(|pattern| pattern.is_match(&text));
-    let kind = match text.as_bytes() {
-        b"" | b"~" | b"null" | b"Null" | b"NULL" => return Ok(Value::Null),
-        b"=" => return Err(invalid(at, "`=` needs quotes")),
-        [_, _, _, _, b'-', _, _, b'-', ..] if is_typed => {
-            text.get(..10)
-                .and_then(|date| date.parse::<jiff::civil::Date>().ok())
-                .ok_or_else(|| invalid(at, "invalid date"))?;
-            Type::Date
-        }
-        _ if is_typed => Type::Number,
-        _ if text.len() <= 5 && WORDS.split(' ').any(|word| word == text) => Type::Boolean,
-        _ => Type::String,
-    };
-    Ok(Value::Scalar(text, kind))
+fn check_value(value: &Node) -> Result<(), Fault> {
+    if value.is(Type::Merge) { Err(invalid(value.at, "`<<` needs quotes")) } else { Ok(()) }
 }

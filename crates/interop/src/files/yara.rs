@@ -1,7 +1,16 @@
-//! Lints a YARA file and cuts it into rules. `boreal-parser` checks the syntax; names are checked here, types are not.
+//! Lints a YARA file and cuts it into rules. `boreal-parser` checks the syntax, and names are checked here.
+//!
+//! A rule that passes is then checked against all that YARA or YARA-X refuses when it compiles. No library knows both, and each
+//! refuses rules that the other accepts.
 
 mod cut;
+mod modules;
+mod refusal;
+mod regex;
+mod strings;
 mod tokens;
+mod types;
+mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,30 +20,30 @@ use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
-    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_rule_size, check_text, header_end, spread_faults,
-    too_many,
+    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_rule_size, check_text, header_end, splice,
+    spread_faults, too_many,
 };
 use crate::intake::IntakeError;
 use crate::labels::printable;
 use cut::{Extent, NESTING_MAX};
+use modules::MODULES;
 use tokens::{Kind, Token, tokens};
+use types::Type;
+pub(super) use words::NAME_BYTES_MAX;
 
-/// The modules that YARA-X has in every build.
-pub(super) const MODULES: [&str; 10] =
-    ["console", "dotnet", "elf", "hash", "lnk", "macho", "math", "pe", "string", "time"];
-const KEYWORDS: &str = "all and any at contains defined endswith entrypoint false filesize for icontains iendswith iequals in \
-                        int16 int16be int32 int32be int8 int8be istartswith matches none not of or startswith them true uint16 \
-                        uint16be uint32 uint32be uint8 uint8be";
+/// The external variables of LOKI and THOR, which public rules use. All are strings.
+const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filetype", "owner"];
+/// Modules of some scanners, and functions of YARA-X.
+const OTHER_NAMES: &str = "crx cuckoo dex lnk macho magic vt float32 float32be float64 float64be int64 int64be";
 /// Groups of a regular expression, or alternatives of a hex string, inside each other.
 const PATTERN_NESTING_MAX: u8 = 30;
-/// YARA's own limit. Rule sets repeat a name for each wildcard that matches it.
-const NAME_BYTES_MAX: usize = 128;
 const CORRECT: &str = "correct the rule there; `yr check FILE` says more";
 
 /// A part of a YARA file with the places that [`RuleSet`](super::RuleSet) rewrites.
 #[derive(Default)]
 pub(super) struct Item {
     pub(super) part: Part,
+    /// The name of a rule, or all of an import.
     pub(super) name: Range<usize>,
     /// The keyword `global`.
     pub(super) global: Option<Range<usize>>,
@@ -42,6 +51,33 @@ pub(super) struct Item {
     pub(super) condition: Range<usize>,
     /// Names and wildcards in the condition, with the positions of the rules that they stand for.
     pub(super) references: Vec<(Range<usize>, Vec<usize>)>,
+    /// The variables and modules that it needs and a plain scanner lacks.
+    pub(super) externals: BTreeSet<String>,
+}
+
+impl Item {
+    fn add_external(&mut self, name: &str) {
+        self.part.external.get_or_insert_with(|| External::Name(name.to_owned()));
+        self.externals.insert(name.to_owned());
+    }
+}
+
+/// Names that a scanner may have given to something else than a rule.
+pub(super) fn reserved_names() -> impl Iterator<Item = &'static str> {
+    MODULES.into_iter().chain(USUAL_VARIABLES).chain(OTHER_NAMES.split(' '))
+}
+
+/// A text that other files can follow, and that has no white space which scanners refuse.
+pub(super) fn joinable(text: &str) -> String {
+    let mut joinable = String::with_capacity(text.len());
+    for token in tokens(text, 0) {
+        match (token.kind, token.text.strip_prefix("/*")) {
+            (Kind::Space, _) => joinable.extend(token.text.chars().map(|c| if c == '\u{c}' { ' ' } else { c })),
+            (Kind::Comment, Some(inside)) if !inside.ends_with("*/") => joinable.extend([token.text, " */"]),
+            _ => joinable.push_str(token.text),
+        }
+    }
+    joinable
 }
 
 /// Whether a text begins like a YARA file.
@@ -68,8 +104,8 @@ pub(super) fn comments_around(text: &str) -> String {
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
 }
 
-/// The parts of a file. A rule with a fault is among them, unless no valid one is left.
-pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
+/// The parts of a file, also the rules that have a fault.
+pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     check_text(text, |c| c == '\0')?;
     let comments = tokens(text, 0).take_while(|token| !token.is_code());
     let mut at = header_end(text, comments.filter(|token| token.kind == Kind::Space).map(|token| token.range()));
@@ -141,14 +177,14 @@ impl<'t> File<'t> {
         Ok(())
     }
 
-    fn parse(&self, code: &Range<usize>) -> Result<YaraFileComponent, Fault> {
+    fn parse(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, Fault> {
         check_rule_size(code)?;
         // The parser counts each bracket twice.
         let limits = Params::default()
             .expression_recursion_limit(2 * NESTING_MAX + 2)
             .string_recursion_limit(PATTERN_NESTING_MAX);
-        let source = self.text.get(code.clone()).unwrap_or_default();
-        let mut parsed = boreal_parser::parse_with_params(source, limits).map_err(|error| {
+        let source = masked(self.text, code, condition);
+        let mut parsed = boreal_parser::parse_with_params(&source, limits).map_err(|error| {
             let diagnostic = error.to_diagnostic();
             let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
             Fault::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
@@ -157,14 +193,18 @@ impl<'t> File<'t> {
     }
 
     fn directive(&mut self, part: Part, extent: &Extent<'t>) -> Result<(), Fault> {
-        let YaraFileComponent::Import(import) = self.parse(&extent.code)? else {
+        let YaraFileComponent::Import(import) = self.parse(&extent.code, &[])? else {
             let hint = "publish the included files themselves, or paste their rules in";
             return Err(Fault::new(extent.code.start, "`include` names a file that other hubs do not have", hint));
         };
+        // YARA-X takes no escape here.
+        if code(self.text, &extent.code).any(|token| token.text.contains('\\')) {
+            return Err(syntax_error(extent.code.start));
+        }
         self.imports.entry(import.name.clone()).or_insert(self.items.len());
-        let external = (!MODULES.contains(&import.name.as_str())).then(|| External::Name(import.name.clone()));
-        let part = Part { kind: PartKind::Import, name: import.name, external, ..part };
-        self.items.push(Item { part, ..Item::default() });
+        let externals = (!MODULES.contains(&import.name.as_str())).then(|| import.name.clone()).into_iter().collect();
+        let (name, part) = (part.body.clone(), Part { kind: PartKind::Import, name: import.name, ..part });
+        self.items.push(Item { part, name, externals, ..Item::default() });
         Ok(())
     }
 
@@ -178,7 +218,7 @@ impl<'t> File<'t> {
         let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
         let condition = keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default();
         cut::check_condition(condition)?;
-        let YaraFileComponent::Rule(rule) = self.parse(&extent.code)? else {
+        let YaraFileComponent::Rule(rule) = self.parse(&extent.code, condition)? else {
             return Err(syntax_error(extent.code.start));
         };
         describe(&mut item.part, &rule);
@@ -197,7 +237,30 @@ impl<'t> File<'t> {
         item.condition =
             condition.first().map_or(0, |first| first.start)..condition.last().map_or(0, |last| last.range().end);
         Self::check_patterns(&rule, extent.code.start, condition)?;
-        self.resolve(item, condition)
+        self.resolve(item, condition)?;
+        if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
+            item.part.external = Some(External::Unloadable(fault.shifted(extent.code.start)));
+        }
+        Ok(())
+    }
+
+    /// Whether both YARA and YARA-X compile a rule whose names are resolved.
+    fn check_compiles(&self, item: &Item, rule: &Rule, code: &[Token<'_>], within: &Range<usize>) -> Result<(), Fault> {
+        let source = self.text.get(within.clone()).unwrap_or_default();
+        words::check(rule, code, within.start)?;
+        strings::check(&rule.variables, source)?;
+        let needs: BTreeSet<usize> = item.part.needs.iter().copied().collect();
+        let resolve = |at: usize, name: &str| {
+            if item.references.binary_search_by_key(&(within.start + at), |(range, _)| range.start).is_ok() {
+                Some(Type::Rule)
+            } else if item.externals.contains(name) {
+                Some(if USUAL_VARIABLES.contains(&name) { Type::Text } else { Type::Unknown })
+            } else {
+                let is_module = self.imports.get(name).is_some_and(|import| needs.contains(import));
+                is_module.then(|| Type::Member(name.to_owned()))
+            }
+        };
+        types::check(&rule.condition, source, &resolve)
     }
 
     /// Scanners refuse a rule with a string that is undefined, defined twice or never used.
@@ -254,7 +317,7 @@ impl<'t> File<'t> {
                 return Err(syntax_error(token.start));
             }
             let is_name = token.kind == Kind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
-            if !is_name || text_at(at.wrapping_sub(1)) == "." || KEYWORDS.split(' ').any(|keyword| keyword == name) {
+            if !is_name || text_at(at.wrapping_sub(1)) == "." || words::OPERATORS.split(' ').any(|word| word == name) {
                 continue;
             }
             if text_at(at + 1) == "in" || (text_at(at + 1) == "," && text_at(at + 3) == "in") {
@@ -276,6 +339,9 @@ impl<'t> File<'t> {
                     item.part.needs.push(*import);
                     self.references += 1;
                 }
+                if !MODULES.contains(&name) {
+                    item.add_external(name);
+                }
             } else if !rules.is_empty() {
                 item.part.needs.extend(&rules);
                 item.references.push((token.start..star.unwrap_or(token).range().end, rules));
@@ -286,7 +352,7 @@ impl<'t> File<'t> {
                     "import it above the rule",
                 ));
             } else {
-                item.part.external.get_or_insert_with(|| External::Name(name.to_owned()));
+                item.add_external(name);
             }
         }
         Ok(())
@@ -304,13 +370,25 @@ impl<'t> File<'t> {
                 item.part.needs.extend(&globals);
             }
         }
-        spread_faults(self.text, self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
+        spread_faults(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
         Ok(self.items)
     }
 }
 
 fn code<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
     tokens(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
+}
+
+/// The text of a rule, with a letter for each underscore of the names in its condition: the parser would take `not_packed`
+/// for `not _packed`. Every byte keeps its offset.
+fn masked(text: &str, code: &Range<usize>, condition: &[Token<'_>]) -> String {
+    let follows_dot = std::iter::once(false).chain(condition.iter().map(|token| token.text == "."));
+    let names = condition.iter().zip(follows_dot).filter(|(token, is_field)| token.kind == Kind::Word && !is_field);
+    let mut masked = String::with_capacity(code.len());
+    let edits =
+        names.filter(|(token, _)| token.text.contains('_')).map(|(it, _)| (it.range(), it.text.replace('_', "X")));
+    splice(&mut masked, text, code.clone(), edits.collect());
+    masked
 }
 
 /// Reads the labels and values of a rule.

@@ -13,7 +13,7 @@ pub(super) const PATTERNS_MAX: usize = 100;
 
 /// Words and brackets.
 pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
-    let pieces = text.split_whitespace().flat_map(|word| word.split_inclusive(['(', ')']));
+    let pieces = text.split_ascii_whitespace().flat_map(|word| word.split_inclusive(['(', ')']));
     let apart = pieces.map(|piece| piece.split_at(piece.trim_end_matches(['(', ')']).len()));
     apart.flat_map(|(word, bracket)| [word, bracket]).filter(|word| !word.is_empty())
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 
 use super::lint::{ensure, is_among, required};
-use super::{condition, invalid, regex};
+use super::regex::{self, Refusal};
+use super::{condition, invalid};
 use crate::files::part::Fault;
 use crate::files::yaml::{Node, Type, Value};
 use crate::labels::printable;
@@ -13,6 +14,8 @@ use crate::labels::printable;
 const SELECTIONS_MAX: usize = 1_000;
 /// Modifiers of one field: each is checked against every value.
 const MODIFIERS_MAX: usize = 8;
+/// Dashes of one value that pySigma expands for `windash`.
+const DASHES_MAX: usize = 3;
 const MODIFIERS: &str = "all base64 base64offset cased cidr contains day dotall endswith exists expand fieldref gt gte hour i \
                          ignorecase lt lte m minute month multiline neq re s startswith utf16 utf16be week wide windash year";
 
@@ -39,6 +42,11 @@ pub(super) fn check(section: &Node, is_filter: bool) -> Result<(), Fault> {
     let mut names = BTreeSet::new();
     for (name, (key, value)) in section.distinct_members().into_iter().filter(|(name, _)| !reserved.contains(name)) {
         names.insert(name);
+        ensure(key.is_string(), key, "the name of a selection must be text")?;
+        // pySigma prefixes the names of a filter, and misses others than these.
+        let is_prefixed = name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && !is_among(&name.to_ascii_lowercase(), "all and any not of or them");
+        ensure(is_prefixed || !is_filter, key, "a filter's selection must begin with a letter, and be no keyword")?;
         ensure(names.len() <= SELECTIONS_MAX, key, &format!("it has more than {SELECTIONS_MAX} selections"))?;
         selection(value)?;
     }
@@ -50,6 +58,7 @@ pub(super) fn check(section: &Node, is_filter: bool) -> Result<(), Fault> {
     let cause = format!("`condition` has more than {} patterns", condition::PATTERNS_MAX);
     ensure(patterns <= condition::PATTERNS_MAX, conditions, &cause)?;
     conditions.items().iter().try_for_each(|node| {
+        ensure(node.is_string(), node, "`condition` must be text")?;
         let text = node.text().unwrap_or_default();
         let search = text.split_once('|').filter(|_| !is_filter).map_or(text, |(search, _aggregation)| search);
         condition::check(search, &names).map_err(|cause| invalid(node.at, &cause))
@@ -77,30 +86,49 @@ fn field(key: &Node, values: &Node) -> Result<(), Fault> {
     if let Some(late) = modifiers.iter().skip(1).find(|modifier| is_among(modifier, "re cidr exists")) {
         return Err(invalid(key.at, &format!("`{late}` must be the first modifier")));
     }
+    let is_keyword = key.text().is_some_and(|text| text.starts_with('|'));
+    ensure(!is_keyword || !modifiers.contains(&"exists"), key, "`exists` needs a field")?;
+    let is_after = |later: &str, earlier: &str| {
+        modifiers.iter().skip_while(|it| !is_among(it, earlier)).skip(1).any(|it| is_among(it, later))
+    };
+    ensure(!is_after("utf16 utf16be wide", "utf16"), key, "the field is encoded twice")?;
     values.items().iter().try_for_each(|value| {
-        let text = value.text().unwrap_or_default();
-        let modified = |operand, modifier: &&str| {
-            apply(modifier, operand, text).map_err(|needed| invalid(value.at, &format!("`{modifier}` needs {needed}")))
-        };
+        let modified = |operand, modifier: &&str| apply(modifier, operand, value);
         modifiers.iter().try_fold(operand(value)?, modified).map(drop)
-    })
+    })?;
+    if is_after("base64 base64offset fieldref", "contains startswith endswith") {
+        return Err(invalid(key.at, "`contains`, `startswith` and `endswith` must come after an encoding").minor());
+    }
+    Ok(())
 }
 
 fn operand(value: &Node) -> Result<Operand, Fault> {
     match value.value {
         Value::Null => Ok(Operand::Other),
-        Value::Scalar(_, Type::String) => Ok(Operand::Text),
-        Value::Scalar(_, Type::Number) => Ok(Operand::Number),
+        Value::Scalar(_, Type::String | Type::Merge) => Ok(Operand::Text),
+        Value::Scalar(_, Type::Number) if value.is_finite_number() => Ok(Operand::Number),
+        Value::Scalar(_, Type::Number) => Err(invalid(value.at, "the number is not finite; put it in quotes")),
         Value::Scalar(_, Type::Boolean) => Ok(Operand::Boolean),
         Value::Scalar(_, Type::Date) => Err(invalid(value.at, "a date needs quotes")),
         Value::List(_) | Value::Map(_) => Err(invalid(value.at, "expected a value or a list of values")),
     }
 }
 
-/// What a modifier makes of a value, or what it needs instead.
-fn apply(modifier: &str, operand: Operand, text: &str) -> Result<Operand, String> {
+/// What a modifier makes of a value.
+fn apply(modifier: &str, operand: Operand, value: &Node) -> Result<Operand, Fault> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
+    let text = value.text().unwrap_or_default();
+    let needs = |needed: &str| invalid(value.at, &format!("`{modifier}` needs {needed}"));
     let needed = match (modifier, operand) {
+        // pySigma puts `.*` or a bracket before them.
+        ("contains" | "startswith" | "endswith", Expression)
+            if ["(?i)", "(?m)", "(?s)"].iter().any(|it| text.starts_with(it)) =>
+        {
+            return Err(needs("an expression without flags at its start; use the modifiers `i`, `m` and `s`").minor());
+        }
+        ("windash", Text) if dashes(text) > DASHES_MAX => {
+            return Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).minor());
+        }
         ("all" | "neq", _)
         | ("contains" | "startswith" | "endswith", Text | Expression | Field)
         | ("i" | "ignorecase" | "m" | "multiline" | "s" | "dotall" | "expand", Expression)
@@ -110,7 +138,10 @@ fn apply(modifier: &str, operand: Operand, text: &str) -> Result<Operand, String
         ("i" | "ignorecase" | "m" | "multiline" | "s" | "dotall", _) => "`re` before it",
         ("exists", _) => "true or false",
         ("re", Text) => {
-            return regex::check(text).map(|()| Expression).map_err(|cause| format!("a regular expression: {cause}"));
+            return regex::check(text).map(|()| Expression).map_err(|refusal| match refusal {
+                Refusal::Invalid(cause) => needs(&format!("a regular expression: {cause}")),
+                Refusal::Dialect(cause) => needs(&format!("an expression that every pySigma takes: {cause}")).minor(),
+            });
         }
         ("cidr", Text) if is_network(text) => return Ok(Other),
         ("cidr", _) => "a network, as in `192.0.2.0/24`",
@@ -120,7 +151,14 @@ fn apply(modifier: &str, operand: Operand, text: &str) -> Result<Operand, String
         (_, Text) => return Ok(Text),
         _ => "text; put the value in quotes",
     };
-    Err(needed.to_owned())
+    Err(needs(needed))
+}
+
+/// The dashes and slashes that begin a word.
+fn dashes(text: &str) -> usize {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let triples = std::iter::once(' ').chain(text.chars()).zip(text.chars()).zip(text.chars().skip(1));
+    triples.filter(|((before, dash), after)| !is_word(*before) && "-/".contains(*dash) && is_word(*after)).count()
 }
 
 fn has_wildcard(text: &str) -> bool {
@@ -132,7 +170,8 @@ fn has_wildcard(text: &str) -> bool {
     })
 }
 
+/// Unlike the `ipnet` crate, Python refuses leading zeros.
 fn is_network(text: &str) -> bool {
-    text.parse::<IpNet>()
-        .map_or_else(|_| text.parse::<std::net::IpAddr>().is_ok(), |network| network == network.trunc())
+    let is_address = text.split('/').next().is_some_and(|address| address.parse::<std::net::IpAddr>().is_ok());
+    is_address && (!text.contains('/') || text.parse::<IpNet>().is_ok_and(|network| network == network.trunc()))
 }

@@ -17,6 +17,9 @@ const COMPARISONS: &str = "gt gte lt lte eq neq";
 /// What any document must be, before templates are applied.
 pub(super) fn document(root: &Node) -> Result<(), Fault> {
     ensure(matches!(root.value, Value::Map(_)), root, "expected `title:` and the other keys of a rule")?;
+    for (key, value) in root.members().iter().filter(|(key, _)| matches!(key.text(), Some("correlation" | "filter"))) {
+        ensure(matches!(value.value, Value::Map(_)), key, "`correlation` and `filter` must have keys below them")?;
+    }
     // pySigma would silently drop the first rule.
     match root.members().iter().filter(|(key, _)| key.text() == Some("title")).nth(1) {
         Some((key, _)) => Err(invalid(key.at, "`title` stands twice; put `---` between rules")),
@@ -73,8 +76,9 @@ fn id(node: &Node) -> Result<(), Fault> {
 fn is_date(node: &Node) -> bool {
     let text = node.text().unwrap_or_default();
     let format = if text.len() == 10 && text.contains('-') { "%Y-%m-%d" } else { "%Y/%m/%d" };
-    node.is(Type::Date)
-        || jiff::civil::Date::strptime(format, text).is_ok_and(|date| (1000..4000).contains(&date.year()))
+    let is_plain = text.chars().all(|c| c.is_ascii_digit() || "-/".contains(c));
+    let date = jiff::civil::Date::strptime(format, text);
+    node.is(Type::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
 }
 
 fn metadata(root: &Node) -> Result<(), Fault> {
@@ -89,6 +93,7 @@ fn metadata(root: &Node) -> Result<(), Fault> {
             ensure(matches!(value.value, Value::List(_)), value, &format!("`{key}` must be a list"))?;
         }
         match key {
+            "taxonomy" if value.text() == Some("") => return Err(invalid(value.at, "`taxonomy` is empty")),
             "title" | "name" | "author" | "description" | "license" | "taxonomy" => {
                 ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
             }
@@ -116,7 +121,7 @@ fn correlation(section: &Node) -> Result<(), Fault> {
     let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
     let span = required(section, "timespan")?;
     let count = span.text().and_then(|text| text.strip_suffix(['s', 'm', 'h', 'd', 'w', 'M', 'y']));
-    let is_span = count.is_some_and(|count| count.trim().parse::<u32>().is_ok());
+    let is_span = count.is_some_and(|count| !count.starts_with('+') && count.parse::<u32>().is_ok_and(|it| it > 0));
     ensure(is_span, span, "`timespan` must be like `90s`, `5m` or `1d`")?;
     let optional = |key: &str, is_valid: fn(&Node) -> bool, shape: &str| {
         section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
@@ -148,7 +153,7 @@ fn expression(node: &Node, rules: Option<&Node>) -> Result<(), Fault> {
 fn threshold(node: &Node, kind: &str) -> Result<(), Fault> {
     let members = node.distinct_members();
     let others = members.iter().filter(|(key, _)| !is_among(key, "field percentile")).collect::<Vec<_>>();
-    let is_count = |count: &Node| count.is(Type::Number) || count.text().is_some_and(|it| it.parse::<i64>().is_ok());
+    let is_count = |count: &Node| count.is_finite_number() || count.text().is_some_and(|it| it.parse::<i64>().is_ok());
     let compares = matches!(others.as_slice(), [(key, (_, count))] if is_among(key, COMPARISONS) && is_count(count));
     ensure(compares, node, "`condition` must make one comparison with a number, as in `gte: 10`")?;
     members.get("percentile").map_or(Ok(()), |(_, it)| ensure(is_count(it), it, "`percentile` must be a number"))?;

@@ -1,61 +1,105 @@
-//! The usual mistakes that Python's `re` refuses, with which pySigma compiles each expression. The `regex` crate cannot stand in:
-//! it has another dialect, without look-around and backreferences.
+//! Checks a regular expression as pySigma does: with RE2 since version 2, and with Python's `re` before. A set must load in
+//! both. The `regex` crate cannot stand in, because it has a third dialect.
 
+use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
+use Refusal::{Dialect, Invalid};
+
 /// Groups inside each other. Python's parser is recursive.
 const NESTING_MAX: usize = 100;
+/// RE2's limit on a count, and on the product of nested ones.
+const COUNT_MAX: u64 = 1_000;
+/// Characters after all counts are written out; RE2 has a fixed budget of memory.
+const SIZE_MAX: u64 = 100_000;
+/// What a class costs RE2, in characters.
+const CLASS_SIZE: u64 = 8;
+const POSIX_CLASSES: &str = "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
 
 type Rest<'t> = Peekable<Chars<'t>>;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Refusal {
+    /// A mistake in any dialect.
+    Invalid(&'static str),
+    /// Something that another tool may accept.
+    Dialect(&'static str),
+}
 
 /// What precedes a quantifier.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Previous {
     Nothing,
-    Item,
+    Item(Cost),
     Quantifier,
-    /// A quantifier with `?` or `+` after it.
-    Modified,
+    /// A quantifier with `?` after it.
+    Lazy,
 }
 
-pub(super) fn check(pattern: &str) -> Result<(), &'static str> {
+/// Of an item or an open group: its characters, and the largest product of its counts.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Cost {
+    size: u64,
+    product: u64,
+}
+
+impl Cost {
+    fn add(&mut self, other: Self) {
+        (self.size, self.product) = (self.size.saturating_add(other.size), self.product.max(other.product));
+    }
+}
+
+pub(super) fn check(pattern: &str) -> Result<(), Refusal> {
     let (mut rest, mut previous, mut is_start) = (pattern.chars().peekable(), Previous::Nothing, true);
-    // For each open group, whether it is inside a look-behind.
-    let mut groups: Vec<bool> = Vec::new();
+    let (mut outer, mut cost, mut names) = (Vec::<Cost>::new(), Cost::default(), BTreeSet::new());
+    let item = |size: u64| Previous::Item(Cost { size, product: 1 });
     while let Some(character) = rest.next() {
-        let looks_behind = groups.last() == Some(&true);
         previous = match character {
-            '?' | '+' if previous == Previous::Quantifier => Previous::Modified,
-            '*' | '+' | '?' | '{' => match if character == '{' { count(&mut rest)? } else { Some(false) } {
-                None => Previous::Item,
-                Some(_) if previous != Previous::Item => return Err("a quantifier has nothing to repeat"),
-                Some(false) if looks_behind => return Err("a look-behind must have a fixed width"),
-                Some(_) => Previous::Quantifier,
+            '?' if previous == Previous::Quantifier => Previous::Lazy,
+            '+' if previous == Previous::Quantifier => return Err(Dialect("RE2 has no possessive quantifier")),
+            '*' | '+' | '?' | '{' => match (if character == '{' { count(&mut rest)? } else { Some(1) }, previous) {
+                (None, _) => item(1),
+                (Some(times), Previous::Item(once)) => {
+                    let (size, product) =
+                        (once.size.saturating_mul(times - 1), once.product.max(1).saturating_mul(times));
+                    cost.add(Cost { size, product });
+                    Previous::Quantifier
+                }
+                (Some(_), _) => return Err(Invalid("a quantifier has nothing to repeat")),
             },
-            '\\' if rest.next_if(|next| "AbBZ".contains(*next)).is_some() => Previous::Nothing,
-            '\\' => escape(&mut rest).map(|_| Previous::Item)?,
-            '[' => class(&mut rest).map(|()| Previous::Item)?,
-            '(' => match group(&mut rest)? {
-                Some(_) if groups.len() == NESTING_MAX => return Err("its groups are nested too deeply"),
-                Some(is_look_behind) => {
-                    groups.push(is_look_behind || looks_behind);
+            '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => Previous::Nothing,
+            '\\' => item(escape(&mut rest)?.map_or(CLASS_SIZE, |_| 1)),
+            '[' => class(&mut rest).map(|()| item(CLASS_SIZE))?,
+            '(' => match opens_group(&mut rest, &mut names)? {
+                true if outer.len() == NESTING_MAX => return Err(Invalid("its groups are nested too deeply")),
+                true => {
+                    outer.push(std::mem::take(&mut cost));
                     Previous::Nothing
                 }
-                None if is_start => continue,
-                None => return Err("flags such as `(?i)` must come first"),
+                false if is_start => continue,
+                false => return Err(Dialect("flags such as `(?i)` must come first")),
             },
-            ')' => groups.pop().map(|_| Previous::Item).ok_or("a `)` has no `(`")?,
+            ')' => Previous::Item(std::mem::replace(&mut cost, outer.pop().ok_or(Invalid("a `)` has no `(`"))?)),
             '|' | '^' | '$' => Previous::Nothing,
-            _ => Previous::Item,
+            '.' => item(CLASS_SIZE),
+            _ => item(1),
         };
+        if let Previous::Item(once) = previous {
+            cost.add(once);
+        }
         is_start = false;
     }
-    if groups.is_empty() { Ok(()) } else { Err("a `(` is not closed") }
+    match cost {
+        _ if !outer.is_empty() => Err(Invalid("a `(` is not closed")),
+        Cost { product, .. } if product > COUNT_MAX => Err(Dialect("RE2 repeats at most 1000 times")),
+        Cost { size, .. } if size > SIZE_MAX => Err(Dialect("it is too large for RE2")),
+        _ => Ok(()),
+    }
 }
 
-/// After `{`: whether the count is fixed, or `None` if the brace is a character.
-fn count(rest: &mut Rest<'_>) -> Result<Option<bool>, &'static str> {
+/// After `{`: the largest bound and at least 1, or `None` if the brace is a character.
+fn count(rest: &mut Rest<'_>) -> Result<Option<u64>, Refusal> {
     let mut ahead = rest.clone();
     let bounds: String = std::iter::from_fn(|| ahead.next_if(|c| c.is_ascii_digit() || *c == ',')).collect();
     if bounds.is_empty() || bounds.matches(',').count() > 1 || ahead.next() != Some('}') {
@@ -63,57 +107,101 @@ fn count(rest: &mut Rest<'_>) -> Result<Option<bool>, &'static str> {
     }
     *rest = ahead;
     let (least, most) = bounds.split_once(',').unwrap_or((&bounds, &bounds));
-    match (least.parse::<u64>(), most.parse::<u64>()) {
-        (Ok(least), Ok(most)) if least > most => Err("a count has its bounds in the wrong order"),
-        _ => Ok(Some(least == most && !least.is_empty())),
+    match [least, most].map(|bound| (!bound.is_empty()).then(|| bound.parse::<u64>().unwrap_or(u64::MAX))) {
+        [Some(least), Some(most)] if least > most => Err(Invalid("a count has its bounds in the wrong order")),
+        [least, most] => Ok(least.max(most).max(Some(1))),
     }
 }
 
-/// After `(`: whether the group looks behind, or `None` for flags that apply to the whole expression.
-fn group(rest: &mut Rest<'_>) -> Result<Option<bool>, &'static str> {
+/// After `(`: whether it opens a group, or else sets flags for the whole expression.
+fn opens_group(rest: &mut Rest<'_>, names: &mut BTreeSet<String>) -> Result<bool, Refusal> {
     if rest.next_if_eq(&'?').is_none() {
-        return Ok(Some(false));
+        return Ok(true);
     }
-    let has_flags = std::iter::from_fn(|| rest.next_if(|c| "aimsux-".contains(*c))).count() > 0;
-    match (rest.next(), has_flags) {
-        (Some(')'), true) => Ok(None),
-        (Some(':'), _) | (Some('=' | '!' | '>' | '#' | 'P'), false) => Ok(Some(false)),
-        (Some('('), false) if rest.any(|c| c == ')') => Ok(Some(false)),
-        (Some('<'), false) if rest.next_if(|c| "=!".contains(*c)).is_some() => Ok(Some(true)),
-        _ => Err("unknown `(?`; a named group is `(?P<name>`"),
+    let flags: String = std::iter::from_fn(|| rest.next_if(|c| "aimsuxU-".contains(*c))).collect();
+    let (on, off) = flags.split_once('-').unwrap_or((&flags, ""));
+    let are_common = !flags.ends_with('-')
+        && on.chars().chain(off.chars()).all(|flag| "ims".contains(flag))
+        && !"ims".chars().any(|flag| on.contains(flag) && off.contains(flag));
+    match (rest.next(), flags.is_empty()) {
+        (Some(':'), _) if are_common => Ok(true),
+        (Some(')'), false) if are_common && off.is_empty() => Ok(false),
+        (Some(':' | ')'), false) => Err(Dialect("only the flags `i`, `m` and `s` can be set")),
+        (Some('P'), true) if rest.next_if_eq(&'<').is_some() => {
+            let name: String =
+                std::iter::from_fn(|| rest.next_if(|c| c.is_ascii_alphanumeric() || *c == '_')).collect();
+            let is_name = name.starts_with(|first: char| !first.is_ascii_digit()) && rest.next() == Some('>');
+            if is_name && names.insert(name) { Ok(true) } else { Err(Dialect("a group's name is invalid or in use")) }
+        }
+        (Some('<'), true) if rest.peek().is_none_or(|next| !"=!".contains(*next)) => {
+            Err(Dialect("a named group is `(?P<name>`"))
+        }
+        (Some('=' | '!' | '<'), true) => Err(Dialect("RE2 has no look-ahead or look-behind")),
+        (Some('>' | '#' | '(' | 'P'), true) => Err(Dialect("RE2 has no such group")),
+        _ => Err(Invalid("unknown `(?`")),
     }
 }
 
 /// After `\`: the code of its character, or `None` for a class such as `\d`.
-fn escape(rest: &mut Rest<'_>) -> Result<Option<u32>, &'static str> {
-    let digits = match rest.next().ok_or("it ends with `\\`")? {
+fn escape(rest: &mut Rest<'_>) -> Result<Option<u32>, Refusal> {
+    let code = match rest.next().ok_or(Invalid("it ends with `\\`"))? {
         'd' | 'D' | 's' | 'S' | 'w' | 'W' => return Ok(None),
-        'x' => 2,
-        'u' => 4,
-        'U' => 8,
-        // Control characters, and octal codes, which come before all that a range usually ends with.
-        'a' | 'b' | 'f' | 'n' | 'r' | 't' | 'v' | '0'..='9' => return Ok(Some(0)),
-        letter if letter.is_ascii_alphabetic() => return Err("unknown escape; write `\\\\` for a backslash"),
-        other => return Ok(Some(other.into())),
+        'x' if rest.peek() != Some(&'{') => (0..2)
+            .try_fold(0, |code, _| Some(code * 16 + rest.next()?.to_digit(16)?))
+            .ok_or(Invalid("incomplete escape; write `\\\\` for a backslash"))?,
+        first @ '0'..='9' => {
+            let further = std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(2);
+            let digits: String = std::iter::once(first).chain(further).collect();
+            let octal = u8::from_str_radix(&digits, 8).ok().filter(|_| first == '0' || digits.len() == 3);
+            octal.map(u32::from).ok_or(Dialect("RE2 has no backreference"))?
+        }
+        'a' => 7,
+        't' => 9,
+        'n' => 10,
+        'v' => 11,
+        'f' => 12,
+        'r' => 13,
+        'p' | 'P' if rest.peek().is_some_and(|next| "{CLMNPSZ".contains(*next)) => {
+            return Err(Dialect("Python has no Unicode class"));
+        }
+        'u' | 'U' if rest.peek().is_some_and(char::is_ascii_hexdigit) => return Err(Dialect("RE2 has no `\\u`")),
+        'b' | 'x' | 'z' | 'Z' | 'Q' | '\u{80}'.. => return Err(Dialect("RE2 or Python lacks one of its escapes")),
+        letter if letter.is_ascii_alphabetic() => return Err(Invalid("unknown escape; write `\\\\` for a backslash")),
+        other => u32::from(other),
     };
-    let code = (0..digits).try_fold(0, |code, _| Some(code * 16 + rest.next()?.to_digit(16)?));
-    code.map(Some).ok_or("incomplete escape; write `\\\\` for a backslash")
+    Ok(Some(code))
 }
 
 /// After `[`.
-fn class(rest: &mut Rest<'_>) -> Result<(), &'static str> {
-    let member = |rest: &mut Rest<'_>| match rest.next().ok_or("a `[` is not closed")? {
-        '\\' => escape(rest),
-        other => Ok(Some(u32::from(other))),
-    };
+fn class(rest: &mut Rest<'_>) -> Result<(), Refusal> {
     rest.next_if_eq(&'^');
     loop {
         let first = member(rest)?;
         if rest.next_if_eq(&'-').is_some() && rest.peek() != Some(&']') {
-            first.zip(member(rest)?).filter(|(first, last)| first <= last).ok_or("invalid range in `[…]`")?;
+            match (first, member(rest)?) {
+                (Some(first), Some(last)) if first <= last => {}
+                (None, _) => return Err(Dialect("invalid range in a class; write `\\-` for a hyphen")),
+                _ => return Err(Invalid("invalid range in a class")),
+            }
         }
         if rest.next_if_eq(&']').is_some() {
             return Ok(());
         }
+    }
+}
+
+/// The code of the next character in a class, or `None` for a class such as `\d` or `[:digit:]`.
+fn member(rest: &mut Rest<'_>) -> Result<Option<u32>, Refusal> {
+    match rest.next().ok_or(Invalid("a `[` is not closed"))? {
+        '\\' => escape(rest),
+        '[' if rest.next_if_eq(&':').is_some() => {
+            let name: String = std::iter::from_fn(|| rest.next_if(char::is_ascii_lowercase)).collect();
+            let is_known = POSIX_CLASSES.split(' ').any(|known| known == name);
+            match is_known && rest.next() == Some(':') && rest.next() == Some(']') {
+                true => Ok(None),
+                false => Err(Dialect("RE2 reads `[:` as the start of a named class; write `\\[`")),
+            }
+        }
+        other => Ok(Some(u32::from(other))),
     }
 }

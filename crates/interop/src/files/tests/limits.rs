@@ -1,6 +1,5 @@
 //! Files that are built to exhaust the stack, the memory or the processor.
 
-use cresset_protocol::object::cti::PathStep;
 use cresset_test_support::growth::assert_linear;
 
 use super::*;
@@ -50,7 +49,8 @@ fn hostile() -> Vec<(FileKind, String, &'static str)> {
         (sigma(&nested("{a: ", "a", "}", MANY)), "invalid YAML"),
         (sigma(&format!("\n    {}a", "- ".repeat(MANY))), "nested deeper than 64"),
         (sigma(&format!("\n    {}a", "? ".repeat(MANY))), "nested deeper than 64"),
-        (sigma(&format!("&a0 a{aliases}")), "expand to more than 32 MiB"),
+        (sigma(&format!("&a0 a{aliases}")), "aliases copy more than 10000 values"),
+        (sigma(&format!("[&a {}, {}]", "a".repeat(1 << 20), "*a, ".repeat(40))), "expand to more than 32 MiB"),
         (sigma(&format!("&a0 a{deep}")), "nested deeper than 64"),
         (sigma("&a [*a]"), "invalid YAML"),
         (sigma("a").replace(": s\n", &format!(": {}\n", nested("(", "s", ")", 5_000))), "nested deeper than 16"),
@@ -62,28 +62,15 @@ fn hostile() -> Vec<(FileKind, String, &'static str)> {
     yara.chain(rules.map(|(text, cause)| (FileKind::Sigma, text, cause))).collect()
 }
 
-/// What another hub could send: a valid object with one field replaced.
-fn received(kind: FileKind, key: &str, value: &str) -> Units {
-    let text = if kind == FileKind::Yara { yara("true") } else { sigma("a") };
-    let mut units = object(&text).units;
-    units.change(|unit| {
-        for field in unit.attributes.iter_mut().filter(|field| field.path.last() == Some(&PathStep::Key("text".into())))
-        {
-            *field.path.last_mut().unwrap() = PathStep::Key(key.into());
-            field.value = serde_json::Value::from(value).to_string();
-        }
-    });
-    units
-}
-
 #[test]
 fn a_hostile_rule_is_refused_at_intake_and_left_out_of_sets() {
     on_small_stack(|| {
         for (kind, text, cause) in hostile() {
             let (error, start) = (complaints(&text), &text[..text.len().min(90)]);
             assert!(error.contains(cause), "{start}: {error}");
+            let is_comment = |line: &str| line.is_empty() || line.starts_with(['#', '/']);
             let set = RuleSet::new(kind, true).add(ObjectUuid([1; 16]), "AT", &received(kind, "text", &text));
-            assert!(set.contains("Left out") && set.lines().count() == 1, "{start}");
+            assert!(set.contains("Left out") && set.lines().all(is_comment), "{start}");
         }
     });
 }
@@ -95,13 +82,16 @@ fn a_rule_at_the_limits_is_accepted() {
             nested("not ", "true", "", 4_000),
             nested("1+", "1", "", 4_000),
             nested("(", "true", ")", 24),
+            nested("1 | 1 ^ 1 & 1 << 1 + 1 * -uint8(", "1", ")", 22),
             nested("for any of them : (", "true", ")", 24),
             nested("for any i in (0..1) : (", "true", ")", 12),
             nested("uint8(0) == 1 or ", "true", "", 20_000),
         ];
         for text in conditions.map(|condition| yara(&condition)).into_iter().chain([sigma(&nested("[", "a", "]", 60))])
         {
-            assert_eq!(complaints(&text), "", "{}", &text[..80]);
+            // Scanners have lower limits for some of them.
+            let complaints = complaints(&text);
+            assert!(complaints.is_empty() || complaints.starts_with("rule `a` is shared"), "{complaints}");
         }
     });
 }

@@ -18,7 +18,7 @@ fn what_pysigma_loads_is_accepted() {
         with_selection("{a: &x [b, c], d|contains|all: *x, <<: {e: f}}"),
         with_selection("{a: b, a: c}"),
         with_selection("{a|contains: 1e5, b|endswith: !!str 1, c|gte: 0x10, d|exists: yes, e|fieldref|endswith: f}"),
-        with_selection(r"{a|re|i: '(?s)(?<!ab)[]\w.-]{2,}?\.(?P<x>exe|dll){{'}"),
+        with_selection(r"{a|re|i: '(?s)(?:ab)[]\w.-]{2,}?\.(?P<x>exe|dll){{'}"),
         format!("{RULE}date: 2024/1/5\nmodified: 2024-02-01 10:00:00\nauthor: NULL\n"),
         RULE.replace("product: p", "product: p, custom: [1]"),
         format!("{RULE}---\n{RULE}"),

@@ -45,3 +45,18 @@ pub(super) fn stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<usize>
         byte == b'\t' && !is_text && !is_comment
     })
 }
+
+/// Whether pySigma would take a part of a scalar without quotes, inside brackets, for a key.
+pub(super) fn ends_early_in_flow(text: &str) -> bool {
+    text.contains('?') || text.starts_with(':')
+}
+
+/// The name of the anchor of the value at an offset. The parser's events have only its number.
+pub(super) fn anchor_at(source: &str, at: usize) -> &str {
+    let after = source.get(at..).and_then(|value| value.split_once('&')).map_or("", |(_, after)| after);
+    after.split([' ', '\t', '\r', '\n', ',', '[', ']', '{', '}']).next().unwrap_or_default()
+}
+
+pub(super) fn is_anchor_name(name: &str) -> bool {
+    name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
+}

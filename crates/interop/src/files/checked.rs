@@ -1,0 +1,72 @@
+//! A rule file as one reader sees it, checked for a rule set.
+
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::units::Units;
+
+use super::document::{FileKind, digest};
+use super::part::Part;
+use super::{sigma, units, yara};
+
+/// Estimated memory of one name or reference beside its text.
+const ENTRY_BYTES: usize = 96;
+
+/// The costly half of joining a file to a [`RuleSet`](super::RuleSet), which a server can cache.
+///
+/// Every hub checks each file itself: its origin may run a release that checks less.
+pub struct CheckedFile {
+    pub(super) text: String,
+    pub(super) digest: [u8; 32],
+    /// Its parts, or why it cannot be cut into any.
+    pub(super) rules: Result<Rules, String>,
+    tlp: Tlp,
+}
+
+pub(super) enum Rules {
+    Sigma(Vec<sigma::Item>),
+    Yara(Vec<yara::Item>),
+    None,
+}
+
+impl CheckedFile {
+    /// Checks the file that some units make.
+    pub fn new(kind: FileKind, units: &Units) -> Self {
+        let text = units::rebuild(kind, units).ok().and_then(|(document, _)| document.text).unwrap_or_default();
+        let text = if kind == FileKind::Yara { yara::joinable(&text) } else { text };
+        let rules = match kind {
+            FileKind::Sigma => sigma::items(&text).map(|mut items| {
+                items.iter_mut().for_each(|item| item.part.values = String::new());
+                Rules::Sigma(items)
+            }),
+            FileKind::Yara => yara::items(&text).map(|mut items| {
+                items.iter_mut().for_each(|item| item.part.values = String::new());
+                Rules::Yara(items)
+            }),
+            FileKind::File => Ok(Rules::None),
+        };
+        let tlp = units.markings().map(|marking| marking.tlp).max().unwrap_or(Tlp::Red);
+        Self { digest: digest(&[text.as_bytes()]), text, rules: rules.map_err(|error| error.cause), tlp }
+    }
+
+    /// The strictest label of its units.
+    pub const fn tlp(&self) -> Tlp {
+        self.tlp
+    }
+
+    /// About the heap memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let of_part = |part: &Part, entries: usize| {
+            let needs = 2 * size_of_val(part.needs.as_slice());
+            size_of::<yara::Item>() + 2 * part.name.len() + needs + ENTRY_BYTES * (entries + 1)
+        };
+        let parts: usize = match &self.rules {
+            Ok(Rules::Sigma(items)) => {
+                items.iter().map(|item| of_part(&item.part, item.names.len() + item.references.len())).sum()
+            }
+            Ok(Rules::Yara(items)) => {
+                items.iter().map(|item| of_part(&item.part, item.externals.len() + item.references.len())).sum()
+            }
+            Ok(Rules::None) | Err(_) => 0,
+        };
+        self.text.capacity() + parts
+    }
+}

@@ -1,0 +1,185 @@
+//! Checks a regular expression against both dialects. Our parser follows YARA's; YARA-X uses the `regex-syntax` crate.
+
+use boreal_parser::regex::{Node, Regex, RepetitionKind, RepetitionRange};
+use regex_syntax::ast::parse::ParserBuilder;
+use regex_syntax::hir::translate::TranslatorBuilder;
+
+use super::refusal::{ensure, refusal};
+use crate::files::part::Fault;
+
+/// How far YARA's code for an expression can jump.
+pub(super) const CODE_BYTES_MAX: usize = 32_000;
+/// YARA's limits on the branches of an expression, and on a count.
+const BRANCHES_MAX: usize = 128;
+const COUNT_MAX: u32 = 32_767;
+/// Items after all counts are written out, as YARA-X does.
+const EXPANDED_MAX: usize = 200_000;
+
+/// What an expression or a hex string compiles to.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Size {
+    /// Bytes of YARA's code, and of the longest part of it that a jump spans.
+    code: usize,
+    jump: usize,
+    branches: usize,
+    expanded: usize,
+}
+
+impl Size {
+    pub(super) const fn of_item(code: usize) -> Self {
+        Self { code, jump: 0, branches: 0, expanded: 1 }
+    }
+
+    pub(super) fn then(self, next: Self) -> Self {
+        Self {
+            code: self.code.saturating_add(next.code),
+            jump: self.jump.max(next.jump),
+            branches: self.branches.saturating_add(next.branches),
+            expanded: self.expanded.saturating_add(next.expanded),
+        }
+    }
+
+    pub(super) fn of_alternatives(alternatives: impl Iterator<Item = Self>) -> Self {
+        alternatives.reduce(|first, second| first.then(second).with_branch()).unwrap_or_default()
+    }
+
+    fn with_branch(self) -> Self {
+        let code = self.code.saturating_add(7);
+        Self { code, jump: code, branches: self.branches.saturating_add(1), ..self }
+    }
+
+    fn of(node: &Node) -> Self {
+        match node {
+            Node::Empty => Self::default(),
+            Node::Class(_) => Self::of_item(34),
+            Node::Char(_) => Self::of_item(8),
+            Node::Literal(_) | Node::Dot | Node::Assertion(_) => Self::of_item(2),
+            Node::Group(inner) => Self::of(inner),
+            Node::Concat(nodes) => nodes.iter().map(Self::of).fold(Self::default(), Self::then),
+            Node::Alternation(nodes) => Self::of_alternatives(nodes.iter().map(Self::of)),
+            Node::Repetition { node, kind: RepetitionKind::ZeroOrMore | RepetitionKind::OneOrMore, .. } => {
+                Self::of(node).with_branch()
+            }
+            Node::Repetition { node, kind, .. } => {
+                let ((least, most), once) = (bounds(kind), Self::of(node));
+                let expanded = once.expanded.saturating_mul(most.unwrap_or(least).max(1) as usize);
+                if matches!(**node, Node::Dot) {
+                    return Self { expanded, ..Self::of_item(5) };
+                }
+                // YARA writes the item before a loop, in it and after it.
+                let most = most.unwrap_or(COUNT_MAX);
+                let copies = [least > 0, most > least.saturating_add(1) || most > 2, most > least || most > 1];
+                let all =
+                    copies.iter().filter(|is_written| **is_written).fold(Self::default(), |all, _| all.then(once));
+                Self { expanded, ..if most > least { all.with_branch() } else { all } }
+            }
+        }
+    }
+
+    pub(super) fn check(self, at: usize) -> Result<(), Fault> {
+        if self.branches > BRANCHES_MAX {
+            return Err(refusal(
+                at,
+                format!("YARA takes at most {BRANCHES_MAX} alternatives and repetitions in a pattern"),
+            ));
+        }
+        ensure(self.jump <= CODE_BYTES_MAX && self.expanded <= EXPANDED_MAX, at, "the pattern is too large")
+    }
+}
+
+/// Checks an expression in a condition. `source` is the text of the rule.
+pub(super) fn check(regex: &Regex, source: &str) -> Result<(), Fault> {
+    let (at, literal) = (regex.span.start, source.get(regex.span.clone()).unwrap_or_default());
+    let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
+    let refused = |offset: usize, cause: String| {
+        refusal(at + 1 + offset, format!("YARA-X refuses the regular expression: {cause}"))
+    };
+    let parsed = ParserBuilder::new().empty_min_range(true).build().parse(pattern);
+    let parsed = parsed.map_err(|error| refused(error.span().start.offset, error.kind().to_string()))?;
+    let translated = TranslatorBuilder::new().unicode(false).utf8(false).build().translate(pattern, &parsed);
+    translated.map_err(|error| refused(error.span().start.offset, error.kind().to_string()))?;
+    let is_brace = |node: &Node| matches!(node, Node::Literal(it) if it.byte == b'{' && it.span.len() == 1);
+    ensure(!any(&regex.ast, &is_brace), at, "a `{` that begins no count needs a backslash")?;
+    let begins_empty = |node: &Node| match node {
+        Node::Group(inner) => matches!(**inner, Node::Empty),
+        Node::Alternation(nodes) => matches!(nodes.first(), Some(Node::Empty)),
+        _ => false,
+    };
+    ensure(!any(&regex.ast, &begins_empty), at, "YARA takes no empty group, and no empty first alternative")?;
+    let is_large = |node: &Node| match node {
+        Node::Repetition { kind, .. } => bounds(kind).1.unwrap_or(bounds(kind).0) > COUNT_MAX,
+        _ => false,
+    };
+    if any(&regex.ast, &is_large) {
+        return Err(refusal(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
+    }
+    let has_open_start = regex.dot_all && start(&regex.ast) == Start::AnyLength;
+    ensure(!has_open_start, at, "YARA-X takes no expression that begins with any number of any bytes")?;
+    Size::of(&regex.ast).check(at)
+}
+
+/// Checks an expression among the strings of a rule.
+pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), Fault> {
+    check(regex, source)?;
+    let has = |wanted: bool| {
+        any(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))
+    };
+    ensure(!(has(true) && has(false)), regex.span.start, "greedy and lazy quantifiers are mixed")?;
+    ensure(!matches_empty(&regex.ast), regex.span.start, "YARA-X takes no expression that matches the empty string")
+}
+
+fn bounds(kind: &RepetitionKind) -> (u32, Option<u32>) {
+    match kind {
+        RepetitionKind::ZeroOrOne => (0, Some(1)),
+        RepetitionKind::ZeroOrMore => (0, None),
+        RepetitionKind::OneOrMore => (1, None),
+        RepetitionKind::Range(RepetitionRange::Exactly(count)) => (*count, Some(*count)),
+        RepetitionKind::Range(RepetitionRange::AtLeast(least)) => (*least, None),
+        RepetitionKind::Range(RepetitionRange::Bounded(least, most)) => (*least, Some(*most)),
+    }
+}
+
+fn any(node: &Node, holds: &dyn Fn(&Node) -> bool) -> bool {
+    holds(node)
+        || match node {
+            Node::Group(inner) | Node::Repetition { node: inner, .. } => any(inner, holds),
+            Node::Concat(nodes) | Node::Alternation(nodes) => nodes.iter().any(|inner| any(inner, holds)),
+            _ => false,
+        }
+}
+
+fn matches_empty(node: &Node) -> bool {
+    match node {
+        Node::Empty | Node::Assertion(_) => true,
+        // YARA-X reads these as assertions.
+        Node::Literal(literal) => literal.escaped && b"Az".contains(&literal.byte),
+        Node::Class(_) | Node::Dot | Node::Char(_) => false,
+        Node::Group(inner) => matches_empty(inner),
+        Node::Concat(nodes) => nodes.iter().all(matches_empty),
+        Node::Alternation(nodes) => nodes.iter().any(matches_empty),
+        Node::Repetition { node, kind, .. } => bounds(kind).0 == 0 || matches_empty(node),
+    }
+}
+
+/// What an expression can begin with.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Start {
+    Particular,
+    AnyByte,
+    AnyLength,
+}
+
+fn start(node: &Node) -> Start {
+    let widest = match node {
+        Node::Dot => Some(Start::AnyByte),
+        Node::Group(inner) => Some(start(inner)),
+        Node::Concat(nodes) => nodes.iter().map(start).take_while(|it| *it != Start::Particular).max(),
+        Node::Alternation(nodes) => nodes.iter().map(start).max(),
+        Node::Repetition { node, kind, .. } => Some(match start(node) {
+            Start::AnyByte if bounds(kind).1.is_none() => Start::AnyLength,
+            other => other,
+        }),
+        _ => None,
+    };
+    widest.unwrap_or(Start::Particular)
+}

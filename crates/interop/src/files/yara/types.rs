@@ -1,0 +1,434 @@
+//! Checks the types and constants of a condition. It passes only if both YARA and YARA-X would compile it.
+
+use boreal_parser::expression::{
+    Expression, ExpressionKind, ForIterator, ForSelection, Identifier, IdentifierOperationType, VariableSet,
+};
+
+use super::refusal::{ensure, refusal};
+use super::{modules, regex, words};
+use crate::files::part::Fault;
+use crate::labels::printable;
+
+/// Operators above one operand. YARA-X's parser gives up before 1,000.
+const DEPTH_MAX: usize = 400;
+/// YARA's limit on loops inside each other.
+const LOOPS_MAX: usize = 4;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Type {
+    /// With its value, if that is constant.
+    Integer(Option<i64>),
+    Float,
+    Text,
+    Regex,
+    /// The result of a test. YARA's grammar allows it only where a truth value is wanted.
+    Boolean,
+    Rule,
+    /// A module's truth value, which is an integer in YARA and a boolean in YARA-X.
+    Flag,
+    /// A module, or a structure, array, dictionary or function of one, by its path.
+    Member(String),
+    /// An external variable, or anything in a module that a plain scanner lacks.
+    Unknown,
+}
+
+impl Type {
+    fn named(name: &str) -> Self {
+        match name {
+            "integer" => Self::Integer(None),
+            "float" => Self::Float,
+            "string" => Self::Text,
+            _ => Self::Flag,
+        }
+    }
+
+    fn of_member(path: String) -> Self {
+        modules::type_of(&path).map_or(Self::Member(path), Self::named)
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Self::Integer(_) => "an integer".to_owned(),
+            Self::Float => "a float".to_owned(),
+            Self::Text => "a string".to_owned(),
+            Self::Regex => "a regular expression".to_owned(),
+            Self::Boolean | Self::Rule | Self::Flag => "a boolean".to_owned(),
+            Self::Member(path) => format!("`{path}`"),
+            Self::Unknown => "an external value".to_owned(),
+        }
+    }
+
+    const fn is_number(&self) -> bool {
+        matches!(self, Self::Integer(_) | Self::Float | Self::Unknown)
+    }
+
+    const fn is_text(&self) -> bool {
+        matches!(self, Self::Text | Self::Unknown)
+    }
+
+    /// Whether it can be an argument, given the argument's letter in the table of modules.
+    const fn fits(&self, letter: char) -> bool {
+        matches!(
+            (self, letter),
+            (Self::Integer(_), 'i')
+                | (Self::Float, 'f')
+                | (Self::Text, 's')
+                | (Self::Regex, 'r')
+                | (Self::Boolean | Self::Rule, 'b')
+                | (Self::Unknown, _)
+        )
+    }
+}
+
+/// `source` is the text of the rule. `resolve` says what the name at an offset of it stands for outside loops.
+pub(super) fn check(
+    condition: &Expression,
+    source: &str,
+    resolve: &dyn Fn(usize, &str) -> Option<Type>,
+) -> Result<(), Fault> {
+    Checker { source, resolve, locals: Vec::new(), loops: 0, has_string: false, depth: 0 }.truth(condition)
+}
+
+struct Checker<'r> {
+    source: &'r str,
+    resolve: &'r dyn Fn(usize, &str) -> Option<Type>,
+    locals: Vec<(String, Type)>,
+    loops: usize,
+    /// Whether `$` stands for the string of a loop.
+    has_string: bool,
+    depth: usize,
+}
+
+/// The operands of a unary or binary operator.
+fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>)> {
+    use ExpressionKind as E;
+    match &expression.expr {
+        E::Neg(operand) | E::BitwiseNot(operand) | E::Not(operand) | E::Defined(operand) | E::Matches(operand, _) => {
+            Some((&**operand, None))
+        }
+        E::Add(left, right)
+        | E::Sub(left, right)
+        | E::Mul(left, right)
+        | E::Div(left, right)
+        | E::Mod(left, right)
+        | E::BitwiseXor(left, right)
+        | E::BitwiseAnd(left, right)
+        | E::BitwiseOr(left, right)
+        | E::ShiftLeft(left, right)
+        | E::ShiftRight(left, right)
+        | E::Eq(left, right)
+        | E::NotEq(left, right)
+        | E::IEquals(left, right)
+        | E::Cmp { left, right, .. }
+        | E::Contains { haystack: left, needle: right, .. }
+        | E::StartsWith { expr: left, prefix: right, .. }
+        | E::EndsWith { expr: left, suffix: right, .. } => Some((&**left, Some(&**right))),
+        _ => None,
+    }
+}
+
+/// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
+fn result(operator: &ExpressionKind, left: &Type, right: &Type) -> Option<Type> {
+    use ExpressionKind as E;
+    let (are_numbers, are_texts) = (left.is_number() && right.is_number(), left.is_text() && right.is_text());
+    let has = |wanted: &Type| left == wanted || right == wanted;
+    let is_whole = |it: &Type| matches!(it, Type::Integer(_) | Type::Flag | Type::Unknown);
+    let is_test = match operator {
+        E::Not(_) | E::Defined(_) => is_truth(left),
+        E::Eq(..) => are_numbers || are_texts || (is_whole(left) && is_whole(right)),
+        E::NotEq(..) | E::Cmp { .. } => are_numbers || are_texts,
+        E::Matches(..) | E::IEquals(..) | E::Contains { .. } | E::StartsWith { .. } | E::EndsWith { .. } => are_texts,
+        _ if !are_numbers => return None,
+        E::Neg(_) | E::Add(..) | E::Sub(..) | E::Mul(..) | E::Div(..) if has(&Type::Float) => return Some(Type::Float),
+        _ if has(&Type::Float) => return None,
+        _ if has(&Type::Unknown) => return Some(Type::Unknown),
+        _ => return Some(Type::Integer(None)),
+    };
+    is_test.then_some(Type::Boolean)
+}
+
+/// The value of an operator on integers, if it is constant. Both compilers compute it, and fail where that fails.
+fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Result<Option<i64>, &'static str> {
+    use ExpressionKind as E;
+    let (left, right) = match (operator, left, right) {
+        (E::Div(..) | E::Mod(..), _, Some(0)) => return Err("division by zero"),
+        (E::ShiftLeft(..) | E::ShiftRight(..), _, Some(..0)) => return Err("a shift by a negative number"),
+        (_, Some(left), Some(right)) => (left, right),
+        _ => return Ok(None),
+    };
+    let bits = u32::try_from(right).unwrap_or(u32::MAX);
+    let value = match operator {
+        E::Neg(_) => left.checked_neg(),
+        E::Add(..) => left.checked_add(right),
+        E::Sub(..) => left.checked_sub(right),
+        E::Mul(..) => left.checked_mul(right),
+        E::Div(..) => left.checked_div(right),
+        E::Mod(..) => left.checked_rem(right),
+        E::ShiftLeft(..) => Some(left.checked_shl(bits).unwrap_or(0)),
+        E::ShiftRight(..) => Some(left.checked_shr(bits).unwrap_or(0)),
+        E::BitwiseAnd(..) => Some(left & right),
+        E::BitwiseOr(..) => Some(left | right),
+        E::BitwiseXor(..) => Some(left ^ right),
+        _ => Some(!left),
+    };
+    value.map(Some).ok_or("integer overflow")
+}
+
+const fn is_truth(found: &Type) -> bool {
+    !matches!(found, Type::Regex | Type::Member(_))
+}
+
+fn mismatch(expression: &Expression, wanted: &str, found: &Type) -> Fault {
+    refusal(expression.span.start, format!("expected {wanted}, not {}", found.describe()))
+}
+
+impl Checker<'_> {
+    /// Follows first operands in a loop: a chain of operators can be longer than the stack allows.
+    fn expression(&mut self, mut first: &Expression) -> Result<Type, Fault> {
+        let (mut chain, outer) = (Vec::new(), self.depth);
+        while let Some((left, right)) = operands(first) {
+            chain.push((first, right));
+            first = left;
+        }
+        self.depth += chain.len();
+        if self.depth > DEPTH_MAX {
+            return Err(refusal(first.span.start, format!("more than {DEPTH_MAX} operators apply to one operand")));
+        }
+        let mut left = self.operand(first)?;
+        for (operator, right) in chain.into_iter().rev() {
+            let right = right.map(|right| self.expression(right)).transpose()?;
+            left = self.apply(operator, &left, right.as_ref())?;
+        }
+        self.depth = outer;
+        Ok(left)
+    }
+
+    fn apply(&self, operator: &Expression, left: &Type, right: Option<&Type>) -> Result<Type, Fault> {
+        let (at, kind) = (operator.span.start, &operator.expr);
+        if let ExpressionKind::Matches(_, pattern) = kind {
+            regex::check(pattern, self.source)?;
+        }
+        match (result(kind, left, right.unwrap_or(left)), left, right.unwrap_or(left)) {
+            (Some(Type::Integer(_)), Type::Integer(left), Type::Integer(right)) => {
+                fold(kind, *left, *right).map(Type::Integer).map_err(|cause| refusal(at, cause))
+            }
+            (Some(found), ..) => Ok(found),
+            (None, ..) => {
+                let types: Vec<String> = std::iter::once(left).chain(right).map(Type::describe).collect();
+                Err(refusal(at, format!("the operator does not take {}", types.join(" and "))))
+            }
+        }
+    }
+
+    fn operand(&mut self, expression: &Expression) -> Result<Type, Fault> {
+        use ExpressionKind as E;
+        let at = expression.span.start;
+        match &expression.expr {
+            E::Integer(value) => Ok(Type::Integer(Some(*value))),
+            E::Double(_) => Ok(Type::Float),
+            E::Bytes(_) => Ok(Type::Text),
+            E::Regex(pattern) => regex::check(pattern, self.source).map(|()| Type::Regex),
+            E::Identifier(identifier) => self.identifier(identifier),
+            E::Entrypoint => Err(refusal(at, "YARA-X has no `entrypoint`, but `pe.entry_point` and `elf.entry_point`")),
+            E::Filesize => Ok(Type::Integer(None)),
+            E::ReadInteger { addr, .. } => self.integer(addr, i64::MIN).map(|_| Type::Integer(None)),
+            E::Count(name) => self.string(at, name).map(|()| Type::Integer(None)),
+            E::CountInRange { variable_name, from, to, .. } => {
+                self.string(at, variable_name)?;
+                self.range(from, to).map(|()| Type::Integer(None))
+            }
+            E::Offset { variable_name, occurence_number } | E::Length { variable_name, occurence_number } => {
+                self.string(at, variable_name)?;
+                self.integer(occurence_number, 1).map(|_| Type::Integer(None))
+            }
+            test => self.test(at, test).map(|()| Type::Boolean),
+        }
+    }
+
+    fn test(&mut self, at: usize, test: &ExpressionKind) -> Result<(), Fault> {
+        use ExpressionKind as E;
+        match test {
+            E::And(operands) | E::Or(operands) => operands.iter().try_for_each(|operand| self.truth(operand)),
+            E::Variable(name) => self.string(at, name),
+            E::VariableAt { variable_name, offset, .. } => {
+                self.string(at, variable_name)?;
+                self.integer(offset, 0).map(drop)
+            }
+            E::VariableIn { variable_name, from, to, .. } => {
+                self.string(at, variable_name)?;
+                self.range(from, to)
+            }
+            E::For { selection, set, body: None } => self.strings(selection, set, true),
+            E::ForIn { selection, set, from, to } => {
+                self.strings(selection, set, false)?;
+                self.range(from, to)
+            }
+            E::ForAt { selection, set, offset } => {
+                self.strings(selection, set, false)?;
+                self.integer(offset, 0).map(drop)
+            }
+            E::For { selection, set, body: Some(body) } => {
+                self.strings(selection, set, false)?;
+                ensure(!self.has_string, at, "a loop over strings is inside another")?;
+                self.has_string = true;
+                self.body(body)?;
+                self.has_string = false;
+                Ok(())
+            }
+            E::ForIdentifiers { selection, identifiers, iterator, body, .. } => {
+                self.quantity(selection, false)?;
+                let (types, outer) = (self.items(iterator)?, self.locals.len());
+                ensure(types.len() == identifiers.len(), at, "the loop has the wrong number of variables")?;
+                for (name, found) in identifiers.iter().zip(types) {
+                    let is_free = !words::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
+                    ensure(is_free, at, "the loop's variable is a keyword, or is in use")?;
+                    self.locals.push((name.clone(), found));
+                }
+                self.body(body)?;
+                self.locals.truncate(outer);
+                Ok(())
+            }
+            E::ForRules { selection, set } => {
+                self.quantity(selection, true)?;
+                set.elements.iter().try_for_each(|rule| {
+                    let is_rule = (self.resolve)(rule.span.start, "") == Some(Type::Rule);
+                    ensure(is_rule, rule.span.start, "`of` names no earlier rule of the file")
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn truth(&mut self, expression: &Expression) -> Result<(), Fault> {
+        let found = self.expression(expression)?;
+        if is_truth(&found) { Ok(()) } else { Err(mismatch(expression, "a truth value", &found)) }
+    }
+
+    /// The value of an integer, if it is constant.
+    fn integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, Fault> {
+        match self.expression(expression)? {
+            Type::Integer(Some(value)) if value < least => {
+                Err(refusal(expression.span.start, format!("the number must be at least {least}")))
+            }
+            Type::Integer(value) => Ok(value),
+            Type::Unknown => Ok(None),
+            other => Err(mismatch(expression, "an integer", &other)),
+        }
+    }
+
+    fn range(&mut self, from: &Expression, to: &Expression) -> Result<(), Fault> {
+        let bounds = self.integer(from, 0)?.zip(self.integer(to, 0)?);
+        ensure(bounds.is_none_or(|(from, to)| from <= to), from.span.start, "the range ends before it begins")
+    }
+
+    fn string(&self, at: usize, name: &str) -> Result<(), Fault> {
+        ensure(self.has_string || !name.is_empty(), at, "a string without a name is used outside `for` and `of`")
+    }
+
+    fn strings(&mut self, selection: &ForSelection, set: &VariableSet, may_be_percent: bool) -> Result<(), Fault> {
+        match set.elements.iter().find(|element| element.name.is_empty() && !element.is_wildcard) {
+            Some(element) => Err(refusal(element.span.start, "`$` names no string")),
+            None => self.quantity(selection, may_be_percent),
+        }
+    }
+
+    fn quantity(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), Fault> {
+        let ForSelection::Expr { expr, as_percent } = selection else { return Ok(()) };
+        let (value, at) = (self.integer(expr, i64::from(*as_percent))?, expr.span.start);
+        ensure(!as_percent || may_be_percent, at, "YARA takes no percentage with `for`, `in` or `at`")?;
+        ensure(!as_percent || value.is_none_or(|percent| percent <= 100), at, "the percentage is above 100")
+    }
+
+    fn body(&mut self, body: &Expression) -> Result<(), Fault> {
+        self.loops += 1;
+        if self.loops > LOOPS_MAX {
+            return Err(refusal(body.span.start, format!("more than {LOOPS_MAX} loops are nested")));
+        }
+        self.truth(body)?;
+        self.loops -= 1;
+        Ok(())
+    }
+
+    /// The types of a loop's variables. An unknown collection is taken for an array.
+    fn items(&mut self, iterator: &ForIterator) -> Result<Vec<Type>, Fault> {
+        match iterator {
+            ForIterator::Range { from, to } => self.range(from, to).map(|()| vec![Type::Integer(None)]),
+            ForIterator::List(items) => {
+                let mut common = Type::Unknown;
+                for item in items {
+                    common = match (self.expression(item)?, common) {
+                        (Type::Integer(_), Type::Integer(_) | Type::Unknown) => Type::Integer(None),
+                        (Type::Text, Type::Text | Type::Unknown) => Type::Text,
+                        (Type::Unknown, common) => common,
+                        (other, _) => return Err(mismatch(item, "only integers or only strings", &other)),
+                    };
+                }
+                Ok(vec![common])
+            }
+            ForIterator::Identifier(identifier) => match self.identifier(identifier)? {
+                Type::Member(path) if modules::exists(&format!("{path}[]")) => Ok(vec![Type::of_member(path + "[]")]),
+                Type::Member(path) if modules::exists(&format!("{path}{{}}")) => {
+                    Ok(vec![Type::Text, Type::of_member(path + "{}")])
+                }
+                Type::Unknown => Ok(vec![Type::Unknown]),
+                other => {
+                    Err(refusal(identifier.name_span.start, format!("a loop cannot run over {}", other.describe())))
+                }
+            },
+        }
+    }
+
+    fn identifier(&mut self, identifier: &Identifier) -> Result<Type, Fault> {
+        // The parser saw the name with its underscores masked.
+        let (at, name) =
+            (identifier.name_span.start, self.source.get(identifier.name_span.clone()).unwrap_or_default());
+        let local = self.locals.iter().find(|(known, _)| *known == identifier.name).map(|(_, found)| found.clone());
+        let found = local.or_else(|| (self.resolve)(at, name)).filter(|_| !words::is_keyword(name));
+        let mut found = found.ok_or_else(|| refusal(at, format!("`{}` is not defined here", printable(name))))?;
+        for operation in &identifier.operations {
+            found = self.step(found, &operation.op, operation.span.start)?;
+        }
+        Ok(found)
+    }
+
+    /// The type of a field, an element or a call.
+    fn step(&mut self, owner: Type, operation: &IdentifierOperationType, at: usize) -> Result<Type, Fault> {
+        use IdentifierOperationType::{FunctionCall, Subfield, Subscript};
+        let has = |path: &str, rest: &str| modules::exists(&format!("{path}{rest}"));
+        match (operation, owner) {
+            (Subfield(_), Type::Unknown) => Ok(Type::Unknown),
+            (Subfield(name), Type::Member(path)) if has(&path, &format!(".{name}")) => {
+                Ok(Type::of_member(format!("{path}.{name}")))
+            }
+            (Subfield(name), other) => {
+                let cause = format!("{} has no field `{}` in both YARA and YARA-X", other.describe(), printable(name));
+                Err(refusal(at, cause))
+            }
+            (Subscript(index), Type::Unknown) => self.truth(index).map(|()| Type::Unknown),
+            (Subscript(index), Type::Member(path)) if has(&path, "[]") => {
+                self.integer(index, 0).map(|_| Type::of_member(path + "[]"))
+            }
+            (Subscript(key), Type::Member(path)) if has(&path, "{}") => match self.expression(key)? {
+                Type::Text | Type::Unknown => Ok(Type::of_member(path + "{}")),
+                other => Err(mismatch(key, "a string", &other)),
+            },
+            (Subscript(_), other) => Err(refusal(at, format!("{} has no elements", other.describe()))),
+            (FunctionCall(arguments), owner) => {
+                let types = arguments.iter().map(|it| self.expression(it)).collect::<Result<Vec<_>, _>>()?;
+                call(&owner, &types).ok_or_else(|| {
+                    refusal(at, format!("{} cannot be called like this in both YARA and YARA-X", owner.describe()))
+                })
+            }
+        }
+    }
+}
+
+fn call(function: &Type, arguments: &[Type]) -> Option<Type> {
+    let Type::Member(path) = function else { return (*function == Type::Unknown).then_some(Type::Unknown) };
+    let takes = |letters: &str| {
+        letters.len() == arguments.len() && arguments.iter().zip(letters.chars()).all(|(it, letter)| it.fits(letter))
+    };
+    let prefix = format!("{path}(");
+    let signature = modules::below(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
+    signature.map(|(_, type_name)| Type::named(type_name))
+}
