@@ -11,7 +11,7 @@ pub fn check(kind: FileKind, data: &[u8]) {
     let Ok(normalised) = format.normalise(wrapped, &Context { secret: &[0; 32], groups: &[] }) else { return };
     let object = format.parse(&normalised.document).expect("what passes intake parses");
     let file = file_of(kind, &object.units).expect("a full copy has the file");
-    let is_tidied = std::str::from_utf8(data).ok().is_none_or(|text| text.contains(['\r', '`', '\u{1a}']));
+    let is_tidied = std::str::from_utf8(data).ok().is_none_or(|text| text.contains(['\r', '`', '\u{1a}', '\u{a0}']));
     assert!(is_tidied || file == data, "the parts are not the file");
     assert!(!RuleSet::new(kind, true).add(object.uuid, "AT", &object.units).is_empty());
 }

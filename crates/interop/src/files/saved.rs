@@ -4,17 +4,41 @@ use super::document::FileKind;
 use super::{sigma, yara};
 use crate::extract::windows_1252;
 
-/// UTF-8 without a Markdown code fence, and with line ends that tools agree about. A file that is like that stays as it is.
+const NO_BREAK_SPACE: &str = "\u{a0}";
+
+/// UTF-8 without a Markdown code fence, and with line ends and spaces that tools agree about. A file that is like that stays as it is.
 pub(super) fn rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
     let text = String::from_utf8(bytes).unwrap_or_else(|error| {
         error.as_bytes().split_inclusive(|byte| b"\r\n".contains(byte)).map(|line| decode_line(kind, line)).collect()
     });
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     // DOS ends a file with Ctrl-Z.
-    match without_fence(&text).trim_end_matches('\u{1a}') {
+    let text = match without_fence(&text).trim_end_matches('\u{1a}') {
         inner if inner.len() < text.len() => inner.to_owned(),
         _ => text,
+    };
+    // Web pages and PDF files indent with these.
+    match kind {
+        FileKind::Yara if text.contains(NO_BREAK_SPACE) => yara::with_spaces_for(NO_BREAK_SPACE, &text),
+        FileKind::Sigma if text.contains(NO_BREAK_SPACE) => repaired_sigma(text),
+        _ => text,
     }
+}
+
+/// With plain spaces in its indentation and after its keys, if only that makes it valid. In a value they may be meant.
+fn repaired_sigma(text: String) -> String {
+    let is_valid = |text: &str| sigma::items(text).is_ok_and(|items| items.iter().all(|it| it.part.fault.is_none()));
+    if is_valid(&text) {
+        return text;
+    }
+    let repair = |line: &str| {
+        let rest = line.trim_start_matches([' ', '-', '\u{a0}']);
+        let after_key = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_|.-".contains(c));
+        let value = after_key.strip_prefix(':').map_or(rest, |value| value.trim_start_matches([' ', '\u{a0}']));
+        line.strip_suffix(value).unwrap_or_default().replace(NO_BREAK_SPACE, " ") + value
+    };
+    let repaired: String = text.split_inclusive('\n').map(repair).collect();
+    if is_valid(&repaired) { repaired } else { text }
 }
 
 /// A line that is not UTF-8 is Windows-1252. YARA searches for the bytes of a string, so those are kept, as escapes.

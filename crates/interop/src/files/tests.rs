@@ -190,6 +190,7 @@ fn faults_are_named_with_their_line() {
         (YARA.replace("import \"pe\"", "include \"x.yar\""), "other hubs do not have (line 4, column 1)"),
         (YARA.replace("any_secret", "loader"), "two rules named `loader` (line 11, column 6)"),
         (format!("rule a {{ condition: 1{} }}", "+1".repeat(100_000)), "more than 4000 operators in a row (line 1,"),
+        (YARA.replace("\"evil.example\"", "“evil.example”"), "U+201C is outside strings and comments (line 6,"),
         (YARA.replacen('\n', "\r", 1), "invalid character U+000D (line 1,"),
         (sigma("red-canary", "a\u{2028}title: b"), "invalid character U+2028 (line 10,"),
         (sigma("contains", "contians"), "unknown modifier `contians` (line 8, column 35)"),
@@ -275,6 +276,13 @@ fn a_rule_file_is_read_however_it_was_saved() {
         {
             assert_eq!(text(saved.as_bytes(), kind), clean);
         }
+    }
+    let pasted =
+        |clean: &str| clean.replace("condition: ", "condition:\u{a0}").replace("\n    ", "\n\u{a0}\u{a0}\u{a0} ");
+    for (kind, clean) in
+        [(FileKind::Yara, YARA.replace("evil.", "evil\u{a0}")), (FileKind::Sigma, SIGMA.replace('ü', "a\u{a0}b"))]
+    {
+        assert_eq!(text(pasted(&clean).as_bytes(), kind), clean);
     }
     assert_eq!(
         text(b"// M\xfcller\nrule a { strings:\n$a = \"f\xfcr\" condition: $a }", FileKind::Yara),

@@ -80,6 +80,11 @@ pub(super) fn joinable(text: &str) -> String {
     joinable
 }
 
+/// With a space for each such character outside strings and comments.
+pub(super) fn with_spaces_for(character: &str, text: &str) -> String {
+    tokens(text, 0).map(|token| if token.text == character { " " } else { token.text }).collect()
+}
+
 /// Whether a text begins like a YARA file.
 pub(super) fn is_yara(text: &str) -> bool {
     let mut code =
@@ -137,6 +142,16 @@ fn syntax_error(at: usize) -> Fault {
     Fault::new(at, "invalid YARA: syntax error", CORRECT)
 }
 
+/// Names a typographic quote or a terminal's escape code in some code, which an editor hardly shows.
+fn foreign_character(text: &str, within: &Range<usize>) -> Option<Fault> {
+    code(text, within).filter(|token| token.kind == Kind::Mark).find_map(|token| {
+        let character = token.text.chars().find(|c| !c.is_ascii_graphic())?;
+        let cause =
+            format!("invalid YARA: the character U+{:04X} is outside strings and comments", u32::from(character));
+        Some(Fault::new(token.start, cause, "remove it, or replace it with its ASCII form"))
+    })
+}
+
 struct File<'t> {
     text: &'t str,
     items: Vec<Item>,
@@ -158,14 +173,14 @@ impl<'t> File<'t> {
                     add_literals(last, self.text, &extent.code);
                     Ok(())
                 }
-                None => Err(syntax_error(extent.code.start)),
+                None => Err(foreign_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start))),
             };
         };
         let part = Part { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
         let mut item = Item { part, name: name.range(), global: extent.global.clone(), ..Item::default() };
         if let Err(fault) = self.rule(&mut item, extent) {
             let part = &mut item.part;
-            (part.fault, part.external) = (Some(fault), None);
+            (part.fault, part.external) = (foreign_character(self.text, &extent.code).or(Some(fault)), None);
             add_literals(part, self.text, &extent.code);
             // Without its brace, any of its text may be meant for the rules that follow, as a comment above them is.
             if !extent.is_closed {
