@@ -277,8 +277,12 @@ fn a_rule_file_is_read_however_it_was_saved() {
             assert_eq!(text(saved.as_bytes(), kind), clean);
         }
     }
-    let pasted =
-        |clean: &str| clean.replace("condition: ", "condition:\u{a0}").replace("\n    ", "\n\u{a0}\u{a0}\u{a0} ");
+    let pasted = |clean: &str| {
+        clean
+            .replace("name: ", "name:\u{a0}")
+            .replace("pe.is_pe ", "pe.is_pe\u{a0}")
+            .replace("\n    ", "\n\u{a0}\u{a0}\u{a0} ")
+    };
     for (kind, clean) in
         [(FileKind::Yara, YARA.replace("evil.", "evil\u{a0}")), (FileKind::Sigma, SIGMA.replace('ü', "a\u{a0}b"))]
     {
