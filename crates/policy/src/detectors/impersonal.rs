@@ -16,11 +16,11 @@ fn is_role(name: &str) -> bool {
     const ENDINGS: [&str; 9] =
         ["cert", "helpdesk", "hotline", "secure", "security", "sirt", "support", "vulnerabilities", "vulnerability"];
     #[rustfmt::skip] // A table.
-    const WORDS: [&str; 39] = [
+    const WORDS: [&str; 44] = [
         "abuse", "advisories", "bugs", "care", "central", "contact", "customer", "customercare", "customerservice", "cve", "cyber",
-        "desk", "disclosure", "git", "help", "hostmaster", "ics", "incident", "info", "it", "kontakt", "no", "noc", "noreply",
-        "postmaster", "privacy", "product", "reply", "report", "response", "sales", "service", "services", "soc", "team", "tech",
-        "technical", "us", "webmaster",
+        "desk", "disclosure", "git", "help", "hostmaster", "ics", "incident", "info", "it", "kontakt", "legal", "licensing", "media",
+        "no", "noc", "noreply", "postmaster", "pr", "press", "privacy", "product", "reply", "report", "response", "sales", "service",
+        "services", "soc", "team", "tech", "technical", "us", "webmaster",
     ];
     let is_role_word = |word: &str| WORDS.contains(&word) || ENDINGS.iter().any(|ending| word.ends_with(ending));
     let words = || name.split(['.', '-', '_', '+']);
