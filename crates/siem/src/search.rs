@@ -125,7 +125,8 @@ impl SearchEngine {
     pub(crate) async fn mapping_problem(&self) -> Result<Option<String>, SiemError> {
         let request = self.request(Method::GET, &format!("{}/_mapping", self.index), None);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
-        if matches!(response.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
+        // A proxy that forbids this request must not hold up withdrawals.
+        if !response.status.is_success() {
             return Ok(None);
         }
         let indices: BTreeMap<String, Value> = parse("read the mapping of the index", &response)?;
