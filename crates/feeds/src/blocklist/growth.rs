@@ -5,11 +5,11 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::decisions::Source;
 use super::part::{Part, Standing};
-use super::table::Table;
 
 /// The time over which a source's new values are added up.
 pub(super) const GROWTH_WINDOW_S: u64 = 86_400;
@@ -19,44 +19,56 @@ pub(super) const GROWTH_LIMIT_MIN: usize = 10_000;
 /// same limit.
 const GROWTH_LIMIT_DIVISOR: usize = 2;
 
-/// Sets the standing of each part of one source, and returns the source's limit. `find_base` sets [`Part::base`].
+/// Sets the standing of each part of one source. `find_base` sets [`Part::base`].
 pub(super) fn judge(
     parts: Vec<&mut Part>,
     source: &Source,
     find_base: impl Fn(&mut Part) -> Result<(), StoreError>,
-) -> Result<usize, StoreError> {
-    let (mut accepted, mut recent) = (Vec::<&Table>::new(), Vec::<&mut Part>::new());
+) -> Result<(), StoreError> {
+    let (mut accepted, mut recent) = (Vec::<&Part>::new(), Vec::<&mut Part>::new());
     for part in parts {
         part.standing = Standing::Listed;
         if source.rejects(&part.table.object.uuid, part.stored) {
             find_base(part)?;
             part.standing = Standing::Rejected;
         } else if part.stored <= source.accepted_until {
-            accepted.push(&part.table);
+            accepted.push(part);
         } else if part.table.listable > 0 {
             recent.push(part);
         }
     }
-    let limit_at = |size: usize| source.limit.unwrap_or(GROWTH_LIMIT_MIN.max(size / GROWTH_LIMIT_DIVISOR));
-    let mut size: usize = accepted.iter().map(|table| table.widely_shared).sum();
-    if recent.iter().map(|part| part.table.listable).sum::<usize>() <= limit_at(size) {
-        return Ok(limit_at(size));
+    if recent.iter().map(|part| part.table.listable).sum::<usize>() <= source.limit.unwrap_or(GROWTH_LIMIT_MIN) {
+        return Ok(());
     }
     for part in &mut recent {
         find_base(part)?;
-        size += part.listable().filter(|(row, is_in_base)| *is_in_base && row.is_widely_shared()).count();
     }
-    recent.sort_by_key(|part| (part.stored, part.table.object.index));
-    let standings = admit(&accepted, &recent, limit_at(size));
+    recent.sort_by_key(|part| part.arrival());
+    let limit = limit(accepted.iter().copied().chain(recent.iter().map(|part| &**part)), source);
+    let standings = admit(&accepted, &recent, limit);
     recent.into_iter().zip(standings).for_each(|(part, standing)| part.standing = standing);
-    Ok(limit_at(size))
+    Ok(())
+}
+
+/// The new values that a source with these parts may add within the window. A value that it repeats counts once.
+pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a Part>, source: &Source) -> usize {
+    if let Some(limit) = source.limit {
+        return limit;
+    }
+    let mut values = HashSet::<&str>::new();
+    for part in parts {
+        let is_accepted = part.stored <= source.accepted_until && part.standing != Standing::Rejected;
+        let rows = part.listable().filter(|(row, is_in_base)| row.tlp <= Tlp::Green && (is_accepted || *is_in_base));
+        values.extend(rows.map(|(row, _)| part.table.text(row)));
+    }
+    GROWTH_LIMIT_MIN.max(values.len() / GROWTH_LIMIT_DIVISOR)
 }
 
 /// Admits each part, oldest first, if its new values fit into the window. One that waits takes no room, so a small urgent event passes
 /// a large import.
-fn admit(accepted: &[&Table], recent: &[&mut Part], limit: usize) -> Vec<Standing> {
+fn admit(accepted: &[&Part], recent: &[&mut Part], limit: usize) -> Vec<Standing> {
     let mut new: HashSet<&str> = recent.iter().flat_map(|part| part.added()).collect();
-    for table in accepted {
+    for Part { table, .. } in accepted.iter().copied() {
         for row in &table.rows {
             new.remove(table.text(row));
         }
@@ -64,7 +76,8 @@ fn admit(accepted: &[&Table], recent: &[&mut Part], limit: usize) -> Vec<Standin
     let (mut window, mut used) = (VecDeque::<(u64, usize)>::new(), 0);
     let mut standings = Vec::with_capacity(recent.len());
     for part in recent {
-        while let Some((_, count)) = window.front().copied().filter(|(time, _)| time + GROWTH_WINDOW_S <= part.stored) {
+        let (arrived, _) = part.arrival();
+        while let Some((_, count)) = window.front().copied().filter(|(time, _)| time + GROWTH_WINDOW_S <= arrived) {
             used -= count;
             window.pop_front();
         }
@@ -75,7 +88,7 @@ fn admit(accepted: &[&Table], recent: &[&mut Part], limit: usize) -> Vec<Standin
             continue;
         }
         used += added.len();
-        window.push_back((part.stored, added.len()));
+        window.push_back((arrived, added.len()));
         for text in added {
             new.remove(text);
         }

@@ -14,7 +14,7 @@ use cresset_protocol::object::marking::Tlp;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::growth::GROWTH_WINDOW_S;
+use super::growth::{self, GROWTH_WINDOW_S};
 use super::pap::Probe;
 use super::part::{Part, Standing};
 use super::service::BlockLists;
@@ -36,7 +36,8 @@ impl BlockLists {
     /// The state now.
     pub fn status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
-        let sources = self.with_own_view(Arc::downgrade(&request), |view| self.sources(view))?.unwrap_or_default();
+        let sources =
+            self.with_own_view(Arc::downgrade(&request), |view| self.sources(view, true))?.unwrap_or_default();
         let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.pap_withholds_newest()?;
         Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
     }
@@ -105,7 +106,7 @@ impl BlockLists {
                 GrowthOrder::Limit(limit) => source.limit = limit,
             }
         })?;
-        self.with_own_view(Arc::downgrade(&request), |view| self.sources(view))?;
+        self.with_own_view(Arc::downgrade(&request), |view| self.sources(view, false))?;
         let values = match order {
             GrowthOrder::Accept | GrowthOrder::Reject => before.waiting,
             GrowthOrder::AcceptRejected => before.waiting + before.rejected,
@@ -169,7 +170,7 @@ impl BlockLists {
                 && parts.iter().any(|part| accepted_until < part.stored && part.stored <= settled)
         };
         let due = self.with_own_view(request, |view| {
-            self.sources(view);
+            self.sources(view, false);
             Vec::from_iter(by_source(view).into_iter().filter(|(hub, parts)| is_due(hub, parts)).map(|(hub, _)| hub))
         })?;
         match due.filter(|due| !due.is_empty()) {
@@ -196,13 +197,16 @@ impl BlockLists {
         self.context.access.reader(principal, Surface::BlockList, request)
     }
 
-    /// Also updates [`Self::waiting`].
-    fn sources(&self, view: &View) -> Vec<SourceStatus> {
+    /// Also updates [`Self::waiting`]. A limit takes a pass over all values, so without `all_limits` it is 0 unless values wait.
+    fn sources(&self, view: &View, all_limits: bool) -> Vec<SourceStatus> {
         let membership = self.context.hub.membership();
-        let status = |(hub, parts): (HubId, Vec<&Part>)| SourceStatus {
-            source: membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone()),
-            limit: view.limits.get(&hub).copied().unwrap_or_default(),
-            ..summarise(&parts)
+        let status = |(hub, parts): (HubId, Vec<&Part>)| {
+            let mut status = summarise(&parts);
+            status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
+            if all_limits || status.waiting > 0 {
+                status.limit = growth::limit(parts.into_iter(), &view.decisions.of(&hub));
+            }
+            status
         };
         let mut sources: Vec<SourceStatus> = by_source(view).into_iter().map(status).collect();
         sources.sort_by(|one, other| one.source.cmp(&other.source));

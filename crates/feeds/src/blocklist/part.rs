@@ -28,6 +28,8 @@ pub(super) struct Base {
     pub(super) version: Option<ObjectRef>,
     /// For each row of the current version, whether this one has its value too. Empty if there is none.
     pub(super) has_row: Box<[bool]>,
+    /// When the first version that still has to be judged was stored, and its position in its log.
+    pub(super) arrival: (u64, u64),
 }
 
 pub(super) struct Part {
@@ -46,6 +48,11 @@ impl Part {
     pub(super) fn report(&self, at: usize, row: &Row) -> Report {
         let found = self.sighted.binary_search_by_key(&at, |(at, _)| *at).ok();
         found.and_then(|found| self.sighted.get(found)).map_or(row.report, |(_, report)| *report)
+    }
+
+    /// Its place among the objects of its source. An edit keeps it, so that what waits behind the object does not move up.
+    pub(super) fn arrival(&self) -> (u64, u64) {
+        self.base.as_ref().map_or((self.stored, self.table.object.index.0), |base| base.arrival)
     }
 
     pub(super) fn standing_of(&self, at: usize) -> Standing {

@@ -46,8 +46,6 @@ pub(super) struct Table {
     pub(super) rows: Box<[Row]>,
     /// Rows that are not benign.
     pub(super) listable: usize,
-    /// Those of them with TLP:CLEAR or TLP:GREEN.
-    pub(super) widely_shared: usize,
     texts: Box<str>,
 }
 
@@ -55,10 +53,6 @@ impl Row {
     fn text_in<'t>(&self, texts: &'t str) -> &'t str {
         let start = self.start as usize;
         texts.get(start..start + usize::from(self.text_len)).unwrap_or_default()
-    }
-
-    pub(super) fn is_widely_shared(&self) -> bool {
-        !self.is_benign && self.tlp <= Tlp::Green
     }
 }
 
@@ -89,7 +83,6 @@ impl Table {
             object: handle.object,
             is_anonymous: authorised.grant().is_anonymous(),
             listable: rows.iter().filter(|row| !row.is_benign).count(),
-            widely_shared: rows.iter().filter(|row| row.is_widely_shared()).count(),
             rows: rows.into(),
             texts: texts.into(),
         }

@@ -39,8 +39,8 @@ pub(super) struct Inputs<'a> {
 #[derive(Default)]
 pub(super) struct View {
     pub(super) parts: BTreeMap<ObjectUuid, Part>,
-    /// The growth limit of each source.
-    pub(super) limits: BTreeMap<HubId, usize>,
+    /// What the standings of the parts follow from.
+    pub(super) decisions: Arc<Decisions>,
     /// Objects that were stored before this time did not fit; 0 if all did.
     pub(super) complete_since: u64,
     /// Equal for views that give the same lists.
@@ -48,7 +48,6 @@ pub(super) struct View {
     /// `None` until a refresh has ended. One that fails or is cancelled leaves its tables for the next.
     checkpoint: Option<Checkpoint>,
     guard_generation: u64,
-    decisions_revision: u64,
     forgotten: BTreeSet<ObjectUuid>,
     weight: usize,
 }
@@ -60,8 +59,11 @@ impl View {
             *self = Self { guard_generation: guard.generation(), ..Self::default() };
         }
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
+        // A withdrawal can make room for the objects that did not fit.
+        let is_gone = |uuid: &ObjectUuid| !matches!(reader.current(uuid), Ok(Some(_)));
+        let changed = changed.filter(|changed| self.complete_since == 0 || !changed.iter().any(is_gone));
         let mut forgotten = std::mem::take(&mut self.forgotten);
-        let mut is_changed = !forgotten.is_empty() || self.decisions_revision != decisions.revision;
+        let mut is_changed = !forgotten.is_empty() || self.decisions.revision != decisions.revision;
         if let Some(mut changed) = changed {
             changed.append(&mut forgotten);
             for uuid in changed.iter().take_while(|_| !reader.is_cancelled()) {
@@ -148,14 +150,13 @@ impl View {
         for part in self.parts.values_mut() {
             by_source.entry(part.origin).or_default().push(part);
         }
-        self.limits.clear();
         for (hub, parts) in by_source {
             let source = inputs.decisions.of(&hub);
-            self.limits.insert(hub, growth::judge(parts, &source, |part| inputs.find_base(part, &source))?);
+            growth::judge(parts, &source, |part| inputs.find_base(part, &source))?;
         }
         let mut hasher = HASHER.build_hasher();
         self.parts.values().filter(|part| !part.table.rows.is_empty()).for_each(|part| part.hash_content(&mut hasher));
-        (self.digest, self.decisions_revision) = (hasher.finish(), inputs.decisions.revision);
+        (self.digest, self.decisions) = (hasher.finish(), inputs.decisions.clone());
         Ok(())
     }
 }
@@ -187,7 +188,15 @@ impl Inputs<'_> {
             let stored = version.stored.0;
             !version.is_withdrawn && stored <= source.accepted_until && !source.rejects(&uuid, stored)
         };
-        let accepted = self.reader.versions(&uuid)?.into_iter().rfind(is_accepted);
+        let versions = self.reader.versions(&uuid)?;
+        let mut arrival = (part.stored, part.table.object.index.0);
+        for version in versions.iter().filter(|it| it.stored.0 > source.accepted_until && !it.is_withdrawn) {
+            if self.reader.superseded_grant(version)?.is_some() {
+                arrival = (version.stored.0, version.object.index.0);
+                break;
+            }
+        }
+        let accepted = versions.into_iter().rfind(is_accepted);
         let version = accepted.as_ref().map(|handle| handle.object);
         let has_row = match part.base.take().filter(|base| base.version == version) {
             Some(same) => same.has_row,
@@ -199,7 +208,7 @@ impl Inputs<'_> {
                 None => Box::default(),
             },
         };
-        part.base = Some(Base { revision, version, has_row });
+        part.base = Some(Base { revision, version, has_row, arrival });
         Ok(())
     }
 }

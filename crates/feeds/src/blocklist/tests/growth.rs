@@ -142,3 +142,24 @@ async fn hidden_growth_changes_nothing_for_those_who_cannot_see_it() {
     assert_eq!(bench.counts().await, (25, 0));
     assert_eq!(bench.lists.status().unwrap().sources[0].waiting, 35);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edit_does_not_let_a_waiting_object_pass() {
+    let bench = Bench::in_use().await;
+    bench.publish(2, 1, 100..106, GREEN).await;
+    bench.publish(3, 1, 200..207, GREEN).await;
+    assert_eq!(bench.counts().await, (26, 7));
+    bench.publish(2, 3, 100..106, &["tlp:green", "PAP:GREEN", "phishing"]).await;
+    assert_eq!(bench.counts().await, (26, 7));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_values_do_not_raise_the_limit() {
+    let bench = Bench::in_use().await;
+    bench.order(GrowthOrder::Limit(None));
+    for number in [2, 3] {
+        bench.publish(number, 1, 0..GROWTH_LIMIT_MIN + 1, GREEN).await;
+    }
+    bench.order(GrowthOrder::Accept);
+    assert_eq!(bench.lists.status().unwrap().sources[0].limit, GROWTH_LIMIT_MIN);
+}
