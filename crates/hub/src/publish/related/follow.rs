@@ -120,6 +120,8 @@ pub(super) fn after_answer(
         waiting.insert(holder.uuid);
         Visit::Next
     })?;
+    // The background task must not pass a new version before its dependents have followed.
+    let _spreading = service.related.spreading.enter(waiting.clone());
     let queue = waiting.into_iter().map(|document| (document, definition, u64::MAX)).collect();
     work_off(service, queue).map(drop)
 }
