@@ -24,7 +24,7 @@ use self::builtin::BUILT_IN;
 use self::index::{Index, Matches, Scope};
 use crate::indicator::{Indicator, RULE_TYPES};
 use crate::misp::default_category;
-use crate::observable::{Host, Observable, WebAddress, stated, values_in};
+use crate::observable::{DomainName, Host, Observable, WebAddress, refanged, stated, values_in};
 use crate::warninglist::WarningLists;
 
 pub use lists::IndexedLists;
@@ -132,6 +132,9 @@ impl Guard {
     /// Why an indicator must not be acted on as a whole: any of its values is guarded. Detection rules never are.
     pub fn check_indicator(&self, indicator: &Indicator) -> Option<Reason> {
         let Indicator { type_name, value, observables, .. } = indicator;
+        if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {
+            return Some(reason);
+        }
         let has_only_text = observables.iter().all(|it| !is_checked(it)) && !RULE_TYPES.contains(&type_name.as_str());
         if has_only_text {
             return self.lists.find_text(type_name, value);
@@ -151,7 +154,8 @@ impl Guard {
             Some(_) => MispSchema::type_named(&unit.type_name),
             None => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
         };
-        stated(value_type, &value).into_iter().find_map(|value| self.check(&value).map(|reason| (value, reason)))
+        let mut values = wildcard_parent(&unit.type_name, &value).into_iter().chain(stated(value_type, &value));
+        values.find_map(|value| self.check(&value).map(|reason| (value, reason)))
     }
 
     fn indexes(&self) -> [&Index; 3] {
@@ -256,6 +260,15 @@ pub fn is_checked(value: &Observable) -> bool {
         value,
         Observable::FileName(_) | Observable::AutonomousSystem(_) | Observable::Vulnerability(_) | Observable::Text(_)
     )
+}
+
+/// The domain of `*.example.org`. Such a value states no observable, but exports turn it into rules for the whole domain.
+fn wildcard_parent(type_name: &str, value: &str) -> Option<Observable> {
+    if !value.contains('*') || !(type_name.starts_with("domain") || type_name.starts_with("hostname")) {
+        return None;
+    }
+    let name = refanged(value.split('|').next()?);
+    DomainName::read(name.strip_prefix("*.")?).map(Observable::Domain)
 }
 
 /// The length of a name's public suffix; more than that of the name if all its subdomains are public suffixes.

@@ -2,9 +2,16 @@
 
 use std::sync::Arc;
 
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::schema::MispSchema;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::suite::Suite;
 use serde_json::json;
 
 use super::{Category, Guard, IndexedLists, LocalValues};
+use crate::Format;
+use crate::indicator::indicators;
+use crate::misp::MispFormat;
 use crate::observable::Observable;
 use crate::warninglist::{WarningList, WarningLists};
 
@@ -74,6 +81,27 @@ fn pages_tenants_and_documentation_values_are_listable() {
          google.com.evil.example not-google-m06.com sender@gmail.com evil.example evil.test evil.example.com
          192.0.2.1 198.51.100.0/24 203.0.113.7 2001:db8::/32 0cc175b9c0f1b6a831c399e269772661",
     );
+}
+
+#[test]
+fn a_wildcard_is_guarded_like_its_domain() {
+    let guard = Guard::default();
+    for (type_name, value, is_guarded) in [
+        ("domain", "*.google.com", true),
+        ("hostname", " *.Europa[.]eu", true),
+        ("domain|ip", "*.co.uk|203.0.113.7", true),
+        ("domain", "*.evil.example", false),
+    ] {
+        let event = json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [{ "type": type_name, "value": value, "to_ids": true }],
+        }});
+        let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
+        let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([3; 32])).unwrap();
+        let indicator = indicators(&MispSchema, &view).next().unwrap();
+        let is_warned = view.units().iter().any(|unit| guard.check_unit(&MispSchema, &unit).is_some());
+        assert_eq!((guard.check_indicator(&indicator).is_some(), is_warned), (is_guarded, is_guarded), "{value}");
+    }
 }
 
 #[test]
