@@ -57,7 +57,7 @@ pub(crate) struct Options {
 /// IntelMQ events, one per line, oldest first.
 ///
 /// Detection indicators of other formats come as events of type `blacklist` or `malware`. A new version of an object is sent whole.
-/// Indicators that are benign, not valid now, or reported as false positives are left out.
+/// Indicators that are benign, expired, or reported as false positives are left out.
 #[utoipa::path(
     get,
     path = "/intelmq/events",

@@ -80,6 +80,8 @@ impl Filter<'_> {
     fn leaves_out(&self, decision: &Decision) -> bool {
         match decision.exclusion {
             Some(Exclusion::NotForDetection) => false,
+            // The cursor does not come back for it, so it is sent early, with its start as `time.source`.
+            Some(Exclusion::NotYetValid(_)) => false,
             Some(_) => true,
             None => decision.assessment.recent < self.since,
         }

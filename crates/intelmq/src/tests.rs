@@ -320,15 +320,16 @@ async fn only_indicators_that_are_fit_for_detection_are_served() {
         with(3, "source.ip", "8.8.8.8"),
         with(4, "extra.valid_until", "2099-01-01T00:00:00+00:00"),
         with(5, "extra.last_seen", "2016-05-01T00:00:00+00:00"),
+        with(6, "time.source", "2099-01-01T00:00:00+00:00"),
     ]);
-    assert_eq!(hub.post("", events).await.json()["accepted"], 5);
+    assert_eq!(hub.post("", events).await.json()["accepted"], 6);
     assert_eq!(hub.release().await, 1);
     let all = hub.get("").await;
-    assert_eq!((ports(&all), all.header("x-skipped-elements-count")), (vec![2, 4, 5], "2"));
+    assert_eq!((ports(&all), all.header("x-skipped-elements-count")), (vec![2, 4, 5, 6], "2"));
     for query in ["?last=1d", "?min_score=30"] {
-        assert_eq!(ports(&hub.get(query).await), [4], "{query}");
+        assert_eq!(ports(&hub.get(query).await), [4, 6], "{query}");
     }
-    for port in [2, 4, 5] {
+    for port in [2, 4, 5, 6] {
         assert_eq!(ports(&hub.get("?consumer=slow&limit=1").await), [port]);
     }
     assert_eq!(hub.get("?min_score=101").await.status, StatusCode::BAD_REQUEST);
