@@ -52,16 +52,16 @@ pub struct Assessment {
 /// Assesses a value by all its reports that a reader may see, each with its hub. That is `None` if the reader must not know it: such a
 /// report adds no hub to others.
 pub fn assess<H: Copy + Eq>(reports: impl Iterator<Item = (Option<H>, Report)> + Clone, now: u64) -> Assessment {
-    let (mut confirmed, mut false_positive, mut expired) = (0_u32, 0_u32, 0_u32);
+    let (mut false_positive, mut expired) = (0_u32, 0_u32);
     for (_, report) in reports.clone() {
         let newest = match report.verdict {
-            Verdict::Confirmed => &mut confirmed,
+            Verdict::Undisputed => continue,
             Verdict::FalsePositive => &mut false_positive,
             Verdict::Expired => &mut expired,
         };
         *newest = report.judged.max(*newest);
     }
-    let (verdict, judged) = prevailing(confirmed, false_positive, expired);
+    let (verdict, judged) = prevailing(false_positive, expired);
     // An expiry sighting ends the reports that precede it.
     let end = |report: &Report| match verdict {
         Verdict::Expired if report.seen <= judged => report.until.min(judged),

@@ -175,7 +175,7 @@ impl<'a> Detector<'a> {
             [disputes, self.guard.generation(), self.min_score.into()].map(u64::to_be_bytes).concat();
         for (uuid, it) in BTreeMap::from_iter(self.sightings.summaries(&self.reader, handle)?) {
             bytes.extend(uuid.0);
-            bytes.extend([it.seen, it.confirmed, it.false_positive, it.expired].into_iter().flat_map(u32::to_be_bytes));
+            bytes.extend([it.seen, it.false_positive, it.expired].into_iter().flat_map(u32::to_be_bytes));
         }
         Ok(digest(&bytes))
     }
@@ -186,7 +186,8 @@ impl<'a> Detector<'a> {
         let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
         // Another report of the value does not extend this one's validity. A composite value is as good as its weaker half.
         let weakest = of_values.clone().min_by_key(|it| (it.exclusion(0).is_none(), it.score()));
-        let assessment = weakest.filter(|_| report.is_valid(self.now)).unwrap_or(alone);
+        let is_disputed = |it: &Assessment| matches!(it.exclusion(0), Some(Exclusion::ReportedFalsePositive(_)));
+        let assessment = weakest.filter(|it| report.is_valid(self.now) || is_disputed(it)).unwrap_or(alone);
         let benign = indicator.to_detect.then(|| self.guard.check_indicator(indicator)).flatten();
         let exclusion = match (indicator.to_detect, &benign) {
             (false, _) => Some(Exclusion::NotForDetection),

@@ -28,8 +28,8 @@ pub struct Report {
 /// What the sightings that bind the reader say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Verdict {
-    /// Also if there are none; then its time is 0.
-    Confirmed,
+    /// Its time is 0.
+    Undisputed,
     FalsePositive,
     Expired,
 }
@@ -47,7 +47,7 @@ impl Report {
             seen: compact(seen),
             stored: compact(stored.0),
             judged: 0,
-            verdict: Verdict::Confirmed,
+            verdict: Verdict::Undisputed,
             states_last_seen: indicator.last_seen.is_some(),
             ages: indicator.observables.iter().any(changes_hands),
         }
@@ -55,7 +55,7 @@ impl Report {
 
     /// The same with the sightings of its indicator.
     pub fn with(self, sighted: Sighted) -> Self {
-        let (verdict, judged) = prevailing(sighted.confirmed, sighted.false_positive, sighted.expired);
+        let (verdict, judged) = prevailing(sighted.false_positive, sighted.expired);
         Self { seen: self.seen.max(sighted.seen), verdict, judged, ..self }
     }
 
@@ -70,15 +70,13 @@ impl Report {
     }
 }
 
-/// The verdict of the newest sightings of each kind, which are 0 if there is none. Only a later confirmation lifts a false positive.
-pub(super) fn prevailing(confirmed: u32, false_positive: u32, expired: u32) -> (Verdict, u32) {
-    let stands = |time: u32| time > 0 && time >= confirmed;
-    if stands(false_positive) {
-        (Verdict::FalsePositive, false_positive)
-    } else if stands(expired) {
-        (Verdict::Expired, expired)
-    } else {
-        (Verdict::Confirmed, confirmed)
+/// The verdict of the newest sightings of each kind, which are 0 if there is none. No later sighting lifts a false positive: benign
+/// values are the ones that sensors keep seeing.
+pub(super) fn prevailing(false_positive: u32, expired: u32) -> (Verdict, u32) {
+    match (false_positive, expired) {
+        (0, 0) => (Verdict::Undisputed, 0),
+        (0, _) => (Verdict::Expired, expired),
+        _ => (Verdict::FalsePositive, false_positive),
     }
 }
 

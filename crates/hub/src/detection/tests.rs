@@ -101,13 +101,11 @@ fn further_hubs_raise_the_score_and_sightings_renew_it() {
 }
 
 #[test]
-fn only_a_later_confirmation_lifts_a_false_positive() {
+fn no_later_report_or_sighting_lifts_a_false_positive() {
     let disputed = reported_on(0).with(Sighted { false_positive: on(1), ..Sighted::default() });
     let seen_elsewhere = reported_on(2).with(Sighted { seen: on(3), ..Sighted::default() });
     let state = of_one_hub(&[disputed, seen_elsewhere], 4);
     assert_eq!((state.exclusion(0), state.score()), (Some(Exclusion::ReportedFalsePositive(START + DAY)), 0));
-    let confirmed = reported_on(2).with(Sighted { confirmed: on(3), ..Sighted::default() });
-    assert_eq!(of_one_hub(&[disputed, confirmed], 4).exclusion(0), None);
 }
 
 #[test]

@@ -15,7 +15,6 @@ pub struct Sighted {
     /// By anybody whose sighting the reader may see.
     pub(crate) seen: u32,
     /// This and the following are by the reader's organisation or the hub's own.
-    pub(crate) confirmed: u32,
     pub(crate) false_positive: u32,
     pub(crate) expired: u32,
 }
@@ -59,13 +58,10 @@ impl Sightings {
             let past = compact(stated.min(reported.stored).0).max(1);
             let mut one = Sighted::default();
             match reported.sighting.kind {
-                SightingKind::Seen => {
-                    one.seen = if is_visible(reported) { past } else { 0 };
-                    one.confirmed = if is_binding { past } else { 0 };
-                }
+                SightingKind::Seen if is_visible(reported) => one.seen = past,
                 SightingKind::FalsePositive if is_binding => one.false_positive = past,
                 SightingKind::Expired if is_binding => one.expired = compact(stated.0).max(1),
-                SightingKind::FalsePositive | SightingKind::Expired => {}
+                SightingKind::Seen | SightingKind::FalsePositive | SightingKind::Expired => {}
             }
             if one != Sighted::default() {
                 summaries.entry(reported.sighting.attribute).or_default().add(one);
@@ -102,7 +98,6 @@ impl Sightings {
 impl Sighted {
     fn add(&mut self, other: Self) {
         self.seen = self.seen.max(other.seen);
-        self.confirmed = self.confirmed.max(other.confirmed);
         self.false_positive = self.false_positive.max(other.false_positive);
         self.expired = self.expired.max(other.expired);
     }

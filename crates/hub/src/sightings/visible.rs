@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use cresset_interop::sightings::Sighting;
+use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_policy::Obligation;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -101,12 +101,18 @@ impl Sightings {
     ) -> Result<bool, StoreError> {
         let store = &self.log.store;
         for name in store.sightings_from(from, SAME_PREFIX_MAX)?.into_iter().take_while(|name| accepts(&name.uuid)) {
-            if super::find(store, &name)?.is_some_and(|reported| is_own(principal, &reported)) {
+            if super::find(store, &name)?.is_some_and(|reported| may_remove(principal, &reported)) {
                 return store.remove_sighting(&name).map(|()| true);
             }
         }
         Ok(false)
     }
+}
+
+/// A false positive that binds the whole hub may come from the control socket or a connector, which cannot delete it.
+fn may_remove(principal: &Principal, reported: &Reported) -> bool {
+    let binds_hub = reported.authority == Authority::Hub && reported.sighting.kind != SightingKind::Seen;
+    is_own(principal, reported) || (binds_hub && principal.client.kind.is_own())
 }
 
 fn is_own(principal: &Principal, reported: &Reported) -> bool {

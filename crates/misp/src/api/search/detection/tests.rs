@@ -150,10 +150,16 @@ async fn a_false_positive_binds_its_organisation_or_the_whole_hub_in_every_objec
     assert_eq!(hub.block_list(&bank).await, ["a.example", "b.example"]);
     assert_eq!((hub.score(&grid, "a.example").await, hub.score(&bank, "a.example").await), (0, 80));
 
-    hub.sight(&hub.key, json!({ "value": "b.example", "type": 1 })).await;
+    let added = hub.post(&hub.key, "/sightings/add", json!({ "value": "b.example", "type": 1 })).await;
     assert_eq!(hub.block_list(&bank).await, ["a.example"]);
     hub.test.hub.pass(10);
     hub.sight(&hub.key, json!({ "value": "b.example" })).await;
+    assert_eq!(hub.block_list(&bank).await, ["a.example"]);
+
+    let added: Value = serde_json::from_str(&added).unwrap();
+    let delete = format!("/sightings/delete/{}", added["Sighting"]["uuid"].as_str().unwrap());
+    assert_eq!(hub.test.post(&grid, &delete, "application/json", "{}").await.status, 404);
+    hub.post(&hub.test.account_of("Second team", AccountKind::Organisation, &[]), &delete, json!({})).await;
     assert_eq!(hub.block_list(&bank).await, ["a.example", "b.example"]);
 }
 
