@@ -86,7 +86,7 @@ async fn an_indicator_is_sent_when_it_becomes_valid_and_a_benign_one_never() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is_confirmed() {
+async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is_deleted() {
     let (hub, server, mut driven) = start().await;
     publish_now(&hub, 1, &["wrong.example", "a.example"]).await;
     publish_now(&hub, 2, &["b.example", "wrong.example"]).await;
@@ -98,6 +98,15 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
 
     hub.hub.pass(10);
     report(&hub, 1, SightingKind::Seen);
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["a.example", "b.example"]);
+
+    let store = &hub.context.sightings.store;
+    for object in store.sighted_events().unwrap() {
+        for reported in cresset_hub::sightings::of_event(store, &object).unwrap() {
+            store.remove_sighting(&reported.name()).unwrap();
+        }
+    }
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["a.example", "b.example", "wrong.example", "wrong.example"]);
 }
