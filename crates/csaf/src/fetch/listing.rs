@@ -77,6 +77,8 @@ pub(super) struct Listed {
     pub(super) updated: String,
     /// The label of its list, for an advisory that states none.
     pub(super) label: Option<Tlp>,
+    /// Whether a stricter list, which may have it too, could not be read.
+    pub(super) is_label_in_doubt: bool,
     /// Where its hash may be, in the order of trying.
     pub(super) hashes: Vec<Url>,
     pub(super) signature: Url,
@@ -89,7 +91,14 @@ impl Listed {
         let hashes = linked("hash").take(2).chain([".sha512", ".sha256"].map(|suffix| format!("{url}{suffix}")));
         let signature = linked("signature").next().unwrap_or_else(|| format!("{url}.asc"));
         let hashes = hashes.map(|hash| resolve(base, &hash)).collect::<Result<_, _>>()?;
-        Ok(Self { updated: updated.to_owned(), label, hashes, signature: resolve(base, &signature)?, url })
+        Ok(Self {
+            updated: updated.to_owned(),
+            label,
+            is_label_in_doubt: false,
+            hashes,
+            signature: resolve(base, &signature)?,
+            url,
+        })
     }
 
     fn time(&self) -> Option<Timestamp> {
@@ -115,8 +124,18 @@ pub(super) async fn read(
     }
     let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
     let (mut files, mut is_any_open, mut fault) = (BTreeMap::<Url, Listed>::new(), false, None);
+    let mut strictest_unread = Tlp::Clear;
     for list in lists {
+        let faults = report.faults;
         let listed = if has_feeds { feed(source, &list, report).await } else { directory(source, &list, report).await };
+        // A list that does not exist, or is closed to this hub, says nothing about any advisory.
+        let is_incomplete = match &listed {
+            Ok(_) => report.faults > faults,
+            Err(error) => !matches!(error, FetchError::Status { status: 401 | 403 | 404 | 410, .. }),
+        };
+        if is_incomplete {
+            strictest_unread = strictest_unread.max(list.label().unwrap_or(Tlp::AmberStrict));
+        }
         let listed = match listed {
             // Providers also list what is for their customers alone.
             Err(error @ FetchError::Status { status: 401 | 403, .. }) => {
@@ -150,7 +169,10 @@ pub(super) async fn read(
     if let Some(error) = fault.filter(|_| !is_any_open) {
         return Err(error);
     }
-    let mut files: Vec<_> = files.into_values().collect();
+    let mut files: Vec<Listed> = files.into_values().collect();
+    for file in &mut files {
+        file.is_label_in_doubt = file.label.is_some_and(|label| label < strictest_unread);
+    }
     files.sort_by_cached_key(|file| std::cmp::Reverse(file.time()));
     Ok(files)
 }

@@ -108,7 +108,8 @@ impl Fetcher {
 
 /// The row of a file, and its value once the file is dealt with. Another release may accept what this one refuses.
 fn record_of(file: &Listed) -> (String, Vec<u8>) {
-    let mark = format!("{} {}", file.updated, env!("CARGO_PKG_VERSION"));
+    let mark =
+        format!("{} {} {}", file.updated, file.label.map_or("", |label| label.label()), env!("CARGO_PKG_VERSION"));
     let row = format!("file/{}", HEXLOWER.encode(digest(&SHA256, file.url.as_str().as_bytes()).as_ref()));
     (row, digest(&SHA256, mark.as_bytes()).as_ref().to_vec())
 }

@@ -74,6 +74,10 @@ impl Fetcher {
             Ok(head) => head,
             Err(reason) => return Ok(self.refuse(&file, &reason, report)?),
         };
+        if label.is_none() && file.is_label_in_doubt {
+            report.fail(&file.url, "it states no TLP, and waits until the stricter feeds can be read");
+            return Ok(());
+        }
         let revision = Revision::new(&advisory, &document, label.or(file.label));
         let uuid = advisory.uuid();
         let is_full = batch.files.len() >= BATCH_FILES_MAX || batch.bytes >= BATCH_BYTES_MAX;

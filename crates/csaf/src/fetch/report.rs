@@ -18,7 +18,7 @@ pub(crate) struct Report {
     /// Not verified, or not accepted by the hub.
     pub(crate) failed: usize,
     /// Those files, and the lists and entries that could not be read.
-    faults: usize,
+    pub(super) faults: usize,
     named: Vec<String>,
 }
 

@@ -46,7 +46,7 @@ struct ListedKey {
 pub(super) struct Source<'a> {
     config: &'a SourceConfig,
     authorization: Option<HeaderValue>,
-    servers: Mutex<HashMap<Origin, Remote>>,
+    servers: Mutex<HashMap<(Origin, bool), Remote>>,
     certificates: Vec<Certificate>,
     /// The URL of its metadata.
     pub(super) url: Url,
@@ -146,12 +146,12 @@ impl<'a> Source<'a> {
 
     /// Follows redirects. The key and the client certificate go to the configured server only.
     pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
-        let (home, mut target) = (self.url.origin(), url.clone());
+        let (home, mut target, mut is_from_home) = (self.url.origin(), url.clone(), false);
         for _ in 0..=REDIRECTS_MAX {
             if target.scheme() != "https" {
                 return Err(Invalid(format!("{url} leads to an address without HTTPS")));
             }
-            let server = self.server(target.origin(), url.origin() == home)?;
+            let server = self.server(target.origin(), is_from_home)?;
             let path = target.path().trim_start_matches('/');
             let mut request = server.request_with_query(Method::GET, path, target.query());
             if let Some(key) = self.authorization.as_ref().filter(|_| target.origin() == home) {
@@ -160,7 +160,12 @@ impl<'a> Source<'a> {
             let response = server.send_allowing_redirect(request, bytes_max).await?;
             match (response.status.as_u16(), response.redirect()) {
                 (200, _) => return Ok(response.body),
-                (_, Some(location)) if !location.is_empty() => target = resolve(&target, location)?,
+                (_, Some(location)) if !location.is_empty() => {
+                    let next = resolve(&target, location)?;
+                    // A third server cannot pass on what the configured one was granted.
+                    is_from_home = target.origin() == home || (is_from_home && next.origin() == target.origin());
+                    target = next;
+                }
                 (status, _) => {
                     let retry_after = retry_after(&response.headers);
                     return Err(FetchError::Status { url: url.to_string(), status, retry_after });
@@ -174,7 +179,7 @@ impl<'a> Source<'a> {
     /// (`is_from_home`): then the operator's `networks` and `ca` apply too.
     fn server(&self, origin: Origin, is_from_home: bool) -> Result<Remote, FetchError> {
         let mut servers = self.servers.lock();
-        if let Some(server) = servers.get(&origin) {
+        if let Some(server) = servers.get(&(origin.clone(), is_from_home)) {
             return Ok(server.clone());
         }
         if servers.len() >= SERVERS_MAX {
@@ -189,7 +194,7 @@ impl<'a> Source<'a> {
             Egress { proxy: configured.proxy, ..Egress::default() }
         };
         let server = Remote::new(&origin.ascii_serialization(), &egress)?;
-        Ok(servers.entry(origin).or_insert(server).clone())
+        Ok(servers.entry((origin, is_from_home)).or_insert(server).clone())
     }
 }
 

@@ -238,3 +238,46 @@ async fn a_stopped_provider_is_reported_and_nothing_is_lost() {
     stop.cancel();
     running.await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_advisory_without_a_label_waits_for_a_stricter_feed_and_a_move_there_is_reported() {
+    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let feeds = ["WHITE", "AMBER"].map(|label| json!({ "tlp_label": label, "url": label }));
+    let mut metadata: Value = serde_json::from_str(&vendor.files.lock()["provider-metadata.json"]).unwrap();
+    metadata["distributions"] = json!([{ "rolie": { "feeds": feeds } }]);
+    vendor.put("provider-metadata.json", metadata.to_string());
+    let mut unlabelled = advisory("bare", "WHITE");
+    unlabelled["document"].as_object_mut().unwrap().remove("distribution");
+    vendor.offer("bare", &unlabelled);
+    vendor.offer("a", &advisory("a", "WHITE"));
+    let feed = |files: &[&str]| {
+        let entry = |file: &&str| json!({ "updated": "2026-09-14T08:00:00Z", "content": { "src": file } });
+        json!({ "feed": { "entry": files.iter().map(entry).collect::<Vec<_>>() } }).to_string()
+    };
+    vendor.put("WHITE", feed(&["a.json", "bare.json"]));
+    vendor.put("AMBER", "busy".to_owned());
+    assert!(problem(&hub, source(&vendor.server)).await.contains("waits until the stricter feeds"));
+    assert_eq!(index(&hub, "white").await, "a ");
+
+    vendor.put("AMBER", feed(&[]));
+    assert_eq!(counts(&hub, source(&vendor.server)).await, (1, 1, 0));
+    vendor.put("AMBER", feed(&["bare.json"]));
+    assert!(problem(&hub, source(&vendor.server)).await.contains("stricter without a new revision"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_configured_server_can_redirect_into_the_allowed_networks() {
+    let (hub, vendor, mirror, internal) = (provider(false).await, Vendor::start(), Vendor::start(), Vendor::start());
+    let file_at = |server: &Vendor| format!("{}/.well-known/csaf/a.json", server.server.url());
+    vendor.offer("a", &advisory("a", "WHITE"));
+    vendor.put("a.json", format!("see {}", file_at(&mirror)));
+    mirror.put("a.json", format!("see {}", file_at(&internal)));
+    let ca = hub.directory().join("all.pem");
+    let pinned =
+        [&vendor, &mirror, &internal].map(|one| std::fs::read_to_string(one.server.egress().ca.unwrap()).unwrap());
+    std::fs::write(&ca, pinned.concat()).unwrap();
+    let reported = problem(&hub, SourceConfig { ca: Some(ca), ..source(&vendor.server) }).await;
+    assert!(reported.contains("not on the public internet"), "{reported}");
+    let requests = [&mirror, &internal].map(|one| one.requests.lock().len());
+    assert_eq!(requests, [1, 0]);
+}
