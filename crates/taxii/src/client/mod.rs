@@ -34,6 +34,8 @@ const PAGES_MAX: usize = 10_000;
 const REJECTIONS_MAX: usize = 20;
 /// How long polls fail before the pages that do arrive are published without the rest.
 const INCOMPLETE_WAIT_S: u64 = 3_600;
+/// The age at which a `next` is dropped, because it may be an offset into a collection that has changed. It outlasts a daily quota.
+const NEXT_AGE_MAX_S: u64 = 25 * 3_600;
 /// Pause while the hub cannot publish, as just after its start.
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -80,7 +82,7 @@ pub struct PollState {
     pub known: usize,
     /// Invalid objects.
     pub rejected: usize,
-    /// The latest of them, each with the cause.
+    /// The latest of them, each with the cause, and the times of which objects may be missing.
     pub rejections: Vec<String>,
 }
 
@@ -94,7 +96,11 @@ impl PollState {
         self.known += receipt.known.len();
         self.rejected += receipt.failures.len();
         let named = receipt.failures.iter().map(|one| format!("{}: {}", one.id, one.message.as_deref().unwrap_or("")));
-        self.rejections.extend(named.map(|line| quote(&line)));
+        self.note(named);
+    }
+
+    fn note(&mut self, lines: impl Iterator<Item = String>) {
+        self.rejections.extend(lines.map(|line| quote(&line)));
         self.rejections.drain(..self.rejections.len().saturating_sub(REJECTIONS_MAX));
     }
 }
@@ -180,7 +186,12 @@ impl Poller {
         if from_start {
             (state.added_after, state.resume, interrupted) = (None, None, None);
         }
-        let pass = interrupted.unwrap_or_else(|| state.pass());
+        let mut pass = interrupted.unwrap_or_else(|| state.pass());
+        if pass.next.is_some() && self.hub.now().0.saturating_sub(pass.received) > NEXT_AGE_MAX_S {
+            state.resume = None;
+            pass = state.pass();
+        }
+        self.handle.set_problem(None);
         let outcome = self.take_pages(&mut state, pass).await.map_err(|error| error.failure);
         state.error = outcome.as_ref().err().map(ToString::to_string);
         state.polled = Some(self.hub.now().0);
@@ -232,6 +243,14 @@ impl Poller {
             }
             if !pass.advance(page).map_err(|fault| Cause::PositionLost.error(fault))? {
                 return Ok(());
+            }
+            pass.received = self.hub.now().0;
+            if let Some(time) = pass.gap.take() {
+                let gap = format!(
+                    "objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`"
+                );
+                self.handle.set_problem(Some(gap.clone()));
+                state.note([gap].into_iter());
             }
         }
         Err(Cause::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))

@@ -21,6 +21,9 @@ pub struct Resume {
     next: String,
     /// The latest time of the pages before it.
     latest: Option<String>,
+    /// When the server gave the token, in POSIX seconds.
+    #[serde(default)]
+    received: u64,
 }
 
 /// Pages that become one document, so that a report on one restricts its contents on another.
@@ -45,6 +48,10 @@ pub(super) struct Pass {
     /// Whether `next` differs from page to page. Other servers use one token for a session that moves on with each request.
     next_is_position: bool,
     latest: Option<Timestamp>,
+    /// When the last page arrived, in POSIX seconds.
+    pub(super) received: u64,
+    /// A time that had to be passed although the server may have more objects of it.
+    pub(super) gap: Option<Timestamp>,
     /// The hash of the previous page.
     previous: Option<u64>,
     pub(super) batch: Batch,
@@ -58,6 +65,7 @@ impl Pass {
             next: resume.map(|resume| resume.next.clone()),
             next_is_position: resume.is_some(),
             latest: resume.and_then(|resume| resume.latest.as_ref()?.parse().ok()),
+            received: resume.map_or(0, |resume| resume.received),
             ..Self::default()
         }
     }
@@ -66,7 +74,7 @@ impl Pass {
     pub(super) fn position(&self) -> (Option<String>, Option<Resume>) {
         let text = |time: Timestamp| format!("{time:.6}");
         let next = self.next.clone().filter(|_| self.next_is_position);
-        (self.after.map(text), next.map(|next| Resume { next, latest: self.latest.map(text) }))
+        (self.after.map(text), next.map(|next| Resume { next, latest: self.latest.map(text), received: self.received }))
     }
 
     /// Whether the request gives the same page even if the server has answered it before.
@@ -96,6 +104,7 @@ impl Pass {
             // The following page may have more objects of the last time. Asking for that time again must not give this page again.
             let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
             let progresses = first.is_some() && first < last && overlap > self.after;
+            self.gap = last.filter(|_| first == last && objects > 1);
             (self.after, self.next) = (if progresses { overlap } else { last }, None);
         } else {
             return Err("the server has more objects, but sends neither `next` nor a later time");

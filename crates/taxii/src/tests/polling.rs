@@ -103,7 +103,8 @@ async fn an_interrupted_poll_misses_nothing_even_if_objects_share_a_time() {
     let state = poll(&bench, &source, false).await;
     assert_eq!((state.error, state.added_after), (None, Some(time(4))));
     assert_eq!((state.added, state.known, state.rejected), (5, 2, 1));
-    assert!(state.rejections[0].starts_with(&id(4)), "{:?}", state.rejections);
+    assert!(state.rejections[0].contains(&format!("{} may be missing", time(2))), "{:?}", state.rejections);
+    assert!(state.rejections[1].starts_with(&id(4)), "{:?}", state.rejections);
     assert_eq!(*asked.lock(), ["- -", "- -", "- same", "- same", "- -", &format!("{} -", time(2))]);
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([0, 1, 2, 3, 5]));
 }

@@ -140,3 +140,25 @@ async fn a_stopped_server_is_reported_and_nothing_is_lost() {
     stop.cancel();
     running.await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_next_is_not_used() {
+    let bench = Bench::start().await;
+    let first = page(&green([1]), [1, 1], true, Some("1"));
+    let (server, asked) = scripted(vec![first, throttled("600"), throttled("600"), throttled("600")]);
+    let gateway = TaxiiGateway::new(&bench.hub.context, &[source(&server, "/feed")]);
+    for hours in [0, 24, 2] {
+        bench.hub.hub.pass(hours * 3_600);
+        gateway.pollers()[0].poll(false).await.unwrap();
+    }
+    assert_eq!(*asked.lock(), ["- -", "- 1", "- 1", "- -"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_of_one_time_without_next_shows_in_the_health() {
+    let bench = Bench::start().await;
+    let (server, _) = scripted(vec![page(&green([1, 2]), [1, 1], true, None), page(&green([4]), [2, 2], false, None)]);
+    let gateway = TaxiiGateway::new(&bench.hub.context, &[source(&server, "/feed")]);
+    assert_eq!(gateway.pollers()[0].poll(false).await.unwrap().state.added, 3);
+    assert!(gateway.targets().remove(0).error.unwrap().contains("may be missing"));
+}
