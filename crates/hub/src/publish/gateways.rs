@@ -1,7 +1,6 @@
 //! What gateways ask of the publisher, besides publishing. They have no access to the store.
 
 use cresset_crypto::random_bytes;
-use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{GroupId, HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
@@ -67,11 +66,6 @@ impl Publisher {
         rules.extend(self.policy.current().bundles().iter().map(|bundle| bundle.0.to_vec()));
         rules.extend(snapshot.groups.keys().map(|group| group.0.to_vec()));
         rules
-    }
-
-    /// The lists of likely false positives.
-    pub fn warning_lists(&self) -> &WarningLists {
-        self.checks.lists()
     }
 
     /// [`intake::normalise`] for a document without a media type.
