@@ -114,13 +114,10 @@ pub(crate) struct Properties {
 }
 
 impl Properties {
-    /// Adds `match[field]=list`. The specification allows ignoring an unknown field, but the client would take the result as filtered.
+    /// Adds `match[field]=list`. An unknown field is ignored, as the specification allows and clients of 0.2.0 expect.
     pub(super) fn add(&mut self, field: &str, list: &str) -> Result<(), HttpError> {
         let name = format!("match[{}]", field.chars().take(QUOTE_CHARS_MAX).collect::<String>());
-        let Some((property, comparison)) = condition(field) else {
-            let known = "`id`, `type`, `version`, `spec_version` and the fields of the TAXII 2.1 Interoperability Test Document";
-            return Err(HttpError::bad_request(format!("Unsupported filter `{name}`: this server has {known}.")));
-        };
+        let Some((property, comparison)) = condition(field) else { return Ok(()) };
         let wanted = self.conditions.entry((property, comparison)).or_default();
         for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
             wanted.insert(property.parse(&name, text)?);

@@ -72,11 +72,13 @@ async fn a_filter_does_not_bring_back_a_superseded_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_field_or_an_invalid_value_is_refused() {
+async fn an_invalid_value_is_refused_and_an_unknown_field_is_ignored() {
     let bench = Bench::start().await;
-    for (field, value) in
-        [("colour", "red"), ("name-gte", "a"), ("tlp", "purple"), ("confidence", "high"), ("revoked", "1")]
-    {
+    for field in ["colour", "name-gte"] {
+        let reply = bench.hub.get(&bench.reader, &format!("{ALL}/objects/?match[{field}]=a")).await;
+        assert_eq!(reply.status, 200, "{field}");
+    }
+    for (field, value) in [("tlp", "purple"), ("confidence", "high"), ("revoked", "1")] {
         let reply = bench.hub.get(&bench.reader, &format!("{ALL}/objects/?match[{field}]={value}")).await;
         assert_eq!(reply.status, 400, "{field}");
         assert!(reply.text().contains(&format!("`match[{field}]`")), "{}", reply.text());
