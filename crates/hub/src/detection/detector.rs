@@ -263,8 +263,10 @@ impl<'a> Detector<'a> {
     }
 
     fn read_source(&self, object: &ObjectUuid) -> Result<Option<Source>, StoreError> {
-        let Some(handle) = self.reader.current(object)? else { return Ok(None) };
-        let Some(grant) = self.reader.visibility(&handle)?.grant() else { return Ok(None) };
+        // TLP:RED is opened only on request, and must not show in the score of a value that travels further.
+        let reader = self.reader.without_red();
+        let Some(handle) = reader.current(object)? else { return Ok(None) };
+        let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
         let make = |authorised: AuthorisedView| {
             let view = authorised.view();
             let all = indicators(self.sightings.catalog.formats.schema(&view.share().media_type), view);
@@ -277,9 +279,9 @@ impl<'a> Detector<'a> {
             reports.sort_unstable_by(|one, other| one.0.cmp(&other.0));
             Some(Reports(reports.into()))
         };
-        let Some(reports) = self.reader.derive(&handle, make)? else { return Ok(None) };
+        let Some(reports) = reader.derive(&handle, make)? else { return Ok(None) };
         let hub = Some(handle.origin).filter(|_| !grant.is_anonymous());
-        Ok(Some(Source { hub, reports, sighted: self.sightings.summaries(&self.reader, &handle)? }))
+        Ok(Some(Source { hub, reports, sighted: self.sightings.summaries(&reader, &handle)? }))
     }
 
     fn disputes(&self) -> Result<&Disputes, StoreError> {
