@@ -311,6 +311,8 @@ async fn every_route_is_described() {
         // The fallback's own are in it, too.
         .filter(|text| text.starts_with('/') && *text != "/" && !text.contains("__private"))
         .map(|path| path.replace("{*", "{"))
+        // A route without its last slash has the description and the scopes of the one with it.
+        .filter(|path| described.contains(path) || !described.contains(&format!("{path}/")))
         .collect();
     assert!(mounted.len() > 20, "{router}");
     assert_eq!(mounted.iter().collect::<BTreeSet<_>>(), described);
