@@ -3,7 +3,7 @@
 use super::*;
 
 fn fixture(name: &str) -> String {
-    std::fs::read_to_string(format!("{}/../../testnet/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    std::fs::read_to_string(cresset_test_support::repository().join("testnet/fixtures").join(name)).unwrap()
 }
 
 /// The set of files that come from a hub which has not checked them.
