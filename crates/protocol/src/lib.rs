@@ -16,6 +16,7 @@ pub mod codec;
 pub mod domain;
 pub mod envelope;
 pub mod ids;
+mod leaves;
 pub mod limits;
 pub mod log;
 pub mod membership;

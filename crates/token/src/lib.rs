@@ -27,6 +27,7 @@ mod health;
 mod kind;
 mod permits;
 mod release;
+mod settings;
 mod software;
 
 pub use config::{FileConfig, KeyStoreConfig, Pkcs11Config, TokenSelector, open, open_isolated};

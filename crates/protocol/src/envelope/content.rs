@@ -10,8 +10,8 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::padding::padme;
+use crate::leaves::record::{Blinding, Opening};
 use crate::limits::{OBJECT_BYTES_MAX, SHARE_BYTES_MAX};
-use crate::log::record::{Blinding, Opening};
 
 const LENGTH_BYTES: usize = 8;
 

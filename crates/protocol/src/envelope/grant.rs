@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use minicbor::{Decode, Encode};
 
 use crate::ids::{AudienceId, GrantSerial, HubId, RosterVersion, UnixSeconds};
-use crate::log::kinds::{KindTag, RecordKind};
+use crate::leaves::kinds::{KindTag, RecordKind};
 
 /// Share of a KEYGRANT leaf, readable by the audience only.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -11,8 +11,8 @@ use crate::ids::{
     AudienceId, Binding, ConsortiumId, GrantSerial, HeaderDigest, KeyCommitment, KeyPeriod, LogId, RosterDigest,
     RosterVersion, SegmentRoot,
 };
+use crate::leaves::leaf::Leaf;
 use crate::limits::{OBJECT_BYTES_MAX, SEGMENT_BYTES, STANZAS_MAX};
-use crate::log::leaf::Leaf;
 use crate::suite::Suite;
 
 /// A complete header. Its digest is X of the leaf.

@@ -1,6 +1,6 @@
 use super::*;
 use crate::ids::{Commitment, UnixSeconds};
-use crate::log::leaf::{LeafFlags, LeafKind};
+use crate::leaves::leaf::{LeafFlags, LeafKind};
 
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
 const LOG: LogId = LogId([2; 32]);

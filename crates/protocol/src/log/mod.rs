@@ -9,8 +9,6 @@ pub mod entry;
 pub mod evidence;
 pub mod heads;
 pub mod key_period;
-pub mod kinds;
-pub mod leaf;
 pub mod manifest;
 pub mod merkle;
 pub mod note;
@@ -18,7 +16,8 @@ pub mod package;
 pub mod private;
 pub mod proof_file;
 pub mod public;
-pub mod record;
 pub mod slot;
 pub mod tile;
 pub mod writer;
+
+pub use crate::leaves::{kinds, leaf, record};

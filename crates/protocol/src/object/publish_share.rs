@@ -5,8 +5,8 @@ use thiserror::Error;
 
 use crate::codec::{self, CodecError};
 use crate::ids::{LogId, NodeHash, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
+use crate::leaves::leaf::LeafKind;
 use crate::limits::{ATTRIBUTE_TREE_LEAVES_MAX, MEDIA_TYPE_BYTES_MAX, PARENTS_MAX, SHARE_BYTES_MAX};
-use crate::log::leaf::LeafKind;
 use crate::object::attribute_tree::AttributeTree;
 use crate::object::cti::CtiObject;
 use crate::object::marking::Marking;

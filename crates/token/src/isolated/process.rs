@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::wire::{Frame, Opened, Opening, Outcome, Reply, Request, encode, read_frame, write_frame};
-use crate::config::Pkcs11Config;
 use crate::error::KeyStoreError;
 use crate::permits::Permits;
 use crate::pin::Pin;
 use crate::pkcs11::FailedTries;
+use crate::settings::Pkcs11Config;
 
 /// Longest silence before the module counts as hanging, and its process is ended. A network HSM answers in 50 ms; one that comes back
 /// after a restart of its own may take seconds.

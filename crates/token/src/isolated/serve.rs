@@ -13,12 +13,12 @@ use rustix::stdio::dup2_stdin;
 use zeroize::Zeroizing;
 
 use super::wire::{Action, Frame, Opened, Opening, Outcome, Reply, Request, encode, read_frame, write_frame};
-use crate::config::Pkcs11Config;
 use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
 use crate::pkcs11::Pkcs11KeyStore;
+use crate::settings::Pkcs11Config;
 
 /// Most calls at a time.
 const WORKERS_MAX: u16 = 16;

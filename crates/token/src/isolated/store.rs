@@ -13,7 +13,6 @@ use zeroize::Zeroizing;
 
 use super::process::{LastLogin, Signer, StartFault};
 use super::wire::{Action, Frame, Request};
-use crate::config::Pkcs11Config;
 use crate::error::KeyStoreError;
 use crate::health::Health;
 use crate::keystore::{KeyName, KeyStore};
@@ -21,6 +20,7 @@ use crate::kind::KeyKind;
 use crate::pin::Pin;
 use crate::pkcs11::backoff::Backoff;
 use crate::release;
+use crate::settings::Pkcs11Config;
 
 /// Processes that one call may cost: most crashes happen once, and every call is safe to repeat.
 const ATTEMPTS: usize = 2;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use minicbor::{CborLen, Decode, Encode};
 use zeroize::Zeroizing;
 
-use crate::config::{Pkcs11Config, TokenSelector};
 use crate::error::KeyStoreError;
 use crate::kind::KeyKind;
 use crate::pin::{FdSource, PinSource};
+use crate::settings::{Pkcs11Config, TokenSelector};
 
 /// Largest frame. The longest message that a hub signs is a request to the officers, some 100 kB.
 pub(super) const FRAME_BYTES_MAX: usize = 1 << 20;

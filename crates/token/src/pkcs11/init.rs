@@ -7,12 +7,12 @@ use cryptoki::session::UserType;
 use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
 
-use crate::config::TokenSelector;
 use crate::error::KeyStoreError;
 use crate::pin::{PIN_BYTES_MAX, Pin};
 use crate::pkcs11::fault::Fault;
 use crate::pkcs11::login::find_token;
 use crate::pkcs11::module::{Entered, Module};
+use crate::settings::TokenSelector;
 
 /// An empty token and what it is to become.
 pub struct InitToken<'a> {

@@ -7,11 +7,11 @@ use cryptoki::session::{Session, UserType};
 use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
 
-use crate::config::TokenSelector;
 use crate::error::KeyStoreError;
 use crate::pin::Pin;
 use crate::pkcs11::fault::{Fault, code_name};
 use crate::pkcs11::module::Entered;
+use crate::settings::TokenSelector;
 
 /// The login of one store.
 pub(crate) struct Login {

@@ -25,7 +25,6 @@ use cryptoki::mechanism::Mechanism;
 use minicbor::{CborLen, Decode, Encode};
 use zeroize::Zeroizing;
 
-use crate::config::Pkcs11Config;
 use crate::error::KeyStoreError;
 use crate::file::keys::{KeyFiles, wrong_kind};
 use crate::keystore::{KeyName, KeyStore};
@@ -40,6 +39,7 @@ use crate::pkcs11::module::{Entered, Module};
 use crate::pkcs11::profile::Profile;
 use crate::pkcs11::wrapping::{Method, Wrapped};
 use crate::release;
+use crate::settings::Pkcs11Config;
 use crate::software::{SoftwareKey, check_wrap_lengths};
 
 /// Token key that wraps the ML-DSA keys of a token without ML-DSA. Made when first needed.

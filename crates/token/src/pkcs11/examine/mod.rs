@@ -10,13 +10,13 @@ use std::sync::Arc;
 use cryptoki::slot::{Slot, TokenInfo};
 use serde::Serialize;
 
-use crate::config::{Pkcs11Config, TokenSelector};
 use crate::error::KeyStoreError;
 use crate::pin::{Pin, PinSource, PromptSource};
 use crate::pkcs11::fault::Fault;
 use crate::pkcs11::login::find_token;
 use crate::pkcs11::module::{Entered, Module};
 use crate::pkcs11::profile::Profile;
+use crate::settings::{Pkcs11Config, TokenSelector};
 
 /// How one check ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

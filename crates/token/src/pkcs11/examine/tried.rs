@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use super::Check;
-use crate::config::Pkcs11Config;
 use crate::ec_point::PointEncoding;
 use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
 use crate::pin::Pin;
 use crate::pkcs11::Pkcs11KeyStore;
 use crate::pkcs11::profile::{GcmNonce, OptionalAttribute};
+use crate::settings::Pkcs11Config;
 
 const MESSAGE: &[u8] = b"cresset token doctor: not a message of any protocol";
 /// How long signatures are counted, and how many are enough.

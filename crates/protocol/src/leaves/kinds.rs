@@ -2,7 +2,7 @@
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
-use crate::log::leaf::LeafKind;
+use crate::leaves::leaf::LeafKind;
 
 /// What a record really says. Codes below 32 are those of the leaf; the others hide behind PRIVATE leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -13,8 +13,8 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::domain;
 use crate::ids::{Commitment, ConsortiumId, LogId};
+use crate::leaves::leaf::{Leaf, LeafFlags, LeafKind};
 use crate::limits::{RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
-use crate::log::leaf::{Leaf, LeafFlags, LeafKind};
 
 /// 32 random bytes that hide what a commitment covers. Destroying them turns the leaf into noise.
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
