@@ -12,8 +12,8 @@ use serde_json::{Map, Value};
 use thiserror::Error;
 
 use self::fields::Fields;
-use crate::cedar::words::Word;
 use crate::decision::{Decision, Outcome};
+use crate::input::words::Word;
 use crate::input::{
     CarrierScope, Client, ClientKind, DecisionInput, Findings, HubPrincipal, Lane, MarkingClass, ObjectFacts,
     OriginHub, Principal, Question, Situation,

@@ -10,15 +10,12 @@ use cedar_policy::{
 use cresset_protocol::ids::{Country, GroupId, HubId};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::engine::EngineError;
+use crate::error::EngineError;
+use crate::input::words::Word;
 use crate::input::{
     CONTRIBUTION_TIER_MAX, Client, DecisionInput, HubPrincipal, Lane, MarkingClass, ObjectFacts, Principal, Question,
     Situation,
 };
-
-pub(crate) mod words;
-
-use words::Word;
 
 /// The one id of a CtiObject: rules are about classes, never about one object.
 pub(crate) const CLASS: &str = "class";

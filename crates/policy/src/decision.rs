@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use crate::bundle::Layer;
 use crate::obligation::Obligation;
-use crate::plan::CONTAINER_HELD;
 
 /// Permit or forbid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize)]
@@ -41,6 +40,9 @@ pub struct Rule {
     /// Whose rule it is.
     pub layer: Layer,
 }
+
+/// Rule that holds a unit whose container the hub does not get.
+pub const CONTAINER_HELD: &str = "container-held";
 
 /// Rule that speaks when nothing permits and nothing forbids.
 pub const DEFAULT_DENY: &str = "default-deny";

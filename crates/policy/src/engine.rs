@@ -16,12 +16,11 @@ use crate::input::{CarrierScope, DecisionInput, MarkingClass, Situation};
 use crate::obligation::Obligation;
 
 pub(crate) mod bounds;
-mod error;
 mod literals;
 mod load;
 mod unlabelled;
 
-pub use error::{AnnotationFault, EngineError};
+pub use crate::error::{AnnotationFault, EngineError};
 pub(crate) use load::{Loading, never_applies};
 
 /// Name of the evaluator, as recorded with every decision. It names behaviour, not a dependency: it stays through a Cedar update

@@ -8,6 +8,7 @@ mod class;
 mod principal;
 mod sector;
 mod situation;
+pub(crate) mod words;
 
 pub use class::{Findings, MarkingClass, PersonalData};
 pub use principal::{

@@ -24,6 +24,7 @@ mod condition;
 pub mod decision;
 pub mod detectors;
 pub mod engine;
+mod error;
 pub mod explain;
 pub mod input;
 mod misp_defaults;

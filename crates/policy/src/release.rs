@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::codec::{self, CodecError};
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, PolicyDigest};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, PlanDigest, PolicyDigest, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::{ATTRIBUTES_MAX, HUBS_MAX, RELEASE_AUDIT_BYTES_MAX};
 use minicbor::{Decode, Decoder, Encode};
 use thiserror::Error;
@@ -13,7 +13,6 @@ use crate::engine::ENGINE_VERSION;
 use crate::input::{CarrierScope, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts, Situation};
 use crate::obligation::Obligation;
 use crate::overrides::{Interventions, Overrides};
-use crate::plan::approval::Approval;
 
 /// The whole decision table of one publish call.
 ///
@@ -324,4 +323,37 @@ pub enum ReleaseError {
     /// Decodable, but no complete table.
     #[error("release record is inconsistent: {0}")]
     Inconsistent(&'static str),
+}
+
+/// A person who approved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(map)]
+pub struct Approver {
+    /// Unix user at the control socket.
+    #[n(0)]
+    pub user: u32,
+    /// When.
+    #[n(1)]
+    pub at: UnixSeconds,
+}
+
+/// Who approved a release before it went out.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Approval {
+    /// What was approved.
+    #[n(0)]
+    pub plan: PlanDigest,
+    /// The roster under which it was planned.
+    #[n(1)]
+    pub roster: RosterDigest,
+    /// Commitment to the document, as the plan has it. Blinded: it confirms no guess about the content.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub content: [u8; 32],
+    /// Who published; never the only one to approve.
+    #[n(3)]
+    pub publisher: u32,
+    /// Who approved, ascending by user.
+    #[n(4)]
+    pub approvers: Vec<Approver>,
 }

@@ -7,8 +7,8 @@ use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use serde_json::{Map, Value};
 
 use super::CaseError;
-use crate::cedar::words::Word;
 use crate::input::CONTRIBUTION_TIER_MAX;
+use crate::input::words::Word;
 use crate::obligation::Obligation;
 
 /// A table, and the keys that were asked for.

@@ -3,13 +3,18 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::object::cti::Unit;
-use cresset_protocol::object::marking::IdentifierRole;
-use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind};
 
 use super::Victims;
 use super::field::text;
 use super::text::{Found, any_identifier, readings};
-use crate::input::{Findings, PersonalData};
+use crate::input::{Findings, MarkingClass, PersonalData};
+
+/// [`findings_in`] for a unit of a MISP event.
+pub fn findings(unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
+    findings_in(&MispSchema, unit, role, victims)
+}
 
 /// Classes of personal data in a unit, as far as it is somebody's, beside what its object says of victims.
 ///
@@ -69,4 +74,12 @@ pub(super) fn class_of_type(schema: &dyn Schema, unit: &Unit) -> Option<Personal
         (ValueKind::Mailbox | ValueKind::TargetMailbox, None) => PersonalData::EmailAddress,
         _ => return None,
     })
+}
+
+impl MarkingClass {
+    /// The class of a unit under its effective marking.
+    pub fn of_unit_in(schema: &dyn Schema, unit: &Unit, effective: &Marking, victims: &Victims) -> Self {
+        let class = Self::from(effective);
+        Self { findings: findings_in(schema, unit, class.identifier_role, victims), ..class }
+    }
 }

@@ -9,8 +9,8 @@ use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 use serde_json::Value;
 
 use super::unlabelled::normal_source;
-use crate::cedar::words::Word;
 use crate::cedar::{CLASS, CONTENT};
+use crate::input::words::Word;
 use crate::input::{Anchoring, CarrierScope, ClientKind, Lane, PersonalData, Sector, Surface};
 
 /// A comparison that never holds.

@@ -7,13 +7,10 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use cresset_protocol::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX};
 use cresset_protocol::object::coarser::CoarserForm;
-use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking, Pap, Tlp};
-use cresset_protocol::object::schema::Schema;
 use minicbor::{Decode, Encode};
 
 use super::Sector;
-use crate::detectors::{Victims, findings_in};
 
 /// A marking as policy sees it, with what detectors found. Equal classes have equal bytes and equal answers.
 ///
@@ -78,14 +75,6 @@ pub struct MarkingClass {
     /// What detectors found in its values.
     #[cbor(n(18), skip_if = "Findings::is_empty")]
     pub findings: Findings,
-}
-
-impl MarkingClass {
-    /// The class of a unit under its effective marking.
-    pub fn of_unit_in(schema: &dyn Schema, unit: &Unit, effective: &Marking, victims: &Victims) -> Self {
-        let class = Self::from(effective);
-        Self { findings: findings_in(schema, unit, class.identifier_role, victims), ..class }
-    }
 }
 
 impl From<&Marking> for MarkingClass {

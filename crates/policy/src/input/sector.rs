@@ -2,7 +2,7 @@
 
 use minicbor::{Decode, Encode};
 
-use crate::cedar::words::Word;
+use crate::input::words::Word;
 
 /// A sector of Directive (EU) 2022/2555 (NIS2), annexes I and II.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use cresset_protocol::codec;
 use cresset_protocol::domain;
 use cresset_protocol::ids::{PlanDigest, RosterDigest, UnixSeconds};
-use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::decision::Rule;
@@ -17,39 +16,7 @@ use crate::engine::Engine;
 use crate::input::Situation;
 use crate::obligation::Obligation;
 use crate::release::{Answer, ReleaseAudit};
-
-/// A person who approved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-#[cbor(map)]
-pub struct Approver {
-    /// Unix user at the control socket.
-    #[n(0)]
-    pub user: u32,
-    /// When.
-    #[n(1)]
-    pub at: UnixSeconds,
-}
-
-/// Who approved a release before it went out.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct Approval {
-    /// What was approved.
-    #[n(0)]
-    pub plan: PlanDigest,
-    /// The roster under which it was planned.
-    #[n(1)]
-    pub roster: RosterDigest,
-    /// Commitment to the document, as the plan has it. Blinded: it confirms no guess about the content.
-    #[cbor(n(2), with = "minicbor::bytes")]
-    pub content: [u8; 32],
-    /// Who published; never the only one to approve.
-    #[n(3)]
-    pub publisher: u32,
-    /// Who approved, ascending by user.
-    #[n(4)]
-    pub approvers: Vec<Approver>,
-}
+pub use crate::release::{Approval, Approver};
 
 impl ReleaseAudit {
     /// Digest of what is decided here for a document under a roster, whatever the clock says.
