@@ -10,7 +10,7 @@ use cresset_protocol::object::view::VerifiedView;
 use ipnet::IpNet;
 
 use crate::indicator::{Indicator, indicators};
-use crate::labels::narrowest_tlp;
+use crate::labelling::narrowest_tlp;
 use crate::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
 use crate::observable::{Observable, plain_value};
 use crate::warninglist::WarningLists;

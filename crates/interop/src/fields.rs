@@ -8,8 +8,8 @@ use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use crate::labels::Label;
-use crate::misp::server::moment;
+use crate::labelling::Label;
+use crate::moment;
 
 /// The text of a JSON string token, or the digits of a number: scripts write ports and AS numbers without quotes.
 pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {
@@ -47,7 +47,7 @@ pub fn labels(schema: &dyn Schema, units: &Units, role: FieldRoles) -> Vec<Strin
 pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
     let is_amber = |name: &String| matches!(Label::of_tag(name), Label::Pap(Pap::Amber));
     // MISP has tags inside other units, too.
-    labels(schema, units, FieldRoles::LABEL).iter().any(is_amber) || crate::misp::states_pap_amber(units)
+    labels(schema, units, FieldRoles::LABEL).iter().any(is_amber) || crate::labelling::states_pap_amber(units)
 }
 
 /// When an object or any element of it was last changed, in POSIX seconds.

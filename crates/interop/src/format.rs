@@ -8,12 +8,14 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
-use thiserror::Error;
 
 use crate::correction::{CorrectError, Corrected, Correction};
+pub use crate::error::{Loss, ParseError, RebuildError};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
-use crate::json::JsonError;
 pub use crate::warning::Warning;
+
+/// Media type of a batch of IntelMQ events.
+pub const INTELMQ_MEDIA_TYPE: &str = "application/vnd.cresset.intelmq+json";
 
 /// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {
@@ -229,81 +231,4 @@ pub struct Parsed {
     pub object: CtiObject,
     /// In document order.
     pub warnings: Vec<Warning>,
-}
-
-/// Something that a rebuilt document lacks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loss {
-    /// What it was, without values.
-    pub what: String,
-}
-
-/// Why bytes are no document of a format.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum ParseError {
-    /// Not strict JSON within limits.
-    #[error("not acceptable as JSON")]
-    Json(#[from] JsonError),
-    /// JSON, but no document of this format.
-    #[error("no {format} document: {reason}")]
-    NotThisFormat {
-        /// The format.
-        format: &'static str,
-        /// What is missing or different.
-        reason: &'static str,
-    },
-    /// Not exactly one object.
-    #[error("document holds {0} objects where one is expected")]
-    Several(usize),
-    /// An object without identity.
-    #[error("{0} has no usable `uuid`")]
-    NoUuid(&'static str),
-    /// More in one element, or in all together, than a hub holds in memory.
-    #[error("an element holds too much, or its keys are too long")]
-    Overfull,
-    /// More of something in one STIX document than a hub takes.
-    #[error("more than {max} {what} in one document: divide it into several")]
-    TooMany {
-        /// What is counted.
-        what: &'static str,
-        /// The limit.
-        max: usize,
-    },
-    /// A label that is longer than any real one.
-    #[error("label of {0} bytes")]
-    LabelTooLong(usize),
-    /// More sharing groups than a marking can hold.
-    #[error("object is beyond the limits of a marking")]
-    Marking(#[from] cresset_protocol::object::marking::MarkingError),
-}
-
-/// Why a view makes no document.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum RebuildError {
-    /// A view of another format.
-    #[error("view of media type `{0}`")]
-    MediaType(String),
-    /// A value that is no JSON scalar or empty container.
-    #[error("value of an attribute is no JSON scalar")]
-    Value(#[source] JsonError),
-    /// A value that is a container with content.
-    #[error("value of an attribute is a container with content")]
-    Container,
-    /// Paths that contradict each other.
-    #[error("paths of two attributes contradict each other")]
-    Conflict,
-    /// A unit with parts of several elements.
-    #[error("a unit stands in several elements")]
-    Astride,
-    /// More units in one element than a hub holds in memory.
-    #[error("an element holds too much")]
-    Overfull,
-    /// A number that most readers of JSON cannot hold.
-    #[error("a number is out of range")]
-    Number,
-    /// A batch of sightings with something else in it, or with too many.
-    #[error("a batch of sightings holds something else, or too much")]
-    NoSighting,
 }

@@ -3,11 +3,13 @@
 //! Terms map onto TLP, PAP and attribution; what has no place there stays as terms of use in words. The dates of a policy
 //! limit nothing here: an expired policy says nothing wider, so it goes on counting.
 
-use cresset_protocol::object::marking::{HeldReason, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 
 use crate::format::ParseError;
 use crate::json::{self, Kind, Value};
-use crate::labels::{Label, MarkedDocument, Part, Reading, Written, colour_loss, four_colours, losses, narrowest_tlp};
+use crate::labelling::{
+    LIMITS, MarkedDocument, Part, Reading, Written, colour_loss, four_colours, losses, narrowest_tlp, read_term,
+};
 
 /// Reads a policy.
 ///
@@ -42,50 +44,6 @@ pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut Reading<'_>) {
             None if LIMITS.contains(&field.as_ref()) => reading.malformed("iep"),
             None => {}
         }
-    }
-}
-
-/// Fields that limit what a recipient may do.
-const LIMITS: [&str; 7] = [
-    "tlp",
-    "permitted_actions",
-    "attribution",
-    "provider_attribution",
-    "affected_party_notifications",
-    "unmodified_resale",
-    "encrypt_in_transit",
-];
-
-/// Takes in one term.
-pub(crate) fn read_term(reading: &mut Reading<'_>, field: &str, value: &str) {
-    let label = match (field, value) {
-        ("tlp", colour) => Label::of_colour(colour),
-        ("permitted_actions", actions) => match pap_of(actions) {
-            Some(pap) => Label::Pap(pap),
-            None => Label::Held(HeldReason::UnknownLabel),
-        },
-        ("attribution" | "provider_attribution", "must-not") => Label::ChathamHouse,
-        ("attribution" | "provider_attribution", "must") => return reading.text("name the provider"),
-        ("affected_party_notifications", "must-not") => return reading.text("do not notify affected parties"),
-        ("unmodified_resale", "must-not") => return reading.text("do not resell unmodified"),
-        ("encrypt_in_transit", "must") => return reading.text("encrypt in transit"),
-        ("iep_version", "2.0" | "2") => Label::Other,
-        ("iep_version", _) => Label::Held(HeldReason::UnknownLabel),
-        (limit, "may") if LIMITS.contains(&limit) => Label::Other,
-        (limit, _) if LIMITS.contains(&limit) => Label::Held(HeldReason::UnknownLabel),
-        _ => Label::Other,
-    };
-    reading.label(label, value);
-}
-
-/// What IEP permits, in PAP's terms: the strictest that allows no more.
-fn pap_of(actions: &str) -> Option<Pap> {
-    match actions {
-        // PAP has nothing below undetectable actions; both of the first ask to do even less.
-        "none" | "contact-for-instruction" | "internally-visible-actions" => Some(Pap::Red),
-        "externally-visible-indirect-actions" => Some(Pap::Amber),
-        "externally-visible-direct-actions" => Some(Pap::Green),
-        _ => None,
     }
 }
 

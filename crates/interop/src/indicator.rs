@@ -12,11 +12,11 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::fields::{seconds, text};
-use crate::intelmq::INTELMQ_MEDIA_TYPE;
+use crate::format::INTELMQ_MEDIA_TYPE;
 use crate::json::keys;
-use crate::misp::server::moment::{in_seconds, timestamp};
 use crate::misp::server::{Fields, is_true};
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
+use crate::moment::{in_seconds, timestamp};
 use crate::observable::{Host, Observable, stated};
 
 /// Types of unit that hold a detection rule, named as in MISP and in STIX's `pattern_type`.

@@ -6,35 +6,13 @@ use std::sync::Arc;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::alert::{AlertFormat, MessageFormat};
-use crate::csaf::CsafFormat;
-use crate::files::{FileFormat, FileKind};
 use crate::format::{Format, RebuildError};
 use crate::intake::Sample;
-use crate::intelmq::IntelMqFormat;
 use crate::misp::MispFormat;
-use crate::sightings::SightingsFormat;
-use crate::stix::StixFormat;
 
 /// A registry of formats. The default holds the built-in ones; clones are cheap.
 #[derive(Clone)]
-pub struct Formats(Arc<[Arc<dyn Format + Send + Sync>]>);
-
-impl Default for Formats {
-    fn default() -> Self {
-        Self(Arc::new([]))
-            .with(MispFormat)
-            .with(SightingsFormat)
-            .with(StixFormat)
-            .with(IntelMqFormat)
-            .with(CsafFormat)
-            .with(AlertFormat)
-            .with(MessageFormat)
-            .with(FileFormat(FileKind::Yara))
-            .with(FileFormat(FileKind::Sigma))
-            .with(FileFormat(FileKind::File))
-    }
-}
+pub struct Formats(pub(crate) Arc<[Arc<dyn Format + Send + Sync>]>);
 
 impl Formats {
     /// Adds a format, in place of any with the same media type.
@@ -118,22 +96,6 @@ impl fmt::Debug for Formats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.media_types()).finish()
     }
-}
-
-/// [`Formats::rebuild`] with the built-in formats.
-///
-/// # Errors
-/// As [`Formats::rebuild`].
-pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-    Formats::default().rebuild(view)
-}
-
-/// [`Formats::check`] with the built-in formats.
-///
-/// # Errors
-/// As [`Formats::check`].
-pub fn check(view: &VerifiedView) -> Result<(), RebuildError> {
-    Formats::default().check(view)
 }
 
 #[cfg(test)]

@@ -5,7 +5,9 @@ use thiserror::Error;
 
 use crate::extract::Unread;
 use crate::intake::IntakeError;
-use crate::signs::Fingerprint;
+
+/// Identifies a unit or a sign by its content, in every version of its object that leaves it unchanged.
+pub type Fingerprint = [u8; 16];
 
 /// Something that was read in the safest way, and that a person should put right.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -17,9 +17,9 @@ use super::texts::Texts;
 use crate::fields::texts;
 use crate::format::{Loss, RebuildError};
 use crate::indicator::{self, Indicator, derived_uuid};
-use crate::labels::{Label, condition_tags, printable};
-use crate::misp::server::moment::in_seconds;
+use crate::labelling::{Label, condition_tags, printable};
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
+use crate::moment::in_seconds;
 use crate::registry::Formats;
 
 /// Tags of one element that its values get.

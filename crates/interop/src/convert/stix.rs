@@ -12,8 +12,8 @@ use super::misp::{Event, Purpose, strictest, view_of};
 use crate::format::{Loss, RebuildError};
 use crate::json;
 use crate::misp::MISP_MEDIA_TYPE;
-use crate::misp::server::moment::in_seconds;
 use crate::misp::server::{Organisation, Portions, Shelf, is_annotation_event};
+use crate::moment::in_seconds;
 use crate::registry::Formats;
 use crate::stix::{
     Defaults, EventConverter, STIX_MEDIA_TYPE, TlpVersion, colour_of, definition_of, each_object, is_observable,

@@ -8,7 +8,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 use cresset_protocol::object::units::Units;
 
 use crate::fields::texts;
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// All reports of one event. MISP renders a report as one page.
 const TEXTS_BYTES_MAX: usize = 1 << 20;

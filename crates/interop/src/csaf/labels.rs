@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::format::{ParseError, Warning};
 use crate::json::{self, Kind, Value};
-use crate::labels::{
+use crate::labelling::{
     Label, MarkedDocument, Part, Reading, Stated, Written, colour_loss, four_colours, losses, narrowest_tlp, printable,
 };
 use crate::misp::tags_beside_tlp;

@@ -11,7 +11,7 @@ use super::{CSAF_MEDIA_TYPE, labels};
 use crate::format::{ParseError, Parsed, Warning};
 use crate::json::Step::{Index, Key};
 use crate::json::{self, Part, Step, Value};
-use crate::labels::{Reading, Stated};
+use crate::labelling::{Reading, Stated};
 
 /// Parts whose labels are reported one by one.
 const WARNED_PARTS_MAX: usize = 50;

@@ -11,7 +11,7 @@ use super::part::{External, Part, PartKind, require_valid_rule, users};
 use super::{sigma, yara};
 use crate::format::Warning;
 use crate::intake::IntakeError;
-use crate::labels::{Label, Reading, Stated, printable};
+use crate::labelling::{Label, Reading, Stated, printable};
 use crate::signs::{self, Signs};
 
 /// Invalid rules of one file that are named one by one.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::document::FILE_BYTES_MAX;
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labelling::printable;
 use crate::signs::{self, FieldKind, Signs};
 
 /// Rules of one file. The largest public collections have about 12,000.

@@ -12,7 +12,7 @@ use super::checked::{CheckedFile, Rules};
 use super::document::{FileKind, derived_uuid};
 use super::part::{External, Part, PartKind, splice, users};
 use super::{sigma, yara};
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// The length of a name's suffix.
 const SUFFIX_BYTES: usize = 9;

@@ -13,7 +13,7 @@ use super::part::{
 };
 use super::yaml::{self, Budget, Node, Value};
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// Keys of which a rule has several.
 const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];

@@ -24,7 +24,7 @@ use super::part::{
     spread_faults, too_many,
 };
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labelling::printable;
 use cut::{Extent, NESTING_MAX};
 use modules::MODULES;
 use tokens::{Kind, Token, tokens};

@@ -12,7 +12,7 @@ use crate::format::ParseError;
 use crate::indicator::derived_uuid;
 use crate::intake::IntakeError;
 use crate::json::{Kind, Value};
-use crate::labels::Label;
+use crate::labelling::Label;
 
 /// Events of a batch that is made here, and their bytes.
 pub const BATCH_EVENTS_MAX: usize = 10_000;

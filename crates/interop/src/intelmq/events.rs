@@ -9,7 +9,7 @@ use super::harmonization::{FEED, FieldType, OBJECT, Source};
 use super::labels::{is_event, is_routable};
 use crate::intake::IntakeError;
 use crate::json::{self, JsonError, Kind, Value, write_key};
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// Largest event. `raw` can hold a whole mail.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;

@@ -18,7 +18,7 @@ use crate::fields::texts;
 use crate::format::RebuildError;
 use crate::indicator::{Indicator, indicators};
 use crate::json::{self, Member};
-use crate::labels::{condition_tags, four_colours};
+use crate::labelling::{condition_tags, four_colours};
 use crate::observable::Observable;
 use crate::registry::Formats;
 

@@ -19,7 +19,7 @@ use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
 use crate::json::{self, Value};
-use crate::labels::four_colours;
+use crate::labelling::four_colours;
 
 /// Batches of IntelMQ events.
 #[derive(Clone, Copy, Debug, Default)]

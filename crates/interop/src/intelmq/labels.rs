@@ -6,7 +6,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use super::harmonization::{TAGS, is_empty};
 use crate::format::{ParseError, Warning};
 use crate::json::{self, JsonError, JsonFault, Kind, Value};
-use crate::labels::{
+use crate::labelling::{
     Label, MarkedDocument, MarkedElement, Part, Reading, Stated, Written, colour_loss, four_colours, losses,
     narrowest_tlp, without_case_and_spaces,
 };

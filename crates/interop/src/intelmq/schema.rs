@@ -7,9 +7,7 @@ use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole,
 use super::batch::EVENTS;
 use super::harmonization::{FieldType, Source, TAGS, TYPE};
 use crate::fields::text;
-
-/// Media type of a batch of IntelMQ events.
-pub const INTELMQ_MEDIA_TYPE: &str = "application/vnd.cresset.intelmq+json";
+pub use crate::format::INTELMQ_MEDIA_TYPE;
 
 /// Types of the unit with the fields of an event that stay in the country: with the address of a target, and without.
 pub(super) const TARGET: &str = "target-machine";

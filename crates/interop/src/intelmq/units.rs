@@ -20,7 +20,7 @@ use super::labels::{FORMAT, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
 use crate::format::{ParseError, Parsed, Warning};
 use crate::json::{Kind, Value};
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// Warnings about the labels of one batch.
 const WARNINGS_MAX: usize = 20;

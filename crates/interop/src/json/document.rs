@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::object::cti::PathStep;
 
-use crate::format::RebuildError;
+use crate::error::RebuildError;
 use crate::json::parser::{Kind, parse};
 
 /// Gathers attributes in any grouping; members keep the order in which they first appear.

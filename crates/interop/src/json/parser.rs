@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use cresset_protocol::limits::{ATTRIBUTES_MAX, NESTING_DEPTH_MAX, OBJECT_BYTES_MAX};
-use thiserror::Error;
+
+use crate::error::{JsonError, JsonFault, KEYS_MAX};
 
 /// A JSON value with the exact text that it was written as.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,8 +78,6 @@ pub struct LongArray<'a> {
 const ARRAY_BYTES_KEPT: usize = 64 << 10;
 /// Long arrays within each other: a list of events, and the attributes of one. Each level reads all that is in it once more.
 const LONG_LEVELS_MAX: u8 = 2;
-/// Members of one object: they are looked up one by one.
-const KEYS_MAX: usize = 1_024;
 /// So many keys of an object are compared one by one with the next; most objects have no more.
 const KEYS_SCANNED: usize = 24;
 
@@ -140,64 +139,6 @@ fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
         None => Ok(value),
         Some(_) => Err(parser.fault(JsonFault::Trailing)),
     }
-}
-
-/// Where and why a document is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("{fault} at byte {offset}")]
-pub struct JsonError {
-    /// Byte offset in the document.
-    pub offset: usize,
-    /// What is wrong there.
-    pub fault: JsonFault,
-}
-
-/// The ways to be refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum JsonFault {
-    /// Larger than an object may be.
-    #[error("document beyond {OBJECT_BYTES_MAX} bytes")]
-    TooLarge,
-    /// A byte order mark.
-    #[error("byte order mark")]
-    ByteOrderMark,
-    /// Not UTF-8.
-    #[error("invalid UTF-8")]
-    Utf8,
-    /// The document ends inside a value.
-    #[error("unexpected end")]
-    End,
-    /// A byte that cannot stand here.
-    #[error("unexpected character")]
-    Unexpected,
-    /// Content after the document.
-    #[error("content after the document")]
-    Trailing,
-    /// A number that the grammar does not know.
-    #[error("malformed number")]
-    Number,
-    /// A raw control character in a string.
-    #[error("control character in a string")]
-    Control,
-    /// An unknown escape.
-    #[error("malformed escape")]
-    Escape,
-    /// Half a surrogate pair.
-    #[error("lone surrogate")]
-    Surrogate,
-    /// A key that the object already has.
-    #[error("duplicate key")]
-    DuplicateKey,
-    /// Nested too deeply.
-    #[error("nested deeper than {NESTING_DEPTH_MAX}")]
-    Depth,
-    /// Too many values.
-    #[error("more than {ATTRIBUTES_MAX} values")]
-    Count,
-    /// Too many members in one object.
-    #[error("more than {KEYS_MAX} keys in one object")]
-    Keys,
 }
 
 struct Parser<'a> {

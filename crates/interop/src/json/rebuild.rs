@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
-use crate::format::{Loss, RebuildError};
+use crate::error::{Loss, RebuildError};
 use crate::json::document::DocumentBuilder;
 use crate::json::units::is_derived;
 

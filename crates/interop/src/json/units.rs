@@ -6,7 +6,7 @@ use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, p
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
-use crate::format::ParseError;
+use crate::error::ParseError;
 use crate::json::parser::{Kind, Value};
 use crate::json::steps::Steps;
 

@@ -9,7 +9,7 @@ use super::layout::ColumnUse;
 use super::range;
 use super::report::short;
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labelling::printable;
 use crate::signs::{self, FieldKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@ pub(crate) use workbook::is_workbook;
 
 use crate::extract::{Piece, Place, windows_1252};
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labelling::printable;
 use crate::signs::{self, Signs};
 use labels::Labels;
 use reader::Reader;

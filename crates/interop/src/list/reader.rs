@@ -15,7 +15,7 @@ use super::report::Note;
 use super::section::{self, Section};
 use super::table::{self, Header, Table, TableRow};
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labelling::printable;
 use crate::signs::{self, Signs};
 
 /// Lines of a list, or rows of all sheets, blank ones included.

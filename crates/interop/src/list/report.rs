@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::labels::Labels;
 use super::layout::{ColumnUse, Layout, LineOutcome, LineRun};
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// Notes of one kind that quote a line. Further lines are listed by number, or only in the layout.
 const QUOTED_MAX: usize = 20;

@@ -12,7 +12,7 @@ use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::Model;
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::json::{self, Kind, Value};
-use crate::labels::{Reading, Stated, printable, without_case_and_spaces};
+use crate::labelling::{Reading, Stated, printable, without_case_and_spaces};
 
 /// Puts a correction into a document of one event.
 ///

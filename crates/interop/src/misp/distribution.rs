@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::GroupId;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::labels::Stated;
+use crate::labelling::Stated;
 
 /// Whom MISP lets see an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labels::{Stated, without_case_and_spaces};
+use crate::labelling::{Stated, without_case_and_spaces};
 use crate::misp::foreign::{EventIdentity, Foreign};
 use crate::misp::labels::{self, is_true, tag_names};
 use crate::misp::roles::{is_flagged_account, role_of, with_stated};

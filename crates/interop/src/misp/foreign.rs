@@ -6,7 +6,7 @@
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::json::Value;
-use crate::labels::Label;
+use crate::labelling::Label;
 use crate::misp::labels::{is_nothing, tag_name, uuid_at};
 use crate::misp::schema::Model;
 

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labels::{Part, Reading, Stated, Written, losses, narrowest_tlp};
+use crate::labelling::{Part, Reading, Stated, Written, losses, narrowest_tlp};
 use crate::misp::distribution::Distribution;
 
 /// What an element states that stands inside `outer`, together with it.

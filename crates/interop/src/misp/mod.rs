@@ -16,7 +16,6 @@ mod references;
 mod roles;
 mod schema;
 pub mod server;
-mod stated_pap;
 mod steps;
 mod types;
 mod units;
@@ -36,17 +35,17 @@ use cresset_protocol::object::view::VerifiedView;
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
 use crate::json::{self, DocumentBuilder, Kind, Value};
-use crate::labels::{MarkedDocument, MarkedElement};
+use crate::labelling::{MarkedDocument, MarkedElement};
 use crate::misp::generalised::Generalised;
 use crate::misp::portions::Plan;
 
 pub use crate::correction::{CorrectError, Corrected, Correction};
+pub use crate::labelling::states_pap_amber;
 pub use correct::correct;
 pub use distribution::Distribution;
 pub use group_ids::resolve_groups;
 pub(crate) use labels::tags_beside_tlp;
 pub use labels::{MispLabels, Receiver, SAYABLE, write_labels};
-pub use stated_pap::states_pap_amber;
 pub(crate) use types::{default_category, known_type};
 
 /// Media type of MISP events.

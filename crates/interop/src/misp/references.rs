@@ -7,7 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use crate::format::ParseError;
 use crate::json::{Kind, Value};
-use crate::labels::Stated;
+use crate::labelling::Stated;
 use crate::misp::element_labels::{Around, labels_of};
 pub(super) use crate::misp::labels::uuid_at;
 use crate::misp::schema::Model;

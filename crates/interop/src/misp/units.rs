@@ -15,7 +15,7 @@ use cresset_protocol::object::units::Units;
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labels::{Stated, printable};
+use crate::labelling::{Stated, printable};
 use crate::misp::element_labels::{Around, labels_of, unit_kind};
 use crate::misp::foreign::{EventIdentity, Foreign};
 use crate::misp::labels::{self, is_nothing, sharing_group};

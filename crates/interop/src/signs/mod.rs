@@ -26,7 +26,7 @@ pub use pass::{Fingerprint, Verdict, fingerprint, restrict};
 pub(crate) use text::is_only_signs;
 pub use text::{by_line, in_cell, in_field, in_text};
 
-use crate::labels::Label;
+use crate::labelling::Label;
 
 /// What a text or field says about handling.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

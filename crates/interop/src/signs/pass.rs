@@ -13,15 +13,13 @@ use super::Signs;
 use super::findings::{Finding, Reader};
 use crate::format::{Format, ParseError, Parsed, Warning};
 use crate::json::keys;
-use crate::labels::printable;
+use crate::labelling::printable;
+pub use crate::warning::Fingerprint;
 
 /// Signs, and fields that stay at home, that get a warning of their own.
 const WARNINGS_MAX: usize = 20;
 /// The type of a unit that the pass cuts off.
 pub(crate) const FIELD: &str = "field";
-
-/// Identifies a unit or a sign by its content, in every version of its object that leaves it unchanged.
-pub type Fingerprint = [u8; 16];
 
 /// A reviewer's answer about the signs in a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use unicode_normalization::char::{decompose_compatible, is_combining_mark};
 
-use crate::labels::{is_invisible, look_alike};
+use crate::labelling::{is_invisible, look_alike};
 
 /// The last letter of the Latin, Greek and Cyrillic blocks.
 const LETTER_MAX: char = '\u{52f}';

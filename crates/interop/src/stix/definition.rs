@@ -9,7 +9,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::well_known::{TLP_DEFINITIONS, TlpVersion, colour_of};
-use crate::labels::{Part, Written, colour_loss, four_colours, losses, narrowest_tlp};
+use crate::labelling::{Part, Written, colour_loss, four_colours, losses, narrowest_tlp};
 use crate::misp::tags_beside_tlp;
 
 pub(super) const TLP_2_EXTENSION: &str = "extension-definition--60a3c5c5-0d10-413e-aab3-9e08dde9e88d";

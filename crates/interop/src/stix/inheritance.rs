@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::links::{Link, Relation};
 use crate::format::ParseError;
-use crate::labels::Stated;
+use crate::labelling::Stated;
 
 /// Times that a marking is passed to a member, on average. Real documents have a few distinct markings.
 const PASSES_MAX: usize = 64;

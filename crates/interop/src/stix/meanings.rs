@@ -11,7 +11,7 @@ use super::{acs, well_known};
 use crate::format::Warning;
 use crate::iep;
 use crate::json::Value;
-use crate::labels::{Label, Reading, Stated, printable};
+use crate::labelling::{Label, Reading, Stated, printable};
 use crate::signs::{self, Signs};
 
 const IEP_2_EXTENSION: &str = "extension-definition--762e2e97-ee51-43e5-a9ea-165fbb862c4a";

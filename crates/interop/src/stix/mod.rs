@@ -33,7 +33,7 @@ mod well_known;
 
 use crate::format::ParseError;
 use crate::json::{self, Kind, Value};
-use crate::labels::{MarkedDocument, MarkedElement, printable};
+use crate::labelling::{MarkedDocument, MarkedElement, printable};
 pub(crate) use crate::stix::definition::definition_of;
 pub use crate::stix::definition::{SAYABLE, StixLabels, write_labels};
 use crate::stix::document::not_stix;

@@ -11,7 +11,7 @@ use super::validate::text;
 use super::values::properties;
 use crate::format::Warning;
 use crate::json::{Kind, Value};
-use crate::labels::{Reading, Stated, printable};
+use crate::labelling::{Reading, Stated, printable};
 
 /// The markings of one object and of its properties.
 pub(super) struct ObjectMarkings {

@@ -15,7 +15,7 @@ use super::validate::{Invalid, is_essential, is_observable, text, validate};
 use super::well_known::colour_of;
 use crate::format::{Loss, RebuildError};
 use crate::json::{self, DocumentBuilder, Value, is_derived, keys};
-use crate::labels::narrowest_tlp;
+use crate::labelling::narrowest_tlp;
 use crate::signs::FIELD;
 
 /// Stands in for a required text.
@@ -47,7 +47,7 @@ pub(crate) fn each_object(
         match (validate(&object), text(&object, "type")) {
             // Earlier releases took patterns of any size. They pass unparsed.
             (Ok(()) | Err(Invalid::PatternTooLarge(_)), _) => visit(&object, member.marking),
-            (Err(_), Some(type_name)) => *invalid.entry(crate::labels::printable(&type_name)).or_default() += 1,
+            (Err(_), Some(type_name)) => *invalid.entry(crate::labelling::printable(&type_name)).or_default() += 1,
             // A creator who must not be named leaves no trace.
             (Err(_), None) => {}
         }

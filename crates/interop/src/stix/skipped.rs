@@ -13,7 +13,7 @@ use super::validate::{Invalid, TIMES, count_values, text, time, validate};
 use super::values::{TOO_MANY_VALUES, VALUES_MAX, properties};
 use crate::format::Warning;
 use crate::json::{self, Kind, Value};
-use crate::labels::printable;
+use crate::labelling::printable;
 use crate::signs::{self, Signs};
 
 /// The member of the header that lists them, each as its `cause` and the `object`.

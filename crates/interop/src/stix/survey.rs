@@ -24,7 +24,7 @@ use super::versions::Versions;
 use super::well_known::{colour_of, is_well_known};
 use crate::format::{ParseError, Warning};
 use crate::json::Value;
-use crate::labels::{Stated, printable, without_case_and_spaces};
+use crate::labelling::{Stated, printable, without_case_and_spaces};
 use crate::signs;
 
 /// Warnings of one document: every object can raise the same.

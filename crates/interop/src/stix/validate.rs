@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use super::pattern::{Fault, Pattern, PatternLimit};
 use crate::json::{Kind, Value};
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// Longest type name (STIX 2.1 section 11.2.1).
 const TYPE_BYTES_MAX: usize = 250;

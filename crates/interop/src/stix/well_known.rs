@@ -2,7 +2,7 @@
 
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use crate::labels::Stated;
+use crate::labelling::Stated;
 
 const PREFIX: &str = "marking-definition--";
 

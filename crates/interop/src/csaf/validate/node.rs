@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::json::{Kind, Value};
-use crate::labels::printable;
+use crate::labelling::printable;
 
 #[derive(Clone)]
 pub(super) struct Node<'a> {

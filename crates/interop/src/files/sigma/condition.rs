@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// All conditions of one rule.
 pub(super) const BYTES_MAX: usize = 16 << 10;

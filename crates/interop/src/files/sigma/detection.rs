@@ -9,7 +9,7 @@ use super::regex::{self, Refusal};
 use super::{condition, invalid};
 use crate::files::part::Fault;
 use crate::files::yaml::{Node, Type, Value};
-use crate::labels::printable;
+use crate::labelling::printable;
 
 const SELECTIONS_MAX: usize = 1_000;
 /// Modifiers of one field: each is checked against every value.

@@ -7,7 +7,7 @@ use boreal_parser::expression::{
 use super::refusal::{ensure, refusal};
 use super::{modules, regex, words};
 use crate::files::part::Fault;
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// Operators above one operand. YARA-X's parser gives up before 1,000.
 const DEPTH_MAX: usize = 400;

@@ -7,7 +7,7 @@ use boreal_parser::rule::Rule;
 use super::refusal::{ensure, refusal};
 use super::tokens::{Kind, Token};
 use crate::files::part::Fault;
-use crate::labels::printable;
+use crate::labelling::printable;
 
 /// YARA's limit on a name. Rule sets repeat a name for each wildcard that matches it.
 pub(in crate::files) const NAME_BYTES_MAX: usize = 128;

@@ -12,7 +12,7 @@ use super::reader::{LINES_MAX, too_many_lines};
 use super::record::COLUMNS_MAX;
 use crate::extract::{self, Piece};
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labelling::printable;
 use scan::HiddenRows;
 
 const SHEETS_MAX: usize = 1_000;

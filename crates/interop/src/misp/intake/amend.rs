@@ -8,7 +8,7 @@ use super::scalars::{seconds, uuid, whole_number};
 use super::splice::Splice;
 use super::{Amendment, EventSummary, IntakeError, StatedLabel};
 use crate::json::{Kind, Value};
-use crate::labels::Stated;
+use crate::labelling::Stated;
 use crate::misp::{WRAPPER, labels};
 use crate::signs;
 

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::format::ParseError;
 use crate::json::{Value, parse_large};
-use crate::labels::is_restriction;
+use crate::labelling::is_restriction;
 use crate::misp::labels::tag_names;
 
 const GALAXY: &str = ElementKind::Galaxy.key();

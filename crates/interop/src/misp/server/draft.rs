@@ -8,8 +8,8 @@ use cresset_protocol::object::units::Units;
 use serde_json::Value;
 
 use super::markings::Markings;
-use super::moment::date_of;
 use super::{Fields, IndexEntry, Numbering, ServedEvent, TITLE_MISSING, add_lists, number_of};
+use crate::moment::date_of;
 
 /// Member of an event that says how far it has come.
 pub(super) const STANDING: &str = "Contribution";

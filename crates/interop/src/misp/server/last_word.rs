@@ -5,9 +5,9 @@ use std::borrow::Borrow;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
-use super::moment::date_of;
 use super::number::derived_uuid;
 use super::{DELETED, Fields, ServedEvent, Shelf, is_true, members, number_of, portable_uuid};
+use crate::moment::date_of;
 
 impl ServedEvent {
     /// An empty stand-in for an event that the reader saw in an earlier version and may not see any more. It tells nothing of any version,

@@ -10,7 +10,7 @@ use cresset_protocol::object::units::Units;
 use super::element::uuid_of;
 use super::restricted_parts::restrict_by_parts;
 use super::{Fields, ServedEvent};
-use crate::labels::condition_tags;
+use crate::labelling::condition_tags;
 use crate::misp::{Distribution, Receiver, write_labels};
 
 /// Labels of one element.

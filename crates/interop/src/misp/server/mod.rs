@@ -26,7 +26,6 @@ mod limits;
 mod local_tags;
 mod markings;
 mod merge;
-pub(crate) mod moment;
 mod newcomers;
 mod number;
 mod outline;
@@ -54,9 +53,11 @@ use serde_json::{Map, Value};
 
 use crate::format::RebuildError;
 use crate::misp::portions::CONTENT;
+use crate::moment;
 use element::{Around, set_defaults};
 use markings::Markings;
 
+pub use crate::moment::in_seconds;
 pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event, new_annotation_event};
 pub use annotations::{Annotation, AnnotationError, Annotator, NewAnnotation, Target};
 pub use clusters::{ClusterError, CustomCluster, PushedClusters};
@@ -77,7 +78,6 @@ pub use galaxies::Galaxies;
 pub use history::History;
 pub use index::{IndexEntry, PackedEntry};
 pub use merge::{MergeError, Merged, Sender, Stamp, merge, merge_packed};
-pub use moment::in_seconds;
 pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
 pub use outline::Outline;
 pub use own_notes::{is_local, is_unexported};

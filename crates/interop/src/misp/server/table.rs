@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::moment::date_of;
 use super::{CriteriaError, Fields, is_true};
+use crate::moment::date_of;
 use crate::observable::plain_value;
 use crate::spreadsheet::quote;
 

@@ -6,7 +6,7 @@ use jiff::fmt::temporal::DateTimePrinter;
 use serde_json::Value;
 use uuid::{Uuid, Variant};
 
-use crate::labels::Label;
+use crate::labelling::Label;
 use crate::misp::server::{Fields, is_unexported};
 
 pub(super) fn object<const N: usize>(members: [(&str, Value); N]) -> Fields {

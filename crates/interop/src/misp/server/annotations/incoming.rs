@@ -11,7 +11,7 @@ use super::super::element::uuid_of;
 use super::super::tree::{pick, plain};
 use super::super::{ElementKind, Fields, Organisation};
 use super::Annotation;
-use crate::labels::is_restriction;
+use crate::labelling::is_restriction;
 use crate::misp::Distribution;
 use crate::misp::types::default_category;
 

@@ -4,7 +4,7 @@ use cresset_protocol::object::cti::{Attribute, PathStep};
 use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::units::Units;
 
-use crate::labels::Label;
+use crate::labelling::Label;
 
 /// Whether any tag of an event states PAP:AMBER, or the permitted actions of an IEP policy.
 pub fn states_pap_amber(units: &Units) -> bool {

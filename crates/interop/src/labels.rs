@@ -1,8 +1,12 @@
-//! Finds the language of a document by its own fields.
+//! Handling labels of every language: how a document's labels are read, element by element, and how a marking is written.
+//!
+//! Reading never widens: an element has the strictest of what it and everything around it state, and a label that cannot
+//! be trusted holds the element for review as TLP:RED. Writing never widens either: what a language cannot say becomes a
+//! stricter label, or a [`Loss`](crate::Loss) where no label covers it.
 
 use crate::format::ParseError;
 use crate::json;
-use crate::labels::MarkedDocument;
+pub use crate::labelling::{MarkedDocument, MarkedElement, Part, Written};
 use crate::{csaf, iep, intelmq, misp, stix};
 
 /// Reads the labels of a document in any language: MISP (one answer for each event), STIX, CSAF, IntelMQ, IEP.

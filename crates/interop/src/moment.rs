@@ -12,7 +12,7 @@ use serde_json::Value;
 const SECONDS_MAX: u64 = 253_370_764_800;
 
 /// Seconds of a moment in a search: POSIX seconds, ISO 8601, or a span back from now such as `7d`.
-pub(super) fn seconds(value: &Value, now: u64) -> Option<u64> {
+pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
     let text = match value {
         Value::Number(number) => return number.as_u64().or_else(|| whole(number.as_f64()?)),
         Value::String(text) => text.trim(),
@@ -64,24 +64,24 @@ fn from_iso(text: &str) -> Option<u64> {
 }
 
 /// Whether a text is a date, with or without a time, in the part of ISO 8601 that every client reads.
-pub(super) fn is_iso(text: &str) -> bool {
+pub(crate) fn is_iso(text: &str) -> bool {
     const FORM: &str = r"(?-u)^\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:[0-5]\d(\.\d+)?)?(Z|[+-][01]\d:?\d\d)?)?$";
     static ISO: LazyLock<Regex> = LazyLock::new(|| Regex::new(FORM).expect("a constant expression"));
     ISO.is_match(text) && !text.starts_with("0000") && from_iso(text).is_some()
 }
 
 /// Whether a text is a date and a time without an offset.
-pub(super) fn is_local_time(text: &str) -> bool {
+pub(crate) fn is_local_time(text: &str) -> bool {
     is_iso(text) && text.get(10..).is_some_and(|time| !time.is_empty() && !time.contains(['Z', '+', '-']))
 }
 
 /// A moment in ISO 8601.
-pub(super) fn iso(seconds: u64) -> String {
+pub(crate) fn iso(seconds: u64) -> String {
     at(seconds).to_string()
 }
 
 /// A moment in UTC as analyst data writes it.
-pub(super) fn local_time(seconds: u64) -> String {
+pub(crate) fn local_time(seconds: u64) -> String {
     at(seconds).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
@@ -90,13 +90,13 @@ fn at(seconds: u64) -> Timestamp {
 }
 
 /// Seconds of a day and a time of day in UTC; `None` if they are none.
-pub(super) fn day_and_time(day: &str, time: &str) -> Option<u64> {
+pub(crate) fn day_and_time(day: &str, time: &str) -> Option<u64> {
     let moment = day.parse::<Date>().ok()?.to_datetime(time.parse::<Time>().ok()?).to_zoned(TimeZone::UTC).ok()?;
     u64::try_from(moment.timestamp().as_second()).ok()
 }
 
 /// The day of a moment, as events write it.
-pub(super) fn date_of(seconds: u64) -> String {
+pub(crate) fn date_of(seconds: u64) -> String {
     at(seconds).to_zoned(TimeZone::UTC).date().to_string()
 }
 

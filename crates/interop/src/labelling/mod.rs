@@ -1,21 +1,19 @@
-//! Handling labels of every language: how a document's labels are read, element by element, and how a marking is written.
-//!
-//! Reading never widens: an element has the strictest of what it and everything around it state, and a label that cannot
-//! be trusted holds the element for review as TLP:RED. Writing never widens either: what a language cannot say becomes a
-//! stricter label, or a [`Loss`](crate::Loss) where no label covers it.
+//! What the formats share to read and write handling labels. [`crate::labels`] has the rules and the public paths.
 
 mod conditions;
-mod document;
+mod iep_terms;
 mod label;
 mod stated;
+mod stated_pap;
 mod written;
 
 use cresset_protocol::object::marking::Marking;
 
 pub(crate) use conditions::condition_tags;
-pub use document::read_labels;
+pub(crate) use iep_terms::{LIMITS, read_term};
 pub(crate) use label::{Label, is_invisible, look_alike, without_case_and_spaces};
 pub(crate) use stated::{Reading, Stated, is_restriction, printable};
+pub use stated_pap::states_pap_amber;
 pub use written::{Part, Written};
 pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};
 

@@ -9,9 +9,8 @@ use cresset_protocol::limits::MARKING_TEXT_BYTES_MAX;
 use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
 
 use crate::format::Warning;
-use crate::iep;
-use crate::labels::conditions::Condition;
-use crate::labels::label::Label;
+use crate::labelling::conditions::Condition;
+use crate::labelling::label::Label;
 
 /// Handling data as stated, defaults not filled in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -163,7 +162,7 @@ impl<'r> Reading<'r> {
             }
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
-            Label::Iep { field, value } => iep::read_term(self, field, value),
+            Label::Iep { field, value } => super::read_term(self, field, value),
             Label::Other => self.condition(written),
         }
     }

@@ -1,0 +1,47 @@
+//! The built-in formats.
+
+use std::sync::Arc;
+
+use cresset_protocol::object::view::VerifiedView;
+
+use crate::alert::{AlertFormat, MessageFormat};
+use crate::csaf::CsafFormat;
+use crate::error::RebuildError;
+use crate::files::{FileFormat, FileKind};
+use crate::intelmq::IntelMqFormat;
+use crate::misp::MispFormat;
+use crate::registry::Formats;
+use crate::sightings::SightingsFormat;
+use crate::stix::StixFormat;
+
+impl Default for Formats {
+    fn default() -> Self {
+        Self(Arc::new([]))
+            .with(MispFormat)
+            .with(SightingsFormat)
+            .with(StixFormat)
+            .with(IntelMqFormat)
+            .with(CsafFormat)
+            .with(AlertFormat)
+            .with(MessageFormat)
+            .with(FileFormat(FileKind::Yara))
+            .with(FileFormat(FileKind::Sigma))
+            .with(FileFormat(FileKind::File))
+    }
+}
+
+/// [`Formats::rebuild`] with the built-in formats.
+///
+/// # Errors
+/// As [`Formats::rebuild`].
+pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+    Formats::default().rebuild(view)
+}
+
+/// [`Formats::check`] with the built-in formats.
+///
+/// # Errors
+/// As [`Formats::check`].
+pub fn check(view: &VerifiedView) -> Result<(), RebuildError> {
+    Formats::default().check(view)
+}
