@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
+use sha2::{Digest, Sha256};
 
 use crate::error::PkiError;
 
@@ -15,6 +16,8 @@ const SECRET: u32 = 0o600;
 const FOLDER_ENTRIES_MAX: usize = 8192;
 /// A file that is too large for its purpose is read up to this size, to say what it is.
 const IDENTIFY_BYTES_MAX: usize = 16 << 20;
+/// A document of evidence, as on the hub's side.
+const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 
 /// Reads a file of at most `max` bytes.
 pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>, PkiError> {
@@ -104,4 +107,9 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), PkiError>
     fs::rename(&temporary, path).map_err(cannot)?;
     // The rename itself must survive a power cut: the signing journal depends on it.
     File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(cannot)
+}
+
+/// SHA-256 of a document of evidence.
+pub(crate) fn digest(path: &Path) -> Result<[u8; 32], PkiError> {
+    Ok(Sha256::digest(read(path, EVIDENCE_BYTES_MAX)?).into())
 }

@@ -30,7 +30,7 @@ use crate::ceremony::inspect as ceremony;
 use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
 use crate::error::PkiError;
 use crate::packet::Packet;
-use crate::report::Report;
+use crate::report::{Reading, Report};
 use crate::roster::inspect::{endorsement, offer, proven_leaf};
 use crate::{clock, crl, files, journal, membership, policy, request, roster};
 
@@ -96,9 +96,6 @@ fn judge(arguments: &InspectArguments, bytes: &[u8]) -> Result<String, PkiError>
     let chain = membership::verify(roster, &membership::parse_id(consortium)?)?;
     Ok(verdict::by_roster(bytes, &chain)?.unwrap_or_else(|| "well-formed; no roster judges it".to_owned()))
 }
-
-/// Kind and words; `None` if the bytes are no such document.
-pub(crate) type Reading = Result<Option<(&'static str, Vec<String>)>, PkiError>;
 
 fn certificate(_: &Path, bytes: &[u8]) -> Reading {
     if !bytes.starts_with(PEM_MARK) {

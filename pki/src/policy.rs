@@ -10,8 +10,7 @@ use serde_json::json;
 
 use crate::error::PkiError;
 use crate::files;
-use crate::inspect::Reading;
-use crate::report::Report;
+use crate::report::{Reading, Report};
 
 /// Takes the place of a digest where no bundle is to be in force.
 const NONE: &str = "none";

@@ -5,7 +5,10 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
-use crate::error::{INTEGRITY, TOKEN};
+use crate::error::{INTEGRITY, PkiError, TOKEN};
+
+/// The kind of a document and its description; `None` if the bytes are no such document.
+pub(crate) type Reading = Result<Option<(&'static str, Vec<String>)>, PkiError>;
 
 /// The result of a command in both forms.
 #[derive(Debug)]

@@ -19,7 +19,7 @@ use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
 use crate::report::Report;
-use crate::{clock, files, membership, newest, officer, review};
+use crate::{clock, files, membership, newest, officer};
 
 /// A hub is vetted again after a year, unless an officer says otherwise.
 const VETTING_DAYS: u64 = 365;
@@ -164,7 +164,7 @@ fn decide(
 fn evidence(text: &str) -> Result<Evidence, PkiError> {
     let bad = || PkiError::BadValue { what: "piece of evidence (NAME=FILE)", value: text.to_owned() };
     let (kind, path) = text.split_once('=').ok_or_else(bad)?;
-    Ok(Evidence { kind: kind.to_owned(), digest: review::digest(Path::new(path))? })
+    Ok(Evidence { kind: kind.to_owned(), digest: files::digest(Path::new(path))? })
 }
 
 /// A hub's request in words.

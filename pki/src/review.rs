@@ -1,6 +1,6 @@
 //! What an officer sees of an enrolment request: each check with its result, and what no program can check.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use cresset_cli::country;
@@ -17,7 +17,6 @@ use cresset_protocol::membership::enrolment::{
 use cresset_protocol::membership::roster::PqCustody;
 use data_encoding::HEXLOWER;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 use crate::certificate::check_request;
 use crate::clock::DAY;
@@ -25,9 +24,6 @@ use crate::error::PkiError;
 use crate::membership::ChainArguments;
 use crate::report::Report;
 use crate::{applicant, clock, files, membership, request};
-
-/// A document of evidence, as on the hub's side.
-const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct ReviewArguments {
@@ -83,7 +79,7 @@ pub(crate) struct Document {
 
 impl Document {
     pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, PkiError> {
-        paths.iter().map(|path| Ok(Self { path: path.clone(), digest: digest(path)? })).collect()
+        paths.iter().map(|path| Ok(Self { path: path.clone(), digest: files::digest(path)? })).collect()
     }
 }
 
@@ -226,9 +222,4 @@ impl Check {
         let (word, text) = self.parts();
         json!({ "check": self.what, "result": word.to_lowercase(), "text": text })
     }
-}
-
-/// SHA-256 of a document.
-pub(crate) fn digest(path: &Path) -> Result<[u8; 32], PkiError> {
-    Ok(Sha256::digest(files::read(path, EVIDENCE_BYTES_MAX)?).into())
 }

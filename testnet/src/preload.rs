@@ -6,10 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use cresset_protocol::sync::heartbeat::SLOT_S;
-
-use crate::process::run;
 
 /// See there.
 const SHIFTED_CLOCK: &str = include_str!("../shim/shifted_clock.c");
@@ -21,7 +19,8 @@ pub(crate) fn build(directory: &Path, name: &str, source: &str) -> Result<PathBu
     std::fs::write(&file, source)?;
     let mut command = Command::new("cc");
     command.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&file);
-    run(&mut command, &[0]).with_context(|| format!("cannot build `{name}`\nhint: a C compiler is needed"))?;
+    let output = command.output().with_context(|| format!("cannot build `{name}`\nhint: a C compiler is needed"))?;
+    ensure!(output.status.success(), "cannot build `{name}`: {}", String::from_utf8_lossy(&output.stderr));
     Ok(library)
 }
 

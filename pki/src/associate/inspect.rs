@@ -6,7 +6,7 @@ use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate
 use cresset_protocol::membership::contacts::DirectoryCopy;
 
 use crate::clock;
-use crate::inspect::Reading;
+use crate::report::Reading;
 
 pub(crate) fn request(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(parsed) = AssociateRequest::from_bytes(bytes) else { return Ok(None) };

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::report::Report;
-use crate::{clock, encryption_key, files, membership, review};
+use crate::{clock, encryption_key, files, membership};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AssociateCommand {
@@ -74,7 +74,7 @@ fn request(arguments: &RequestArguments) -> Result<Report, PkiError> {
     let consortium = membership::parse_id(&arguments.consortium)?;
     let bad = |_| PkiError::BadValue { what: "jurisdiction (two letters)", value: arguments.jurisdiction.clone() };
     let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(bad)?;
-    let evidence = Evidence { kind: MANDATE.to_owned(), digest: review::digest(&arguments.evidence)? };
+    let evidence = Evidence { kind: MANDATE.to_owned(), digest: files::digest(&arguments.evidence)? };
     let holder = Keyholder::open(&arguments.member)?;
     let request = AssociateRequest {
         consortium,

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::codec;
 use cresset_token::KeyStoreError;
 
-use super::error::CeremonyError;
 use super::plan::{ISSUING, Plan, ROOT};
 use super::rounds::{Drafted, Seated};
 use super::step::{STEP_BYTES_MAX, Signer, Step};
 use super::transcript::Transcript;
-use crate::error::PkiError;
+use crate::error::{CeremonyError, PkiError};
 use crate::files;
 
 pub(super) const PLAN_FILE: &str = "plan.toml";

@@ -9,7 +9,7 @@ use super::plan::Plan;
 use super::step::{STEP_BYTES_MAX, Step};
 use super::transcript::Transcript;
 use super::words;
-use crate::inspect::Reading;
+use crate::report::Reading;
 
 /// The file that holds the consortium id.
 pub(crate) fn id(_: &Path, bytes: &[u8]) -> Reading {

@@ -4,7 +4,6 @@
 //! another's token. `found` does the same steps where all tokens are at one machine.
 
 mod arguments;
-mod error;
 mod folder;
 pub(crate) mod inspect;
 mod plan;
@@ -22,7 +21,6 @@ use serde_json::json;
 
 pub(crate) use self::arguments::CeremonyCommand;
 use self::arguments::{DraftArguments, FoundArguments, IdArguments, KeysArguments, SignArguments, VerifyArguments};
-pub(crate) use self::error::CeremonyError;
 use self::folder::{Folder, PLAN_BYTES_MAX};
 pub(crate) use self::plan::{ISSUING, ROOT};
 use self::plan::{Plan, Terms};
@@ -30,7 +28,7 @@ pub(crate) use self::progress::{Progress, finish_if_complete, progress, take_tur
 use self::rounds::Founded;
 use self::transcript::{TRANSCRIPT_BYTES_MAX, Transcript};
 use crate::certificate::to_pem;
-use crate::error::PkiError;
+use crate::error::{CeremonyError, PkiError};
 use crate::keyholder::Keyholder;
 use crate::report::Report;
 use crate::{clock, consent, files, membership};

@@ -5,9 +5,9 @@ use cresset_protocol::limits::{OFFICERS_MAX, ROSTER_LIFETIME_SECONDS_MAX};
 use cresset_protocol::membership::syntax::{is_name, is_role};
 use serde::{Deserialize, Serialize};
 
-use super::error::CeremonyError;
 use super::step::Head;
 use crate::clock::DAY;
+use crate::error::CeremonyError;
 
 /// Role of the offline root in a ceremony.
 pub(crate) const ROOT: &str = "root";

@@ -13,11 +13,11 @@ use cresset_protocol::signing::P384PublicKey;
 use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
 
-use super::error::CeremonyError;
 use super::plan::{ISSUING, Plan, ROOT};
 use super::step::{Act, Head, Signer, Step, head_after};
 use crate::certificate::{check_issued, parse, public_key};
 use crate::clock::DAY;
+use crate::error::CeremonyError;
 
 /// Protocol versions that a new consortium accepts.
 const PROTOCOL: VersionRange = VersionRange { min: 1, max: 1 };

@@ -13,8 +13,8 @@ use cresset_protocol::signing::{
 };
 use minicbor::{Decode, Encode};
 
-use super::error::CeremonyError;
 use crate::clock;
+use crate::error::CeremonyError;
 
 /// The longest step holds certificates and the body of version 0: less than 5 KiB an officer.
 pub(super) const STEP_BYTES_MAX: usize = 256 << 10;

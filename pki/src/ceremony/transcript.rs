@@ -3,10 +3,10 @@
 use cresset_protocol::codec;
 use minicbor::{Decode, Encode};
 
-use super::error::CeremonyError;
 use super::plan::Plan;
 use super::rounds::{Drafted, Founded, Seated};
 use super::step::{Step, StepBody};
+use crate::error::CeremonyError;
 
 /// 32 officers with two steps each stay below it.
 pub(crate) const TRANSCRIPT_BYTES_MAX: usize = 2 << 20;

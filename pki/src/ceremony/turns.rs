@@ -10,13 +10,12 @@ use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_token::{KeyName, KeyStoreError};
 
 use super::ID_FILE;
-use super::error::CeremonyError;
 use super::folder::{Folder, Round};
 use super::plan::{ISSUING, ROOT};
 use super::rounds::Drafted;
 use super::step::{Act, Signer, Step, StepBody};
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, issuing_certificate, root_certificate};
-use crate::error::PkiError;
+use crate::error::{CeremonyError, PkiError};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, officer};
 

@@ -14,7 +14,7 @@ use cresset_protocol::membership::rescue::Endorsement;
 use super::changes::officer_words;
 use crate::certificate::parse;
 use crate::clock;
-use crate::inspect::Reading;
+use crate::report::Reading;
 
 pub(crate) fn offer(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(parsed) = OfficerOffer::from_bytes(bytes) else { return Ok(None) };

@@ -15,38 +15,7 @@ use super::event::{Event, Millis};
 use super::fact::Fact;
 use super::founding::{self, HubNo};
 use super::liar::{Liar, Vice};
-use super::world::World;
-
-/// Something that the world does at a planned moment.
-#[derive(Clone, Debug)]
-pub(super) enum Control {
-    /// A hub's programs start, if they do not run.
-    Start(HubNo),
-    /// They are stopped for a while.
-    Leave(HubNo),
-    /// The network splits in two.
-    Split(BTreeSet<HubNo>),
-    /// It is one again.
-    Heal,
-    /// Somebody copies a database with its fence.
-    Copy(HubNo),
-    /// And puts the copy back.
-    Restore { hub: HubNo, with_fence: bool },
-    /// A second process starts.
-    AddTwin(HubNo),
-    /// It is noticed and stopped.
-    EndTwin(HubNo),
-    /// Operators look after a hub whose fence names a head that nobody shows.
-    OpenGate(HubNo),
-    /// A hub begins to lie.
-    Lie(HubNo, Vice),
-    /// Two hubs dial each other again.
-    Redial(HubNo, HubNo),
-    /// No more faults.
-    Calm,
-    /// Has everything come to rest?
-    Look,
-}
+use super::world::{Control, World};
 
 impl Control {
     const fn is_fault(&self) -> bool {

@@ -1,7 +1,6 @@
 //! The invariants: checked with every fact, and once more when all is quiet.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use cresset_protocol::ids::NodeHash;
 use cresset_protocol::log::heads::HeadsTable;
@@ -14,45 +13,9 @@ use super::archive::BranchNo;
 use super::event::Millis;
 use super::fact::Fact;
 use super::founding::{self, HubNo};
-use super::outcome::Outcome;
+use super::outcome::{Outcome, Violation};
 use super::pulse::name_all;
 use super::surroundings::Surroundings;
-
-/// What must never be.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Violation {
-    /// An honest hub did or found what it never may.
-    Fact {
-        /// Which.
-        hub: u32,
-        /// What, in words.
-        what: String,
-    },
-    /// Leaves that somebody was promised are not in the log.
-    Lost { hub: u32, leaves: usize },
-    /// A HEADS leaf does not bind the heads that the log has named.
-    Unbound { hub: u32, index: u64 },
-    /// HEADS leaves beget HEADS leaves.
-    Restless { hub: u32, heads: u32, allowed: u32 },
-    /// The hubs do not become equal.
-    Unequal(String),
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Fact { hub, what } => write!(f, "honest hub {hub} {what}"),
-            Self::Lost { hub, leaves } => write!(f, "hub {hub} lost {leaves} leaves that it had acknowledged"),
-            Self::Unbound { hub, index } => {
-                write!(f, "HEADS leaf {index} of hub {hub} binds other heads than it named")
-            }
-            Self::Restless { hub, heads, allowed } => {
-                write!(f, "hub {hub} wrote {heads} HEADS leaves in silence, {allowed} at most are due")
-            }
-            Self::Unequal(what) => write!(f, "not equal in time: {what}"),
-        }
-    }
-}
 
 /// Hears every fact.
 pub(super) struct Judge {

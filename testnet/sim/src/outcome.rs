@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
-use std::fmt::Write;
+use std::fmt::{self, Write};
 
 use cresset_protocol::log::writer::GateOpening;
 use serde::Serialize;
@@ -11,10 +11,45 @@ use sha2::{Digest, Sha256};
 use super::event::Millis;
 use super::fact::Fact;
 use super::founding::HubNo;
-use super::judge::Violation;
 
 /// Lines of the trace that a failure shows unless told otherwise.
 pub(crate) const SHOWN_DEFAULT: usize = 60;
+
+/// What must never be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Violation {
+    /// An honest hub did or found what it never may.
+    Fact {
+        /// Which.
+        hub: u32,
+        /// What, in words.
+        what: String,
+    },
+    /// Leaves that somebody was promised are not in the log.
+    Lost { hub: u32, leaves: usize },
+    /// A HEADS leaf does not bind the heads that the log has named.
+    Unbound { hub: u32, index: u64 },
+    /// HEADS leaves beget HEADS leaves.
+    Restless { hub: u32, heads: u32, allowed: u32 },
+    /// The hubs do not become equal.
+    Unequal(String),
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fact { hub, what } => write!(f, "honest hub {hub} {what}"),
+            Self::Lost { hub, leaves } => write!(f, "hub {hub} lost {leaves} leaves that it had acknowledged"),
+            Self::Unbound { hub, index } => {
+                write!(f, "HEADS leaf {index} of hub {hub} binds other heads than it named")
+            }
+            Self::Restless { hub, heads, allowed } => {
+                write!(f, "hub {hub} wrote {heads} HEADS leaves in silence, {allowed} at most are due")
+            }
+            Self::Unequal(what) => write!(f, "not equal in time: {what}"),
+        }
+    }
+}
 
 /// Figures of a run that held.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

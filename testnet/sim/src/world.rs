@@ -11,12 +11,12 @@ use super::archive::BranchNo;
 use super::disk::Disk;
 use super::event::{Event, Millis};
 use super::fact::Fact;
-use super::faults::Control;
 use super::founding::{self, HubNo};
 use super::hub::Hub;
-use super::judge::{Judge, Violation};
+use super::judge::Judge;
+use super::liar::Vice;
 use super::links::LATENCY_MIN_MS;
-use super::outcome::{Failure, Outcome, SHOWN_DEFAULT, Trace};
+use super::outcome::{Failure, Outcome, SHOWN_DEFAULT, Trace, Violation};
 use super::plan::Plan;
 use super::random::SeededRandom;
 use super::surroundings::Surroundings;
@@ -32,6 +32,37 @@ const IMPATIENT_PER_MILLE: u64 = 500;
 const PEOPLE_MS: Millis = 30_000;
 /// Fewer hubs with something to do at once than this are not worth handing to another thread.
 const BUSY_PER_TASK_MIN: usize = 8;
+
+/// Something that the world does at a planned moment.
+#[derive(Clone, Debug)]
+pub(super) enum Control {
+    /// A hub's programs start, if they do not run.
+    Start(HubNo),
+    /// They are stopped for a while.
+    Leave(HubNo),
+    /// The network splits in two.
+    Split(BTreeSet<HubNo>),
+    /// It is one again.
+    Heal,
+    /// Somebody copies a database with its fence.
+    Copy(HubNo),
+    /// And puts the copy back.
+    Restore { hub: HubNo, with_fence: bool },
+    /// A second process starts.
+    AddTwin(HubNo),
+    /// It is noticed and stopped.
+    EndTwin(HubNo),
+    /// Operators look after a hub whose fence names a head that nobody shows.
+    OpenGate(HubNo),
+    /// A hub begins to lie.
+    Lie(HubNo, Vice),
+    /// Two hubs dial each other again.
+    Redial(HubNo, HubNo),
+    /// No more faults.
+    Calm,
+    /// Has everything come to rest?
+    Look,
+}
 
 /// See the module.
 pub(crate) struct World {

@@ -1,5 +1,7 @@
 //! What can go wrong, with the exit code that it has in every Cresset program.
 
+mod ceremony;
+
 use std::path::PathBuf;
 
 use cresset_crypto::group::GroupError;
@@ -27,7 +29,7 @@ use cresset_protocol::membership::verify::RosterError;
 use cresset_token::KeyStoreError;
 use thiserror::Error;
 
-use crate::ceremony::CeremonyError;
+pub(crate) use self::ceremony::CeremonyError;
 use crate::certificate::CertificateError;
 
 const FAILURE: u8 = 1;
