@@ -16,6 +16,7 @@ mod keys;
 mod open;
 mod payload;
 mod reader;
+mod reencrypt;
 mod stream;
 
 pub use complaint::{Finding, examine};
@@ -28,6 +29,7 @@ pub use open::{
 };
 pub use payload::Payload;
 pub use reader::PayloadReader;
+pub use reencrypt::reencrypt;
 pub use stream::StreamError;
 
 #[cfg(test)]

@@ -87,6 +87,20 @@ fn an_audience_opens_what_was_encrypted_for_it() {
 }
 
 #[test]
+fn reencryption_gives_the_same_body_or_none() {
+    for len in [1, 1000, 65_000, 70_000, 300_000] {
+        let mut payload = vec![9; len];
+        let Sample { audience, header, body, .. } = sample(&payload);
+        let key = audience.object_key(&header).unwrap();
+        assert!(reencrypt(&header, &key, &opening(b"share"), &payload) == Some(body), "{len}");
+        assert!(reencrypt(&header, &key, &opening(b"other"), &payload).is_none(), "{len}");
+        assert!(reencrypt(&header, &ObjectKey::from_revealed_bytes([1; 32]), &opening(b"share"), &payload).is_none());
+        payload[0] ^= 1;
+        assert!(reencrypt(&header, &key, &opening(b"share"), &payload).is_none(), "{len}");
+    }
+}
+
+#[test]
 fn a_header_that_travelled_opens_the_same() {
     let mut sample = sample(b"payload");
     sample.header = EnvelopeHeader::from_wire(&sample.header.to_wire(), &CONSORTIUM, &LOG).unwrap();

@@ -1,0 +1,31 @@
+//! Computing the body of an envelope again from what came out of it, so that a recipient need not store both.
+
+use std::io::{self, Read};
+
+use cresset_protocol::envelope::{EnvelopeHeader, PlaintextFront, SEGMENT_TAG_BYTES};
+use cresset_protocol::limits::SEGMENT_BYTES;
+use cresset_protocol::log::record::Opening;
+use zeroize::Zeroizing;
+
+use super::cipher::SegmentCipher;
+use super::keys::ObjectKey;
+
+/// The body of an audience envelope, from its key and content. `None` unless the result is the body that the header names:
+/// any other content under the same key and nonces would reveal both plaintexts, so it never leaves this function.
+pub fn reencrypt(header: &EnvelopeHeader, key: &ObjectKey, opening: &Opening, payload: &[u8]) -> Option<Vec<u8>> {
+    let layout = header.terms().layout();
+    let front = PlaintextFront::new(opening, payload.len() as u64).ok()?;
+    if front.padded_bytes != header.terms().padded_bytes {
+        return None;
+    }
+    let mut cipher = SegmentCipher::new(&key.envelope_keys().ok()?.key, header.prefix(), layout.segments())?;
+    let mut plaintext = front.length.as_slice().chain(front.content.as_slice()).chain(payload).chain(io::repeat(0));
+    let mut body = Zeroizing::new(vec![0; usize::try_from(layout.body_bytes()).ok()?]);
+    for segment in body.chunks_mut(SEGMENT_BYTES as usize + SEGMENT_TAG_BYTES) {
+        let (text, _) = segment.split_last_chunk_mut::<SEGMENT_TAG_BYTES>()?;
+        plaintext.read_exact(text).ok()?;
+        cipher.encrypt(segment)?;
+    }
+    header.check_body(&body).ok()?;
+    Some(std::mem::take(&mut *body))
+}
