@@ -43,7 +43,7 @@ impl Store {
     /// # Errors
     /// Without data keys, I/O errors, the database's. The card may then have to come again.
     pub fn put_contacts(&self, hub: &HubId, issued: UnixSeconds, now: UnixSeconds, card: &[u8]) -> Result<bool> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let held: Option<ContactsRow> = self.db.get_row(Cf::Contact, Key::hub(hub))?;
         let latest = now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX);
         if held.as_ref().is_some_and(|held| held.issued >= issued && held.issued.0 <= latest) {
@@ -51,7 +51,7 @@ impl Store {
         }
         self.destroy_contacts(hub, held.as_ref())?;
         let context = context(hub);
-        let sealed = self.data_keys()?.encrypt(&[(context.as_slice(), card)])?;
+        let sealed = self.keys.data_keys()?.encrypt(&[(context.as_slice(), card)])?;
         let (id, ciphertext) = sealed.into_iter().next().ok_or(StoreError::Inconsistent { what: "contact" })?;
         self.put_contacts_row(hub, &ContactsRow { issued, data_key: Some(id), ciphertext })?;
         Ok(true)
@@ -77,7 +77,7 @@ impl Store {
     /// # Errors
     /// I/O errors; the call can be repeated.
     pub fn erase_contacts(&self, hub: &HubId) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let Some(held) = self.db.get_row::<ContactsRow>(Cf::Contact, Key::hub(hub))? else { return Ok(()) };
         if held.data_key.is_none() {
             return Ok(());
@@ -88,12 +88,12 @@ impl Store {
 
     fn open_contacts(&self, hub: &HubId, held: &ContactsRow) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let Some(id) = held.data_key else { return Ok(None) };
-        self.data_keys()?.decrypt_own(id, &context(hub), &held.ciphertext)
+        self.keys.data_keys()?.decrypt_own(id, &context(hub), &held.ciphertext)
     }
 
     fn destroy_contacts(&self, hub: &HubId, held: Option<&ContactsRow>) -> Result<()> {
         match held.and_then(|held| held.data_key.map(|id| (id, held))) {
-            Some((id, held)) if self.open_contacts(hub, held)?.is_some() => self.data_keys()?.destroy(&[id]),
+            Some((id, held)) if self.open_contacts(hub, held)?.is_some() => self.keys.data_keys()?.destroy(&[id]),
             _ => Ok(()),
         }
     }

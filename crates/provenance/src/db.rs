@@ -3,38 +3,46 @@
 mod batch;
 mod damaged;
 mod embedded;
+mod held;
+mod lock;
 mod moved;
 mod options;
+mod pieces;
+mod prefetch;
 mod ranges;
 mod trouble;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use cresset_protocol::codec;
 
-use crate::error::{Result, StoreError};
-use crate::postgres::{Databases, PostgresError};
-use crate::schema::{Cf, Key, prefix_end};
-use crate::store::{StoreLock, StoreOptions};
+use crate::error::{PostgresError, Result, StoreError};
+use crate::postgres::Databases;
+use crate::schema::{Cf, Key};
 
-pub(crate) use batch::Batch;
+pub(crate) use batch::{Batch, Position};
 pub(crate) use damaged::{Hole, Mended, mend};
 use embedded::{Rocks, classify};
+pub(crate) use held::{Held, owner};
+pub(crate) use lock::StoreLock;
 pub(crate) use moved::{MOVE_KEY, Move};
+pub use options::StoreOptions;
+pub(crate) use pieces::{Loose, PIECE_BYTES, PieceWriter, Pieces, PiecesId};
+pub use prefetch::Prefetch;
 pub(crate) use ranges::Keys;
 pub use trouble::DiskTrouble;
 use trouble::Troubles;
 
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
 const ROW_BYTES_MAX: usize = 32 << 20;
-/// Longer than any key.
-const KEY_BYTES_MAX: usize = 1 << 10;
 
 pub(crate) struct Db {
     backend: Backend,
     path: PathBuf,
     troubles: Troubles,
+    /// Serialises read-modify-write commits; the back end orders the batches themselves.
+    commit: Mutex<()>,
     /// Held by whoever writes rows into files of their own.
     apart: Mutex<()>,
     /// Called after a batch that adds to the change feed.
@@ -70,7 +78,15 @@ impl Db {
 
     fn new(backend: Backend, path: &Path) -> Self {
         let (path, troubles) = (path.to_owned(), Troubles::default());
-        Self { backend, path, troubles, apart: Mutex::default(), change_listener: OnceLock::new(), _lock: None }
+        Self {
+            backend,
+            path,
+            troubles,
+            commit: Mutex::default(),
+            apart: Mutex::default(),
+            change_listener: OnceLock::new(),
+            _lock: None,
+        }
     }
 
     /// Gives the lock back once the database is closed.
@@ -251,6 +267,15 @@ impl Db {
         self.troubles.read_failed(&fault);
         fault
     }
+
+    pub(crate) fn lock_commit(&self) -> MutexGuard<'_, ()> {
+        // The guarded value is empty: a panicked holder leaves nothing half done.
+        self.commit.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.databases().is_some_and(|databases| databases.main.is_read_only())
+    }
 }
 
 /// Decodes a row of our own making; a failure means damage or a foreign writer.
@@ -276,7 +301,19 @@ pub(crate) fn next_number(db: &Db, batch: &mut Batch<'_>, counter: &str) -> Resu
     Ok(next)
 }
 
-/// A key above every key with this prefix, and below all other larger ones.
-pub(crate) fn range_end(prefix: &[u8]) -> Vec<u8> {
-    prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; KEY_BYTES_MAX])
+#[derive(Default)]
+pub(crate) struct Counter(Option<u64>);
+
+impl Counter {
+    pub(crate) fn next(&mut self, batch: &mut Batch<'_>, name: &str) -> Result<u64> {
+        let next = match self.0 {
+            None => next_number(batch.db(), batch, name)?,
+            Some(last) => {
+                batch.put(Cf::Meta, Key::bytes(name.as_bytes()), (last + 2).to_be_bytes());
+                last + 1
+            }
+        };
+        self.0 = Some(next);
+        Ok(next)
+    }
 }

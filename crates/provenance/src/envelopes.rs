@@ -5,11 +5,10 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HeaderDigest, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::db::Batch;
+use crate::db::{Batch, Db, Held};
 use crate::error::{Result, StoreError};
-use crate::large::{Bulk, BulkReader, Held};
+use crate::large::{Bulk, BulkReader, MEMORY_BYTES_MAX, SpoolWriter};
 use crate::schema::{Cf, Key, last_number};
-use crate::store::Store;
 
 /// Why an envelope is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -32,7 +31,7 @@ pub enum EnvelopeHolding {
 /// Standing of an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct EnvelopeStanding {
+pub struct EnvelopeStatus {
     /// Why it is held, or that it was erased.
     #[n(0)]
     pub holding: EnvelopeHolding,
@@ -44,15 +43,24 @@ pub struct EnvelopeStanding {
     pub expires: Option<UnixSeconds>,
 }
 
-impl Store {
+/// Former name of [`EnvelopeStatus`].
+#[deprecated(note = "use `EnvelopeStatus`")]
+pub type EnvelopeStanding = EnvelopeStatus;
+
+/// Envelopes: own ones, relayed ones and backups kept for other hubs.
+pub struct Envelopes {
+    pub(crate) db: Arc<Db>,
+}
+
+impl Envelopes {
     /// Lets go of the bytes of another hub's envelope that are no longer what its header names: the next copy that comes is kept.
     ///
     /// # Errors
     /// The database's.
     pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        if self.envelope_standing(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Foreign) {
+        if self.status(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Foreign) {
             batch.let_go(Cf::Envelope, header)?;
         }
         batch.commit_unsynced()
@@ -63,12 +71,12 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn keep_backup(&self, log: &LogId, header: &HeaderDigest, bytes: &[u8]) -> Result<()> {
-        let _commit = self.lock_commit();
-        if self.envelope_standing(header)?.is_some() {
+        let _commit = self.db.lock_commit();
+        if self.status(header)?.is_some() {
             return Ok(());
         }
         let mut batch = self.db.batch();
-        let standing = EnvelopeStanding { holding: EnvelopeHolding::Kept, len: bytes.len() as u64, expires: None };
+        let standing = EnvelopeStatus { holding: EnvelopeHolding::Kept, len: bytes.len() as u64, expires: None };
         batch.put(Cf::Envelope, header, Key::bytes(log.as_bytes()).then(bytes));
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
         batch.commit()
@@ -79,7 +87,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn kept_backup(&self, header: &HeaderDigest) -> Result<Option<(LogId, Vec<u8>)>> {
-        if self.envelope_standing(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Kept) {
+        if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Kept) {
             return Ok(None);
         }
         let row = self.db.get(Cf::Envelope, header)?;
@@ -93,8 +101,8 @@ impl Store {
     /// [`StoreError::Erased`] if a WITHDRAW or ERASE named it.
     pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: Bulk) -> Result<()> {
         let bytes = self.spooled(bytes)?;
-        let _commit = self.lock_commit();
-        if self.envelope_standing(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased) {
+        let _commit = self.db.lock_commit();
+        if self.status(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased) {
             return Err(StoreError::Erased);
         }
         let mut batch = self.db.batch();
@@ -102,7 +110,7 @@ impl Store {
         batch.commit()
     }
 
-    /// An envelope's whole bytes; [`Store::envelope_reader`] reads them piece by piece.
+    /// An envelope's whole bytes; [`Envelopes::envelope_reader`] reads them piece by piece.
     ///
     /// # Errors
     /// The database's.
@@ -148,7 +156,7 @@ impl Store {
     ///
     /// # Errors
     /// The database's.
-    pub fn envelope_standing(&self, header: &HeaderDigest) -> Result<Option<EnvelopeStanding>> {
+    pub fn status(&self, header: &HeaderDigest) -> Result<Option<EnvelopeStatus>> {
         self.db.get_row(Cf::EnvelopeMeta, header)
     }
 
@@ -157,7 +165,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         self.destroy_envelope(&mut batch, header)?;
         batch.commit()?;
@@ -165,15 +173,15 @@ impl Store {
         Ok(())
     }
 
-    /// [`Store::erase_envelope`] for many, in one write. Those that are erased already cost nothing.
+    /// [`Envelopes::erase_envelope`] for many, in one write. Those that are erased already cost nothing.
     ///
     /// # Errors
     /// The database's.
     pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
-        let commit = self.lock_commit();
+        let commit = self.db.lock_commit();
         let (mut batch, mut held, mut is_changed) = (self.db.batch(), Vec::<&HeaderDigest>::new(), false);
         for header in headers {
-            if self.envelope_standing(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Erased) {
+            if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Erased) {
                 is_changed = true;
                 held.extend(self.destroy_envelope(&mut batch, header)?.then_some(header));
             }
@@ -186,13 +194,13 @@ impl Store {
         Ok(())
     }
 
-    /// The rows of [`Store::erase_envelope`]; says whether there were bytes, which are gone from the disk only after a compaction.
+    /// The rows of [`Envelopes::erase_envelope`]; says whether there were bytes, which are gone from the disk only after a compaction.
     pub(crate) fn destroy_envelope(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
-        if let Some(expires) = self.envelope_standing(header)?.and_then(|standing| standing.expires) {
+        if let Some(expires) = self.status(header)?.and_then(|standing| standing.expires) {
             batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()));
         }
         batch.let_go(Cf::Envelope, header)?;
-        let standing = EnvelopeStanding { holding: EnvelopeHolding::Erased, len: 0, expires: None };
+        let standing = EnvelopeStatus { holding: EnvelopeHolding::Erased, len: 0, expires: None };
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
         self.holds_envelope(header)
     }
@@ -206,7 +214,7 @@ impl Store {
         // Own ones take room in the family too: only when all together take more is it worth counting.
         let is_over = self.db.bytes(Cf::Envelope) + self.db.bytes(Cf::Piece) > bytes_max;
         let mut surplus = if is_over { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut dropped = 0;
         for row in self.db.scan(Cf::EnvelopeExpiry, &[], None).take(limit) {
@@ -235,10 +243,40 @@ impl Store {
     }
 
     pub(crate) fn put_own_envelope(batch: &mut Batch<'_>, header: impl AsRef<[u8]> + Copy, bytes: &Held) -> Result<()> {
-        let standing = EnvelopeStanding { holding: EnvelopeHolding::Own, len: bytes.len(), expires: None };
+        let standing = EnvelopeStatus { holding: EnvelopeHolding::Own, len: bytes.len(), expires: None };
         batch.hold(Cf::Envelope, header, bytes)?;
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
         Ok(())
+    }
+
+    /// Begins to take an envelope's bytes. They belong to nothing until a leaf or a reception brings them.
+    ///
+    /// # Errors
+    /// Only if the operating system has no randomness.
+    pub fn spool(&self) -> Result<SpoolWriter> {
+        SpoolWriter::new(&self.db)
+    }
+
+    /// Reads what is not taken in yet.
+    pub fn read_bulk<'a>(&self, bulk: &'a Bulk) -> BulkReader<'a> {
+        match &bulk.0 {
+            Held::Whole(bytes) => BulkReader::whole(bytes.into()),
+            Held::Pieces(pieces) => BulkReader::in_pieces(Arc::clone(&self.db), pieces.clone()),
+        }
+    }
+
+    /// Whoever has a large value in memory gets it onto the disk in pieces, too: batches stay small, and ranges cheap.
+    pub(crate) fn spooled(&self, bulk: Bulk) -> Result<Held> {
+        let bytes = match bulk.0 {
+            Held::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,
+            held => return Ok(held),
+        };
+        let (mut spool, mut rest) = (self.spool()?, bytes.as_slice());
+        while !rest.is_empty() {
+            let taken = spool.take(rest)?;
+            rest = rest.get(taken..).unwrap_or_default();
+        }
+        Ok(spool.finish()?.0)
     }
 }
 
@@ -247,7 +285,7 @@ pub(crate) fn put_foreign(
     batch: &mut Batch<'_>,
     header: &HeaderDigest,
     bytes: &Held,
-    standing: &EnvelopeStanding,
+    standing: &EnvelopeStatus,
 ) -> Result<()> {
     batch.hold(Cf::Envelope, header, bytes)?;
     batch.put_row(Cf::EnvelopeMeta, header, standing);

@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 
 use crate::error::{Result, StoreError};
 use crate::postgres::KeySlots;
+use crate::schema::SLOTS_PER_SEGMENT;
 
 mod attached;
 mod compression;
@@ -56,7 +57,6 @@ pub(crate) const RESTORED: &str = "restored";
 const KEY_BYTES: usize = 32;
 const TAG_BYTES: usize = 16;
 const SLOT_BYTES: usize = NONCE_LEN + KEY_BYTES + TAG_BYTES;
-pub(crate) const SLOTS_PER_SEGMENT: u64 = 4_096;
 const SEGMENT_DIGITS: usize = 8;
 /// Fills the slot of a destroyed key. Slots never used hold zeroes.
 const ERASED: u8 = 0xff;

@@ -1,9 +1,13 @@
 //! What can go wrong with the store.
 
+mod postgres;
+
 use std::path::PathBuf;
 
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use thiserror::Error;
+
+pub use self::postgres::PostgresError;
 
 /// Faults of the store.
 #[derive(Debug, Error)]
@@ -160,7 +164,7 @@ impl StoreError {
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }
 
-    /// Whether, of [`Store::payload`](crate::Store::payload), it says that this one object cannot be opened: it was destroyed, damage took
+    /// Whether, of [`Objects::payload`](crate::objects::Objects::payload), it says that this one object cannot be opened: it was destroyed, damage took
     /// it, or its data key went with `erase/`. Others can be, so that lists and searches go on.
     pub fn is_of_one_payload(&self) -> bool {
         match self {

@@ -110,13 +110,13 @@ impl Store {
         mut selection: RecordSelection<'_>,
     ) -> Result<UnfinishedBundle> {
         let mut writer = BundleWriter::create(destination, scope.created)?;
-        let mut records = self.logs()?;
+        let mut records = self.logs.logs()?;
         if let LogSelection::Only(ids) = &scope.logs {
             records.retain(|record| ids.contains(&record.id));
         }
         // All sizes are fixed before the first file is written. Logs grow during a long export, and a HEADS leaf that names
         // more of another log than the bundle has makes the audit INCOMPLETE.
-        let sizes = records.iter().map(|record| self.log_size(&record.id)).collect::<Result<Vec<_>>>()?;
+        let sizes = records.iter().map(|record| self.logs.log_size(&record.id)).collect::<Result<Vec<_>>>()?;
         let mut logs = Vec::new();
         for (record, stored) in records.iter().zip(sizes) {
             logs.extend(self.export_log(&mut writer, record, stored, scope, &mut selection)?);
@@ -130,7 +130,7 @@ impl Store {
         if !scope.suspensions.is_empty() {
             writer.add(SUSPENSIONS_PATH, &scope.suspensions)?;
         }
-        for (digest, bundle) in self.policies()? {
+        for (digest, bundle) in self.policies.policies()? {
             writer.add(&policy_path(&digest), &bundle)?;
         }
         let (consortium, created) = (scope.consortium, scope.created);
@@ -163,7 +163,7 @@ impl Store {
         if scope.backups == BackupSelection::Kept && !own {
             self.export_kept_backups(writer, record, size)?;
         }
-        for (number, (_, evidence)) in (0u64..).zip(self.evidence(&record.id)?) {
+        for (number, (_, evidence)) in (0u64..).zip(self.logs.evidence(&record.id)?) {
             writer.add(&paths.evidence(number), &evidence)?;
         }
         let origin = Origin::parse(&record.origin).map_err(|_| StoreError::Inconsistent { what: "log" })?;
@@ -175,7 +175,7 @@ impl Store {
         let mut heads = Vec::new();
         let mut from = TreeSize(0);
         loop {
-            let page = self.checkpoints(log, from, ROWS_PER_READ)?;
+            let page = self.logs.checkpoints(log, from, ROWS_PER_READ)?;
             let Some(last) = page.last() else { return Ok(heads) };
             from = TreeSize(last.head.size.0 + 1);
             heads.extend(page.into_iter().filter(|head| head.head.size <= stored));
@@ -183,7 +183,7 @@ impl Store {
     }
 
     fn export_tiles(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
-        let tree = self.tree(&record.id)?;
+        let tree = self.logs.tree(&record.id)?;
         for (tile, width) in tiles_of(size) {
             let hashes = tree.tile(tile.level, tile.index)?.ok_or(StoreError::Inconsistent { what: "tile" })?;
             let hashes = usize::try_from(width).ok().and_then(|width| hashes.get(..width));
@@ -202,7 +202,7 @@ impl Store {
         let mut times = Vec::new();
         for (number, width) in leaf_bundles(size) {
             let start = number * TILE_WIDTH;
-            times.extend(self.entries(log, start..start + width)?.iter().map(|entry| entry.leaf.time));
+            times.extend(self.logs.entries(log, start..start + width)?.iter().map(|entry| entry.leaf.time));
         }
         Ok(period.leaves(times))
     }
@@ -220,12 +220,12 @@ impl Store {
         let mut withheld = BTreeSet::new();
         for (number, width) in leaf_bundles(size) {
             let start = number * TILE_WIDTH;
-            let entries = self.entries(&record.id, start..start + width)?;
+            let entries = self.logs.entries(&record.id, start..start + width)?;
             let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
             writer.add(&paths.leaves(number, width), &encode_leaves(&leaves))?;
             let mut private: BTreeMap<LeafIndex, Opening> = BTreeMap::new();
             if selection.is_some() {
-                private.extend(self.openings(&record.id, LeafIndex(start), leaves.len())?);
+                private.extend(self.logs.openings(&record.id, LeafIndex(start), leaves.len())?);
             }
             let mut items = Vec::new();
             for (position, entry) in (0u8..=u8::MAX).zip(entries) {
@@ -255,10 +255,12 @@ impl Store {
     fn export_kept_backups(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
         for (number, width) in leaf_bundles(size) {
             let start = number * TILE_WIDTH;
-            for (index, entry) in (start..).zip(self.entries(&record.id, start..start + width)?) {
+            for (index, entry) in (start..).zip(self.logs.entries(&record.id, start..start + width)?) {
                 let is_slot = entry.leaf.kind == LeafKind::Private;
-                let kept =
-                    is_slot.then(|| self.kept_backup(&HeaderDigest(entry.leaf.binding.0))).transpose()?.flatten();
+                let kept = is_slot
+                    .then(|| self.envelopes.kept_backup(&HeaderDigest(entry.leaf.binding.0)))
+                    .transpose()?
+                    .flatten();
                 if let Some((_, backup)) = kept.filter(|(log, _)| *log == record.id) {
                     writer.add(&LogPaths(record.id).backup(LeafIndex(index)), &backup)?;
                 }
@@ -277,7 +279,7 @@ impl Store {
         let mut from = LeafIndex(0);
         loop {
             // One at a time: the audit part of a RELEASE may have megabytes.
-            let page = self.audit_parts(&record.id, from, 1)?;
+            let page = self.logs.audit_parts(&record.id, from, 1)?;
             let Some((index, audit)) = page.first().filter(|(index, _)| index.0 < size.0) else { return Ok(()) };
             if !withheld.contains(&index.0) {
                 writer.add(&LogPaths(record.id).audit(*index), &codec::encode(audit))?;

@@ -14,8 +14,8 @@ use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::writer::FenceValue;
 use minicbor::{Decode, Encode};
 
-use crate::error::{Result, StoreError};
-use crate::postgres::{FENCES, PostgresError, Tables};
+use crate::error::{PostgresError, Result, StoreError};
+use crate::postgres::{FENCES, Tables};
 
 /// The fence of one log.
 pub struct Fence {

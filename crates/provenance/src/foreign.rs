@@ -7,10 +7,10 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::record::Opening;
 
 use crate::db::{Batch, decode_row, next_number};
-use crate::envelopes::{EnvelopeHolding, EnvelopeStanding};
+use crate::envelopes::{EnvelopeHolding, EnvelopeStatus};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
-use crate::objects::{ObjectRecord, ObjectStanding, payload_context};
+use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
@@ -57,15 +57,15 @@ impl Store {
             }
         }
         for row in self.db.scan(Cf::EnvelopeMeta, &[], None) {
-            let standing: EnvelopeStanding = decode_row(Cf::EnvelopeMeta, &row?.1)?;
+            let standing: EnvelopeStatus = decode_row(Cf::EnvelopeMeta, &row?.1)?;
             match standing.holding {
                 EnvelopeHolding::Foreign => holdings.envelopes += 1,
                 EnvelopeHolding::Kept => holdings.backups += 1,
                 EnvelopeHolding::Own | EnvelopeHolding::Erased => {}
             }
         }
-        for log in self.logs()?.iter().filter(|log| !own.contains(&log.id)) {
-            holdings.audience_keys += self.audiences(&log.id)?.len() as u64;
+        for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
+            holdings.audience_keys += self.keys.audiences(&log.id)?.len() as u64;
         }
         Ok(holdings)
     }
@@ -99,7 +99,7 @@ impl Store {
             }
             let mut fates = Vec::with_capacity(portion.len());
             for (key, record) in portion {
-                let leaf = self.entry(&record.object.log, record.object.index)?.leaf.hash();
+                let leaf = self.logs.entry(&record.object.log, record.object.index)?.leaf.hash();
                 fates.push((key, fate(&record, leaf), record));
             }
             destroyed += self.settle_fates(fates)?;
@@ -115,20 +115,20 @@ impl Store {
     }
 
     fn settle_fates(&self, fates: Vec<(Box<[u8]>, Fate, ObjectRecord)>) -> Result<u64> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut keys: Vec<DataKeyId> = Vec::new();
         for (key, fate, record) in &fates {
             if matches!(fate, Fate::Destroyed(_)) {
-                keys.extend(self.own_data_key(key, record)?);
+                keys.extend(self.objects.own_data_key(key, record)?);
             }
         }
-        self.data_keys()?.destroy(&keys)?;
+        self.keys.data_keys()?.destroy(&keys)?;
         let (mut batch, mut destroyed) = (self.db.batch(), 0);
         let mut number = next_number(&self.db, &mut batch, STATEMENT)?;
         for (_, fate, record) in fates {
             let statement = match fate {
                 Fate::Destroyed(statement) => {
-                    self.empty_object(&mut batch, &record.object, ObjectStanding::Withdrawn)?;
+                    self.objects.empty_object(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
                     destroyed += 1;
                     statement
                 }
@@ -143,14 +143,6 @@ impl Store {
         Ok(destroyed)
     }
 
-    /// The data key of an object, unless the payload shows that by now it is something else's: see [`Store::is_own_key`].
-    pub(crate) fn own_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
-        let Some((id, ciphertext)) = record.data_key.zip(self.db.held(Cf::Payload, key)?) else {
-            return Ok(record.data_key);
-        };
-        Ok(self.is_own_key(id, &payload_context(&record.object), ciphertext)?.then_some(id))
-    }
-
     /// Destroys everything else that is held of others: envelopes, backups, audience keys, private openings, and what waits for any of them.
     /// The opening of an object that is kept stays with it: it proves what the object is, and whose.
     ///
@@ -158,8 +150,8 @@ impl Store {
     /// The database's; the call can be repeated.
     pub fn destroy_foreign_envelopes(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<()> {
         let kept = self.kept_leaves(me)?;
-        for log in self.logs()?.iter().filter(|log| !own.contains(&log.id)) {
-            let inbox = Key::log(self.number(&log.id)?);
+        for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
+            let inbox = Key::log(self.logs.number(&log.id)?);
             let mut batch = self.db.batch();
             batch.delete_from(Cf::AudienceKey, log.id.as_bytes(), log.id.as_bytes());
             batch.delete_from(Cf::Inbox, inbox.as_ref(), inbox.as_ref());
@@ -167,7 +159,7 @@ impl Store {
             self.destroy_private_openings(&log.id, &kept)?;
         }
         self.delete_rows(Cf::EnvelopeMeta, |batch, key, value| {
-            let standing: EnvelopeStanding = decode_row(Cf::EnvelopeMeta, value)?;
+            let standing: EnvelopeStatus = decode_row(Cf::EnvelopeMeta, value)?;
             if matches!(standing.holding, EnvelopeHolding::Foreign | EnvelopeHolding::Kept) {
                 batch.let_go(Cf::Envelope, key)?;
                 batch.delete(Cf::EnvelopeMeta, key);
@@ -201,15 +193,15 @@ impl Store {
 
     /// Public openings belong to the log and stay.
     fn destroy_private_openings(&self, log: &LogId, kept: &BTreeSet<(LogId, LeafIndex)>) -> Result<()> {
-        let number = self.number(log)?;
+        let number = self.logs.number(log)?;
         let mut from = LeafIndex(0);
         loop {
-            let page: Vec<(LeafIndex, Opening)> = self.openings(log, from, ROWS_PER_BATCH)?;
+            let page: Vec<(LeafIndex, Opening)> = self.logs.openings(log, from, ROWS_PER_BATCH)?;
             let Some((last, _)) = page.last() else { return Ok(()) };
             from = LeafIndex(last.0 + 1);
             let indexes: Vec<LeafIndex> = page.iter().map(|(index, _)| *index).collect();
             let mut batch = self.db.batch();
-            for (index, entry) in indexes.iter().zip(self.entries_at(log, &indexes)?) {
+            for (index, entry) in indexes.iter().zip(self.logs.entries_at(log, &indexes)?) {
                 if !entry.leaf.kind.opening_is_public() && !kept.contains(&(*log, *index)) {
                     batch.delete(Cf::Opening, Key::leaf(number, *index));
                 }
@@ -219,7 +211,7 @@ impl Store {
     }
 
     fn delete_rows(&self, cf: Cf, mut delete: impl FnMut(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut rows = self.db.scan(cf, &[], None).peekable();
         while rows.peek().is_some() {
             let mut batch = self.db.batch();

@@ -1,17 +1,25 @@
 //! Audience keys, wrapped under the key of `erase/` and kept by (log, audience), so that a copied id opens nothing.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
 use cresset_protocol::ids::{AudienceId, GrantSerial, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, decode_row};
+use crate::db::{Batch, Db, decode_row};
+use crate::erasure::{DataKeyId, DataKeys, KEK, segments};
 use crate::error::{Result, StoreError};
+use crate::record::Item;
 use crate::schema::{Cf, Key};
-use crate::store::Store;
 
-mod expiry;
+pub(crate) mod private_rows;
 
-pub use expiry::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S};
+/// How long a hub encrypts under one audience key at most, in seconds.
+pub const AUDIENCE_LIFE_S: u64 = 86_400;
+/// How long a key is kept after that, in seconds.
+pub const AUDIENCE_GRACE_S: u64 = 7 * 86_400;
 
 /// What the store knows of an audience key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -37,7 +45,16 @@ struct AudienceKeyRow {
     wrapped: Vec<u8>,
 }
 
-impl Store {
+/// Data keys and audience keys, and the items that their data key does not open.
+pub struct Keys {
+    pub(crate) db: Arc<Db>,
+    pub(crate) data_keys: OnceLock<DataKeys>,
+    /// Directory of the data keys, for a check without the token.
+    pub(crate) locked_keys: OnceLock<PathBuf>,
+    pub(crate) unreadable: Mutex<BTreeSet<Item>>,
+}
+
+impl Keys {
     /// Keeps an audience key.
     ///
     /// # Errors
@@ -107,7 +124,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn retire_audience_key(&self, log: &LogId, audience: &AudienceId, destroy_after: UnixSeconds) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let key = context(log, audience);
         let Some(mut row) = self.db.get_row::<AudienceKeyRow>(Cf::AudienceKey, &key)? else { return Ok(()) };
         row.info.destroy_after = Some(destroy_after);
@@ -128,8 +145,34 @@ impl Store {
         self.db.compact(Cf::AudienceKey, &key);
         Ok(())
     }
+
+    pub(crate) fn data_keys(&self) -> Result<&DataKeys> {
+        self.data_keys.get().ok_or_else(|| StoreError::DataKeys { path: self.db.path().to_owned() })
+    }
+
+    /// Records the outcome of a read.
+    pub(crate) fn note_read<T>(&self, item: Item, outcome: &Result<T>) {
+        match outcome {
+            Ok(_) | Err(StoreError::Erased) => drop(self.unreadable_items().remove(&item)),
+            Err(error) if error.is_of_one_payload() => drop(self.unreadable_items().insert(item)),
+            Err(_) => {}
+        }
+    }
+
+    /// Whether a key is present, for a store that has only the directory of its keys. Succeeds if it has not even that.
+    pub(crate) fn check_locked_key(&self, id: DataKeyId) -> Result<()> {
+        match self.locked_keys.get() {
+            None => Ok(()),
+            Some(dir) if !dir.join(KEK).is_file() => Err(StoreError::DataKeys { path: dir.clone() }),
+            Some(dir) => segments::read_slot(dir, id).map(drop),
+        }
+    }
+
+    pub(crate) fn unreadable_items(&self) -> MutexGuard<'_, BTreeSet<Item>> {
+        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-fn context(log: &LogId, audience: &AudienceId) -> Vec<u8> {
+pub(crate) fn context(log: &LogId, audience: &AudienceId) -> Vec<u8> {
     Key::bytes(log.as_bytes()).then(audience.as_bytes()).as_ref().to_vec()
 }

@@ -11,12 +11,10 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-pub mod approvals;
 pub mod backup;
 pub mod catalog;
 pub mod contacts;
-pub mod deferred;
-pub mod desk;
+pub mod cursors;
 pub mod envelopes;
 pub mod erasure;
 pub mod error;
@@ -24,18 +22,15 @@ pub mod export;
 pub mod fence;
 pub mod foreign;
 pub mod fsck;
-pub mod gaps;
-pub mod heads;
 pub mod keys;
 pub mod large;
 pub mod log_writer;
 pub mod logs;
 pub mod objects;
-pub mod openings;
 pub mod own_log;
-pub mod peers;
 #[doc(hidden)]
 pub mod pinning;
+pub mod policies;
 pub mod postgres;
 pub mod queues;
 pub mod reception;
@@ -43,21 +38,21 @@ pub mod restored;
 pub mod sightings;
 pub mod store;
 pub mod tiles;
-pub mod tree;
+pub mod transfer;
 pub mod unreadable;
 pub mod withdrawal;
 
-mod bundles;
 mod db;
-mod leaf_index;
-mod lost_copies;
+mod deprecated;
+mod key_expiry;
 mod migration;
-mod numbers;
+mod open;
 mod prefetch;
-mod private_rows;
+mod progress;
+mod record;
 mod rot;
 mod schema;
-mod stash;
+mod sweep;
 
 // Shared with the integration tests, which know this crate by its name.
 #[cfg(test)]
@@ -66,12 +61,19 @@ extern crate self as cresset_provenance;
 #[path = "../tests/support/backend.rs"]
 mod test_backend;
 
-pub use db::DiskTrouble;
+pub use db::{DiskTrouble, Prefetch};
 pub use error::StoreError;
 pub use large::{Bulk, NewPayload};
 pub use log_writer::{AppendAnswer, LogWriter, NewLeaf, WriterEvent};
-pub use prefetch::Prefetch;
 pub use reception::Reception;
 pub use rot::CorrectedByte;
 pub use schema::SCHEMA_VERSION;
 pub use store::{Store, StoreOptions};
+
+// Paths of earlier releases.
+#[doc(hidden)]
+pub use {logs::gaps, logs::heads, logs::openings, logs::peers, logs::tree, policies as approvals, queues::deferred};
+#[doc(hidden)]
+pub mod desk {
+    pub use crate::queues::{NewEntry, Queue as Desk, Ruling};
+}

@@ -1,8 +1,17 @@
 //! All logs, own and mirrored: registering, committing verified leaves with their head, reading back.
 
+pub(crate) mod bundles;
+pub mod gaps;
+pub mod heads;
+pub(crate) mod inbox;
+pub(crate) mod leaf_index;
+pub mod openings;
+pub mod peers;
+pub mod tree;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::PoisonError;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, TreeSize, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
@@ -11,13 +20,13 @@ use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
 
-use crate::bundles::BUNDLE_LEAVES;
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
-use crate::queues::{Awaits, InboxEntry};
+use crate::logs::bundles::BUNDLE_LEAVES;
+use crate::logs::inbox::{Awaits, InboxEntry};
+use crate::logs::tree::{Edges, LogTree};
+use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LocalLog, last_number};
-use crate::store::Store;
-use crate::tree::{Edges, LogTree};
 
 /// A log that the store knows.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -54,18 +63,25 @@ pub struct StoredHead {
 pub(crate) const HEAD_SIGNED: u8 = 0;
 pub(crate) const HEAD_PENDING: u8 = 1;
 
-impl Store {
+/// The own log and the mirrors of all others: leaves, trees, heads, openings and what peers hold of them.
+pub struct Logs {
+    pub(crate) db: Arc<Db>,
+    pub(crate) numbers: RwLock<BTreeMap<LogId, LocalLog>>,
+    pub(crate) edges: Mutex<BTreeMap<LocalLog, Edges>>,
+}
+
+impl Logs {
     /// Makes a log known. Repeating it is harmless.
     ///
     /// # Errors
     /// [`StoreError::Foreign`] if the id is known under another origin or manifest.
     pub fn register_log(&self, id: &LogId, origin: &str, manifest: &[u8]) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         if let Some(known) = self.db.get_row::<LogRecord>(Cf::Log, id)? {
             let same = known.origin == origin && known.manifest == manifest;
             return if same { Ok(()) } else { Err(StoreError::Foreign { what: "log of this id" }) };
         }
-        let mut numbers = self.logs.write().unwrap_or_else(PoisonError::into_inner);
+        let mut numbers = self.numbers.write().unwrap_or_else(PoisonError::into_inner);
         let number = numbers.values().map(|log| log.0 + 1).max().unwrap_or(0);
         let record = LogRecord { number, id: *id, origin: origin.to_owned(), manifest: manifest.to_vec() };
         let mut batch = self.db.batch();
@@ -130,7 +146,7 @@ impl Store {
     /// # Errors
     /// [`StoreError::UnknownLog`] or the database's.
     pub fn commit_head(&self, id: &LogId, head: &StoredHead) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let number = self.number(id)?;
         let mut batch = self.db.batch();
         if self.put_head(&mut batch, id, number, head)? { batch.commit() } else { Ok(()) }
@@ -150,7 +166,7 @@ impl Store {
         head: Option<&StoredHead>,
         awaited: &[LeafIndex],
     ) -> Result<TreeSize> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let number = self.number(id)?;
         let mut batch = self.db.batch();
         let rows: Vec<&Entry> = entries.iter().collect();
@@ -227,7 +243,7 @@ impl Store {
     /// Entries at ascending indexes. Each stored bundle is read once.
     ///
     /// # Errors
-    /// [`StoreError::OutOfRange`] and those of [`Store::entries`].
+    /// [`StoreError::OutOfRange`] and those of [`Logs::entries`].
     pub fn entries_at(&self, id: &LogId, indexes: &[LeafIndex]) -> Result<Vec<Entry>> {
         let number = self.number(id)?;
         let size = self.edges(number)?.size();
@@ -250,7 +266,7 @@ impl Store {
     /// One entry.
     ///
     /// # Errors
-    /// [`StoreError::OutOfRange`] and those of [`Store::entries`].
+    /// [`StoreError::OutOfRange`] and those of [`Logs::entries`].
     pub fn entry(&self, id: &LogId, index: LeafIndex) -> Result<Entry> {
         let size = self.log_size(id)?;
         self.entries_at(id, &[index])?.pop().ok_or(StoreError::OutOfRange { index, size })
@@ -258,7 +274,7 @@ impl Store {
 }
 
 /// Shared by mirrors and the own log.
-impl Store {
+impl Logs {
     pub(crate) fn number(&self, id: &LogId) -> Result<LocalLog> {
         self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
@@ -274,19 +290,19 @@ impl Store {
 
     /// A replica looks again for a log that it does not know: the writer may have registered it since.
     fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LocalLog>) -> Option<T>) -> Result<Option<T>> {
-        let found = find(&self.logs.read().unwrap_or_else(PoisonError::into_inner));
-        if found.is_some() || !self.is_read_only() {
+        let found = find(&self.numbers.read().unwrap_or_else(PoisonError::into_inner));
+        if found.is_some() || !self.db.is_read_only() {
             return Ok(found);
         }
         let numbers = load_numbers(&self.db)?;
         let found = find(&numbers);
-        *self.logs.write().unwrap_or_else(PoisonError::into_inner) = numbers;
+        *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = numbers;
         Ok(found)
     }
 
     pub(crate) fn edges(&self, number: LocalLog) -> Result<Edges> {
         // Only the writer knows when they change.
-        if self.is_read_only() {
+        if self.db.is_read_only() {
             return Edges::load(&self.db, number);
         }
         let mut cache = self.edges.lock().unwrap_or_else(PoisonError::into_inner);
@@ -358,6 +374,16 @@ impl Store {
             Some(newest) => batch.put(Cf::Head, head, newest),
             None => batch.delete(Cf::Head, head),
         }
+        Ok(())
+    }
+
+    pub(crate) fn object_key(&self, object: &ObjectRef) -> Result<Key> {
+        Ok(Key::object(&object.uuid, object.version, self.number(&object.log)?, object.index))
+    }
+
+    /// Reads the numbers of the logs again, after a repair has added one.
+    pub(crate) fn reload_numbers(&self) -> Result<()> {
+        *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = load_numbers(&self.db)?;
         Ok(())
     }
 }

@@ -3,15 +3,14 @@
 //! [`upgrade_schema`] runs when the database is opened and needs no keys. Rows that schema 5 kept in the clear are encrypted
 //! afterwards, as soon as the data keys are attached.
 
-use std::time::{Duration, Instant};
-
 use crate::catalog::entry::{StoredEntry, put_details};
 use crate::catalog::{Details, rebuild};
 use crate::db::{Batch, Db, decode_row};
 use crate::error::{Result, StoreError};
-use crate::objects::ObjectRecord;
+use crate::keys::private_rows::{PRIVATE_ROWS, is_sealed};
 use crate::own_log::Intake;
-use crate::private_rows::{PRIVATE_ROWS, is_sealed};
+use crate::progress::Progress;
+use crate::record::ObjectRecord;
 use crate::schema::{Cf, Key, SCHEMA_VERSION};
 use crate::store::Store;
 
@@ -22,28 +21,6 @@ const PLAINTEXT_KEY: &str = "plaintext";
 pub(crate) const PLAINTEXT_INDEX: &str = "observable";
 /// Size at which a batch is written.
 const BATCH_BYTES: usize = 1 << 20;
-const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
-
-/// Logs how far a long step has come.
-pub(crate) struct Progress {
-    step: &'static str,
-    rows: u64,
-    logged: Instant,
-}
-
-impl Progress {
-    pub(crate) fn new(step: &'static str) -> Self {
-        Self { step, rows: 0, logged: Instant::now() }
-    }
-
-    pub(crate) fn step(&mut self) {
-        self.rows += 1;
-        if self.logged.elapsed() >= PROGRESS_PERIOD {
-            tracing::info!(rows = self.rows, "database: {}", self.step);
-            self.logged = Instant::now();
-        }
-    }
-}
 
 /// 0 for an empty database.
 pub(crate) fn schema_version(db: &Db) -> Result<u32> {
@@ -64,7 +41,7 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
     for version in found..SCHEMA_VERSION {
         let mut batch = db.batch();
         match version {
-            1 => crate::leaf_index::shorten(db)?,
+            1 => crate::logs::leaf_index::shorten(db)?,
             // The review queue had text that nobody could act upon. Its objects stay held until their next version.
             2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
             5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
@@ -91,13 +68,13 @@ impl Store {
             tracing::warn!("database: no data key opens, so titles and values stay unencrypted until erase/ is back");
             return Ok(());
         }
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         self.rewrite(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
         self.rewrite(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
         for (cf, prefix) in PRIVATE_ROWS {
             self.rewrite(cf, prefix, |batch, key, value| {
                 if !is_sealed(value) {
-                    batch.put(cf, key, self.seal_row(cf, key, value)?);
+                    batch.put(cf, key, self.keys.seal_row(cf, key, value)?);
                 }
                 Ok(())
             })?;
@@ -122,7 +99,7 @@ impl Store {
         let mut is_lost = false;
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
-            match record.data_key.map(|id| self.data_keys()?.stored(id)) {
+            match record.data_key.map(|id| self.keys.data_keys()?.stored(id)) {
                 Some(Ok(_)) => return Ok(false),
                 Some(Err(error)) if error.is_of_one_payload() => is_lost = true,
                 Some(Err(error)) => return Err(error),
@@ -177,7 +154,7 @@ impl Store {
     /// The title and values of a record, encrypted. Without its data key they are dropped: the payload has them, should the key return.
     fn take_plaintext(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
         let details = Details::take(record);
-        match self.seal_details(record, &details) {
+        match self.catalog.seal_details(record, &details) {
             Err(error) if error.is_of_one_payload() => Ok(None),
             sealed => sealed.map(Some),
         }

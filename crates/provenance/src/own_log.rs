@@ -8,13 +8,13 @@ use cresset_protocol::log::record::{AuditPart, Opening};
 use cresset_protocol::log::writer::{Head, Lane, Pending};
 use minicbor::{Decode, Encode};
 
-use crate::db::{Batch, decode_row, next_number};
+use crate::db::{Batch, Held, Pieces, decode_row, next_number};
+use crate::envelopes::Envelopes;
 use crate::error::{Result, StoreError};
-use crate::large::{Held, Pieces};
-use crate::logs::{HEAD_PENDING, StoredHead};
-use crate::objects::{EncryptedObject, ObjectRecord, ObjectRef, put_object};
+use crate::logs::{HEAD_PENDING, Logs, StoredHead};
+use crate::objects::{EncryptedObject, put_object};
 use crate::queues::{Delivery, delivery_number, outbox_key};
-use crate::restored::CLOSED;
+use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
@@ -141,6 +141,9 @@ pub(crate) struct OwnState {
     pub(crate) pending: Option<Pending>,
 }
 
+/// Marks queue rows of a closed generation: no writer takes them.
+pub(crate) const CLOSED: u64 = 1 << 63;
+
 impl Store {
     /// What became of a publish.
     ///
@@ -165,12 +168,12 @@ impl Store {
     }
 
     pub(crate) fn own_state(&self, log: &LogId) -> Result<OwnState> {
-        let number = self.number(log)?;
-        let frontier = self.edges(number)?.frontier()?;
-        let signed = self.head(log)?;
+        let number = self.logs.number(log)?;
+        let frontier = self.logs.edges(number)?.frontier()?;
+        let signed = self.logs.head(log)?;
         let pending = match self.pending_row(number)? {
             Some(row) => {
-                let before = self.tree(log)?.frontier_at(TreeSize(row.first.0))?;
+                let before = self.logs.tree(log)?.frontier_at(TreeSize(row.first.0))?;
                 Some(Pending { head: row.head, before })
             }
             None => None,
@@ -195,11 +198,11 @@ impl Store {
         head: Head,
         intakes: &[u64],
     ) -> Result<()> {
-        let _commit = self.lock_commit();
-        let number = self.number(log)?;
+        let _commit = self.db.lock_commit();
+        let number = self.logs.number(log)?;
         let mut batch = self.db.batch();
         let entries: Vec<&Entry> = leaves.iter().map(|leaf| &leaf.entry).collect();
-        let edges = self.put_entries(&mut batch, number, first, &entries)?;
+        let edges = self.logs.put_entries(&mut batch, number, first, &entries)?;
         if edges.size() != head.size || edges.frontier()?.root() != head.root {
             return Err(StoreError::RootMismatch { size: head.size });
         }
@@ -220,14 +223,14 @@ impl Store {
         let taken = (!taken.is_empty()).then_some(taken);
         batch.put_row(Cf::Head, pending_key(number), &PendingRow { head, first, taken });
         batch.commit()?;
-        self.set_edges(number, edges);
+        self.logs.set_edges(number, edges);
         Ok(())
     }
 
     pub(crate) fn persist_note(&self, log: &LogId, note: &StoredHead) -> Result<()> {
-        let number = self.number(log)?;
+        let number = self.logs.number(log)?;
         let mut batch = self.db.batch();
-        Self::put_own_head(&mut batch, number, note);
+        Logs::put_own_head(&mut batch, number, note);
         batch.delete(Cf::Head, pending_key(number));
         batch.commit()
     }
@@ -248,7 +251,7 @@ impl Store {
     }
 
     pub(crate) fn queue_intake(&self, intake: &Intake) -> Result<u64> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let number = next_number(&self.db, &mut batch, "intake")?;
         batch.put_row(Cf::Intake, Key::number(number), intake);
@@ -308,7 +311,7 @@ pub(crate) fn put_companions(
         batch.put_row(Cf::Audit, &key, audit);
     }
     if let Some(envelope) = &leaf.envelope {
-        Store::put_own_envelope(batch, leaf.entry.leaf.binding, envelope)?;
+        Envelopes::put_own_envelope(batch, leaf.entry.leaf.binding, envelope)?;
     }
     if let Some(object) = &leaf.object {
         let reference = ObjectRef { index, ..object.record.object };

@@ -1,49 +1,23 @@
-//! Work that survives a restart: inbox, outbox, slot statements, cursors.
+//! Work that survives a restart: inbox, outbox, slot statements, and entries that wait for a time or a person.
+
+pub mod deferred;
+mod entries;
+
+use std::sync::Arc;
 
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::db::{decode_row, next_number};
+use crate::db::{Db, decode_row, next_number};
 use crate::error::{Result, StoreError};
+use crate::keys::Keys;
+use crate::logs::Logs;
+use crate::objects::Objects;
 use crate::schema::{Cf, Key, LocalLog, last_number};
-use crate::store::Store;
 
-/// What a mirrored leaf still needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(index_only)]
-pub enum Awaits {
-    /// The envelope's bytes.
-    #[n(0)]
-    Envelope,
-    /// The audience key or its grant.
-    #[n(1)]
-    Key,
-    /// Opening and the ingress decision.
-    #[n(2)]
-    Opening,
-}
-
-/// A leaf that is not dealt with yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct InboxEntry {
-    /// What it needs.
-    #[n(0)]
-    pub awaits: Awaits,
-    /// Attempts so far.
-    #[n(1)]
-    pub attempts: u32,
-    /// When to try again.
-    #[n(2)]
-    pub next_try: UnixSeconds,
-}
-
-impl InboxEntry {
-    /// A leaf that has just come.
-    pub const fn new(awaits: Awaits) -> Self {
-        Self { awaits, attempts: 0, next_try: UnixSeconds(0) }
-    }
-}
+pub use crate::logs::inbox::{Awaits, InboxEntry};
+pub use crate::record::{Queue, QueueNumber};
+pub use entries::{NewEntry, Ruling};
 
 /// Something to hand to one hub directly, until it acknowledges.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -66,11 +40,15 @@ pub struct Delivery {
     pub next_try: UnixSeconds,
 }
 
-/// Number of a delivery, of a statement, or of something on a desk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct QueueNumber(pub u64);
+/// The inbox, the outbox, slot statements and the entries of each [`Queue`].
+pub struct Queues {
+    pub(crate) db: Arc<Db>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) keys: Arc<Keys>,
+    pub(crate) objects: Arc<Objects>,
+}
 
-impl Store {
+impl Queues {
     /// Changes the state of leaves in the inbox. Not synced: an older state only means one more try.
     ///
     /// # Errors
@@ -78,7 +56,7 @@ impl Store {
     pub fn put_inbox(&self, rows: &[(LogId, LeafIndex, InboxEntry)]) -> Result<()> {
         let mut batch = self.db.batch();
         for (log, index, entry) in rows {
-            batch.put_row(Cf::Inbox, Key::leaf(self.number(log)?, *index), entry);
+            batch.put_row(Cf::Inbox, Key::leaf(self.logs.number(log)?, *index), entry);
         }
         batch.commit_unsynced()
     }
@@ -88,7 +66,7 @@ impl Store {
     /// # Errors
     /// [`StoreError::UnknownLog`] or the database's.
     pub fn inbox_entry(&self, log: &LogId, index: LeafIndex) -> Result<Option<InboxEntry>> {
-        self.db.get_row(Cf::Inbox, Key::leaf(self.number(log)?, index))
+        self.db.get_row(Cf::Inbox, Key::leaf(self.logs.number(log)?, index))
     }
 
     /// Makes up to `limit` leaves of a log that await the same thing due at once.
@@ -96,7 +74,7 @@ impl Store {
     /// # Errors
     /// [`StoreError::UnknownLog`] or the database's.
     pub fn wake_inbox(&self, log: &LogId, awaits: Awaits, limit: usize) -> Result<()> {
-        let prefix = Key::log(self.number(log)?);
+        let prefix = Key::log(self.logs.number(log)?);
         let mut batch = self.db.batch();
         for row in self.db.scan(Cf::Inbox, prefix.as_ref(), None).take(limit) {
             let (key, value) = row?;
@@ -114,7 +92,7 @@ impl Store {
     /// [`StoreError::UnknownLog`] or the database's.
     pub fn remove_inbox(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let mut batch = self.db.batch();
-        batch.delete(Cf::Inbox, Key::leaf(self.number(log)?, index));
+        batch.delete(Cf::Inbox, Key::leaf(self.logs.number(log)?, index));
         batch.commit_unsynced()
     }
 
@@ -125,9 +103,9 @@ impl Store {
     /// The database's.
     pub fn due_inbox(&self, now: UnixSeconds, limit: usize) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>> {
         let mut out = Vec::new();
-        for log in self.logs()? {
+        for log in self.logs.logs()? {
             let end = out.len() + limit;
-            for row in self.db.scan(Cf::Inbox, Key::log(self.number(&log.id)?).as_ref(), None) {
+            for row in self.db.scan(Cf::Inbox, Key::log(self.logs.number(&log.id)?).as_ref(), None) {
                 if out.len() == end {
                     break;
                 }
@@ -147,7 +125,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn put_delivery(&self, delivery: &Delivery) -> Result<QueueNumber> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let number = next_number(&self.db, &mut batch, "outbox")?;
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number), delivery);
@@ -207,73 +185,6 @@ impl Store {
         let mut batch = self.db.batch();
         for number in numbers {
             batch.delete(Cf::Statement, Key::number(number.0));
-        }
-        batch.commit()
-    }
-
-    /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `private/` are encrypted.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, name, self.seal_row(Cf::Cursor, name, value)?);
-        batch.commit_unsynced()
-    }
-
-    /// Deletes a progress mark. Not synced.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn remove_cursor(&self, name: &str) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.delete(Cf::Cursor, name);
-        batch.commit_unsynced()
-    }
-
-    /// A progress mark.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn cursor(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        self.get_private(Cf::Cursor, name)
-    }
-
-    /// The names of the progress marks that begin with a prefix, without it.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn cursor_names(&self, prefix: &str) -> Result<Vec<String>> {
-        let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), None);
-        rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned()))
-            .collect()
-    }
-
-    /// Up to `limit` progress marks that begin with a prefix, in the order of their names, starting at `from`. Names are without the prefix.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn cursors_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>> {
-        let open = |(key, value): crate::db::Row| {
-            let name = String::from_utf8_lossy(key.get(prefix.len()..).unwrap_or_default()).into_owned();
-            Ok(self.open_row(Cf::Cursor, &key, value.into_vec())?.map(|value| (name, value)))
-        };
-        let start = format!("{prefix}{from}");
-        let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), Some(start.as_bytes()));
-        rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
-    }
-
-    /// Sets progress marks, and removes those without a value, in one synced batch.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
-        let mut batch = self.db.batch();
-        for (name, value) in changes {
-            match value {
-                Some(value) => batch.put(Cf::Cursor, &name, self.seal_row(Cf::Cursor, &name, &value)?),
-                None => batch.delete(Cf::Cursor, &name),
-            }
         }
         batch.commit()
     }

@@ -7,13 +7,13 @@ use cresset_protocol::ids::{AudienceId, HeaderDigest, LeafIndex, LogId, UnixSeco
 use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, next_number};
-use crate::envelopes::{EnvelopeHolding, EnvelopeStanding, put_foreign};
+use crate::db::{Batch, Counter};
+use crate::envelopes::{EnvelopeHolding, EnvelopeStatus, put_foreign};
 use crate::error::{Result, StoreError};
 use crate::keys::AudienceKeyInfo;
 use crate::large::Bulk;
+use crate::logs::inbox::InboxEntry;
 use crate::objects::{NewObject, put_object};
-use crate::queues::InboxEntry;
 use crate::schema::{Cf, Key, LocalLog};
 use crate::store::Store;
 
@@ -95,34 +95,37 @@ impl Store {
             // The same envelope may have come through another leaf.
             let envelope = reception.envelope.take().filter(|envelope| dealt_with.insert(envelope.digest));
             let spooled = |envelope: ForeignEnvelope| {
-                Ok::<_, StoreError>(ForeignEnvelope { bytes: Bulk(self.spooled(envelope.bytes)?), ..envelope })
+                Ok::<_, StoreError>(ForeignEnvelope {
+                    bytes: Bulk(self.envelopes.spooled(envelope.bytes)?),
+                    ..envelope
+                })
             };
             reception.envelope = envelope.map(spooled).transpose()?;
         }
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
-        let objects = if objects.is_empty() { Vec::new() } else { self.encrypt_objects(objects)? };
+        let objects = if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects(objects)? };
         // Counters and standings are read and changed here.
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for object in &objects {
-            self.drop_replaced(&mut batch, &object.record.object)?;
+            self.objects.drop_replaced(&mut batch, &object.record.object)?;
         }
-        let keys = objects.iter().filter_map(|object| self.object_key(&object.record.object).ok());
+        let keys = objects.iter().filter_map(|object| self.logs.object_key(&object.record.object).ok());
         batch.prepare_to_hold(Cf::Payload, keys)?;
         let envelopes = receptions.iter().filter_map(|reception| reception.envelope.as_ref());
         batch.prepare_to_hold(Cf::Envelope, envelopes.map(|envelope| envelope.digest))?;
         // After all deletions, which could take postings that a new version shares.
         for object in &objects {
-            put_object(&mut batch, self.number(&object.record.object.log)?, &object.record, object)?;
+            put_object(&mut batch, self.logs.number(&object.record.object.log)?, &object.record, object)?;
         }
         let mut numbers = Numbers::default();
         for reception in &receptions {
-            let log = self.number(&reception.log)?;
+            let log = self.logs.number(&reception.log)?;
             self.put_reception(&mut batch, log, reception, &mut numbers)?;
         }
         let mut held = Vec::new();
         for digest in &destroyed {
-            if self.destroy_envelope(&mut batch, digest)? {
+            if self.envelopes.destroy_envelope(&mut batch, digest)? {
                 held.push(digest);
             }
         }
@@ -133,7 +136,7 @@ impl Store {
 
     /// Whether an envelope is to be kept: it is new, or damage took its bytes.
     fn lacks_envelope(&self, digest: &HeaderDigest) -> Result<bool> {
-        match self.envelope_standing(digest)?.map(|standing| standing.holding) {
+        match self.envelopes.status(digest)?.map(|standing| standing.holding) {
             None => Ok(true),
             Some(EnvelopeHolding::Foreign) => Ok(!self.db.holds(Cf::Envelope, digest)?),
             Some(_) => Ok(false),
@@ -152,22 +155,22 @@ impl Store {
             && self.lacks_envelope(&envelope.digest)?
         {
             let len = envelope.bytes.len();
-            let standing = EnvelopeStanding { holding: EnvelopeHolding::Foreign, len, expires: Some(envelope.expires) };
+            let standing = EnvelopeStatus { holding: EnvelopeHolding::Foreign, len, expires: Some(envelope.expires) };
             put_foreign(batch, &envelope.digest, &envelope.bytes.0, &standing)?;
         }
         if let Some(key) = &reception.audience_key {
-            self.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;
+            self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;
         }
         if let Some(opening) = &reception.opening {
             batch.put_row(Cf::Opening, &leaf, opening);
         }
         if let Some(statement) = &reception.statement {
-            let number = numbers.statement.next(self, batch, "statement")?;
+            let number = numbers.statement.next(batch, "statement")?;
             batch.put(Cf::Statement, Key::number(number), statement);
         }
         if let Some(review) = &reception.review {
-            let key = Key::number(numbers.review.next(self, batch, "review")?);
-            batch.put(Cf::Review, &key, self.seal_row(Cf::Review, &key, review)?);
+            let key = Key::number(numbers.review.next(batch, "review")?);
+            batch.put(Cf::Review, &key, self.keys.seal_row(Cf::Review, &key, review)?);
         }
         match &reception.awaits {
             Some(entry) => batch.put_row(Cf::Inbox, &leaf, entry),
@@ -182,21 +185,4 @@ impl Store {
 struct Numbers {
     statement: Counter,
     review: Counter,
-}
-
-#[derive(Default)]
-pub(crate) struct Counter(Option<u64>);
-
-impl Counter {
-    pub(crate) fn next(&mut self, store: &Store, batch: &mut Batch<'_>, name: &str) -> Result<u64> {
-        let next = match self.0 {
-            None => next_number(&store.db, batch, name)?,
-            Some(last) => {
-                batch.put(Cf::Meta, Key::bytes(name.as_bytes()), (last + 2).to_be_bytes());
-                last + 1
-            }
-        };
-        self.0 = Some(next);
-        Ok(next)
-    }
 }

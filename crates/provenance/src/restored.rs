@@ -11,9 +11,10 @@ use zeroize::Zeroizing;
 
 use crate::db::{Batch, decode_row, next_number};
 use crate::error::{Result, StoreError};
-use crate::objects::ObjectRecord;
-use crate::own_log::{Intake, PreparedLeaf, PublishKey, PublishState, Taken, pending_key, put_companions};
-use crate::queues::{Delivery, QueueNumber, delivery_number};
+use crate::logs::Logs;
+use crate::own_log::{CLOSED, Intake, PreparedLeaf, PublishKey, PublishState, Taken, pending_key, put_companions};
+use crate::queues::{Delivery, delivery_number};
+use crate::record::{ObjectRecord, QueueNumber};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
@@ -39,9 +40,6 @@ pub struct ClosedPublish {
 /// asked.
 pub const OWN_LOG_LOST: &str = "own-log/lost";
 
-/// Marks queue rows of a closed generation: no writer takes them.
-pub(crate) const CLOSED: u64 = 1 << 63;
-
 impl Store {
     /// Ends a generation of the own log at a size: what stands behind it and what waits in the durable queue belongs to a log
     /// that nobody will continue. Publishes among it are kept as [`ClosedPublish`], their idempotency keys become free.
@@ -51,13 +49,13 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows, or the database's.
     pub fn close_generation(&self, log: &LogId, size: TreeSize) -> Result<u64> {
-        let number = self.number(log)?;
-        let end = self.log_size(log)?;
+        let number = self.logs.number(log)?;
+        let end = self.logs.log_size(log)?;
         let first = size.min(end);
         let mut taken = self.taken_since(number, LeafIndex(first.0))?;
-        let entries = self.entries(log, first.0..end.0)?;
+        let entries = self.logs.entries(log, first.0..end.0)?;
         let queued = self.intakes()?;
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         self.take_deliveries(&mut batch, number, LeafIndex(first.0))?;
         let mut leaves = Vec::new();
@@ -81,13 +79,13 @@ impl Store {
             }
         }
         batch.put(Cf::Meta, Key::bytes(b"intake"), next.to_be_bytes());
-        self.cut_heads(&mut batch, number, first)?;
+        self.logs.cut_heads(&mut batch, number, first)?;
         if first < end {
-            self.cut_bundles(&mut batch, number, first.0..end.0)?;
-            let edges = self.edges(number)?.cut(&self.db, &mut batch, number, first)?;
+            self.logs.cut_bundles(&mut batch, number, first.0..end.0)?;
+            let edges = self.logs.edges(number)?.cut(&self.db, &mut batch, number, first)?;
             batch.delete(Cf::Head, pending_key(number));
             batch.commit()?;
-            self.set_edges(number, edges);
+            self.logs.set_edges(number, edges);
         } else {
             batch.commit()?;
         }
@@ -115,7 +113,7 @@ impl Store {
         let inconsistent = || StoreError::Inconsistent { what: "closed publish" };
         let (audit, object) = leaf.map_or((None, None), |leaf| (leaf.audit, leaf.object));
         let object = object.ok_or_else(inconsistent)?;
-        let payload = self.open_object(object)?;
+        let payload = self.objects.open_object(object)?;
         Ok(ClosedPublish { object: payload, audit: audit.ok_or_else(inconsistent)? })
     }
 
@@ -138,8 +136,8 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn is_incomplete(&self, log: &LogId) -> Result<bool> {
-        let signed = self.head(log)?.map_or(TreeSize(0), |head| head.head.size);
-        Ok(self.log_size(log)? != signed && self.pending_row(self.number(log)?)?.is_none())
+        let signed = self.logs.head(log)?.map_or(TreeSize(0), |head| head.head.size);
+        Ok(self.logs.log_size(log)? != signed && self.pending_row(self.logs.number(log)?)?.is_none())
     }
 
     /// Cuts what was persisted and never signed off the own log and queues it again, before all that came since, under its
@@ -150,12 +148,12 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows, or the database's.
     pub fn set_aside_unsigned(&self, log: &LogId) -> Result<u64> {
-        let number = self.number(log)?;
+        let number = self.logs.number(log)?;
         let Some(pending) = self.pending_row(number)? else { return Ok(0) };
-        let (first, end) = (pending.first, self.log_size(log)?);
-        let entries = self.entries(log, first.0..end.0)?;
+        let (first, end) = (pending.first, self.logs.log_size(log)?);
+        let entries = self.logs.entries(log, first.0..end.0)?;
         let since = self.intakes()?;
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut deliveries = self.take_deliveries(&mut batch, number, first)?;
         let mut taken: BTreeMap<LeafIndex, Taken> =
@@ -179,11 +177,11 @@ impl Store {
             }
             batch.put(Cf::Meta, Key::bytes(b"intake"), (row + 1).to_be_bytes());
         }
-        self.cut_bundles(&mut batch, number, first.0..end.0)?;
-        let edges = self.edges(number)?.cut(&self.db, &mut batch, number, TreeSize(first.0))?;
+        self.logs.cut_bundles(&mut batch, number, first.0..end.0)?;
+        let edges = self.logs.edges(number)?.cut(&self.db, &mut batch, number, TreeSize(first.0))?;
         batch.delete(Cf::Head, pending_key(number));
         batch.commit()?;
-        self.set_edges(number, edges);
+        self.logs.set_edges(number, edges);
         Ok(end.0 - first.0)
     }
 
@@ -194,17 +192,17 @@ impl Store {
     /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn settle_queue(&self, log: &LogId) -> Result<Settled> {
         let mut settled = Settled::default();
-        let number = self.number(log)?;
-        let is_open = self.log_size(log)? > TreeSize(0);
+        let number = self.logs.number(log)?;
+        let is_open = self.logs.log_size(log)? > TreeSize(0);
         for (row, intake) in self.intakes()? {
             let Some(first) = intake.leaves.first() else { continue };
             let opens_log = is_open && first.entry.leaf.kind == LeafKind::Genesis;
-            let _commit = self.lock_commit();
+            let _commit = self.db.lock_commit();
             let (mut batch, all) = (self.db.batch(), intake.leaves.len());
             // What was set aside comes of several callers: another node may have written some of it and not the rest.
             let mut waiting = Vec::new();
             for leaf in intake.leaves {
-                match self.index_of(log, &leaf.entry.leaf.hash())? {
+                match self.logs.index_of(log, &leaf.entry.leaf.hash())? {
                     Some(index) => put_companions(&mut batch, number, index, &leaf)?,
                     // The log has a beginning; whoever repeats this one hears so.
                     None if opens_log && leaf.entry.leaf.kind.opening_is_public() => {
@@ -241,7 +239,7 @@ impl Store {
     /// The database's.
     pub fn take_back_publishes(&self, mut stands: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
         let queued = self.intakes()?;
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut next = next_number(&self.db, &mut batch, "intake")?;
         let mut taken = 0;
@@ -296,13 +294,13 @@ impl Store {
         let audit = self.db.get_row(Cf::Audit, &key)?;
         batch.delete(Cf::Opening, &key);
         batch.delete(Cf::Audit, &key);
-        Self::delete_indexes(batch, number, index, &entry.leaf);
+        Logs::delete_indexes(batch, number, index, &entry.leaf);
         let (publish_key, object) = taken.map_or((None, None), |taken| (taken.publish_key, taken.object));
         if let Some(key) = &publish_key {
             batch.put_row(Cf::PublishKey, key.0, &PublishState::QUEUED);
         }
         let object = match object {
-            Some(object) => self.take_object(batch, &object)?,
+            Some(object) => self.objects.take_object(batch, &object)?,
             None => None,
         };
         let (envelope, deliveries, statements) = (None, Vec::new(), Vec::new());
@@ -325,7 +323,7 @@ impl Store {
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             let index = record.object.index;
-            if index >= first && self.number(&record.object.log).is_ok_and(|of| of == number) {
+            if index >= first && self.logs.number(&record.object.log).is_ok_and(|of| of == number) {
                 out.entry(index).or_insert_with(|| empty(index)).object = Some(record.object);
             }
         }

@@ -38,9 +38,9 @@ column_families! {
     Edge = "edge";
     /// (l, size) -> note.
     Checkpoint = "checkpoint";
-    /// (l, first octets of the leaf hash, index) -> nothing. Keys are made by `crate::leaf_index::by_hash`.
+    /// (l, first octets of the leaf hash, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_hash`.
     LeafByHash = "leaf_index";
-    /// (first octets of the header digest, l, index) -> nothing. Keys are made by `crate::leaf_index::by_header`.
+    /// (first octets of the header digest, l, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_header`.
     LeafByHeader = "header_index";
     /// (l, N) -> nothing: the bundle is damaged and to be fetched again.
     Gap = "gap";
@@ -243,6 +243,25 @@ pub(crate) fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
         *byte += 1;
     }
     Some(end)
+}
+
+/// Longer than any key.
+pub(crate) const KEY_BYTES_MAX: usize = 1 << 10;
+
+/// A key above every key with this prefix, and below all other larger ones.
+pub(crate) fn range_end(prefix: &[u8]) -> Vec<u8> {
+    prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; KEY_BYTES_MAX])
+}
+
+/// Data keys in one file of `erase/`.
+pub(crate) const SLOTS_PER_SEGMENT: u64 = 4_096;
+
+/// First byte of the keys of those rows of [`Cf::Sighting`] that hold a sighting.
+pub(crate) const SIGHTING_ROW: u8 = 0;
+
+/// The event of a row that holds a sighting; `None` for the other rows of the family.
+pub(crate) fn sighted_event(key: &[u8]) -> Option<ObjectUuid> {
+    key.strip_prefix(&[SIGHTING_ROW])?.first_chunk().copied().map(ObjectUuid)
 }
 
 #[cfg(test)]

@@ -4,14 +4,13 @@ mod recent;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
-use crate::db::Batch;
+use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key};
-use crate::store::Store;
+use crate::schema::{Cf, Key, SIGHTING_ROW};
 
 pub(crate) use recent::RecentChanges;
 
@@ -42,9 +41,10 @@ pub struct NewSighting {
 
 /// Rows of the family, by the first octet of their keys.
 #[derive(Clone, Copy)]
+#[repr(u8)]
 enum Row {
     /// (event, reporter, time, sighting) -> what it says.
-    Sighting = 0,
+    Sighting = SIGHTING_ROW,
     /// sighting -> the rest of that key.
     Place = 1,
     /// (event, sighting) -> nothing: other hubs are still to hear of it.
@@ -71,14 +71,20 @@ impl NewSighting {
     }
 }
 
-impl Store {
+/// Sightings, by event and reporter.
+pub struct Sightings {
+    pub(crate) db: Arc<Db>,
+    pub(crate) sighting_changes: Arc<Mutex<RecentChanges>>,
+}
+
+impl Sightings {
     /// Adds sightings, and gives the names of those that are new. One that is known stays as it is. Each of them is due until
-    /// [`Store::settle_sightings`].
+    /// [`Sightings::settle_sightings`].
     ///
     /// # Errors
     /// The database's.
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let (mut added, mut kept) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<Place>>::new());
         for sighting in new {
@@ -172,7 +178,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn remove_sighting(&self, name: &SightingName) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         let place = self.db.get(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))?;
         let mut batch = self.db.batch();
         place.iter().for_each(|place| forget(&mut batch, place));
@@ -181,7 +187,7 @@ impl Store {
         Ok(())
     }
 
-    /// [`Store::remove_sighting`], and rewrites the table files that have it.
+    /// [`Sightings::remove_sighting`], and rewrites the table files that have it.
     ///
     /// # Errors
     /// The database's.
@@ -191,12 +197,12 @@ impl Store {
         Ok(())
     }
 
-    /// Forgets the sightings of an event, and returns whether it had any. [`Store::purge_deleted_rows`] takes them off the disk.
+    /// Forgets the sightings of an event, and returns whether it had any. [`Keys::purge_deleted_rows`](crate::keys::Keys::purge_deleted_rows) takes them off the disk.
     ///
     /// # Errors
     /// The database's.
     pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
-        let (commit, prefix) = (self.lock_commit(), Row::Sighting.key(event.as_bytes()));
+        let (commit, prefix) = (self.db.lock_commit(), Row::Sighting.key(event.as_bytes()));
         let (mut batch, mut found) = (self.db.batch(), false);
         for row in self.db.scan(Cf::Sighting, prefix.as_ref(), None) {
             forget(&mut batch, row?.0.get(1..).unwrap_or_default());
@@ -240,7 +246,7 @@ impl Store {
         Ok(events)
     }
 
-    /// A position for [`Store::sightings_changed_since`], valid until the store is closed.
+    /// A position for [`Sightings::sightings_changed_since`], valid until the store is closed.
     pub fn sightings_position(&self) -> u64 {
         self.recent_sightings().position()
     }
@@ -269,11 +275,6 @@ fn name_of(key: &[u8]) -> Option<SightingName> {
     Some(SightingName { event: ObjectUuid(*event), uuid: ObjectUuid(*uuid) })
 }
 
-/// The event of a row that holds a sighting; `None` for the other rows of the family.
-pub(crate) fn event_of_row(key: &[u8]) -> Option<ObjectUuid> {
-    key.strip_prefix(&[Row::Sighting as u8]).and_then(name_of).map(|name| name.event)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -288,26 +289,29 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = crate::test_backend::open(dir.path());
         let (one, other, third) = (new(1, 7), new(1, 3), new(2, 5));
-        let added = store.add_sightings(&[one.clone(), other.clone(), third.clone(), one.clone()]).unwrap();
+        let added = store.sightings.add_sightings(&[one.clone(), other.clone(), third.clone(), one.clone()]).unwrap();
         assert_eq!(added.len(), 3);
         // Its UUID is taken, whatever it is about now.
-        assert!(store.add_sightings(&[new(2, 7)]).unwrap().is_empty());
-        assert_eq!(store.sightings(&one.name.event).unwrap(), [vec![1, 3], vec![1, 7]]);
-        assert_eq!(store.sighting(&third.name).unwrap(), Some(vec![2, 5]));
-        assert_eq!(store.sightings_due(10).unwrap(), [other.name, one.name, third.name]);
-        let from = |uuid| store.sightings_from(&ObjectUuid([uuid; 16]), 10).unwrap();
+        assert!(store.sightings.add_sightings(&[new(2, 7)]).unwrap().is_empty());
+        assert_eq!(store.sightings.sightings(&one.name.event).unwrap(), [vec![1, 3], vec![1, 7]]);
+        assert_eq!(store.sightings.sighting(&third.name).unwrap(), Some(vec![2, 5]));
+        assert_eq!(store.sightings.sightings_due(10).unwrap(), [other.name, one.name, third.name]);
+        let from = |uuid| store.sightings.sightings_from(&ObjectUuid([uuid; 16]), 10).unwrap();
         assert_eq!(from(4), [third.name, one.name]);
         let events = vec![one.name.event, third.name.event];
-        assert_eq!((store.sighted_events().unwrap(), store.sightings_changed_since(0)), (events.clone(), Some(events)));
+        assert_eq!(
+            (store.sightings.sighted_events().unwrap(), store.sightings.sightings_changed_since(0)),
+            (events.clone(), Some(events))
+        );
 
-        let position = store.sightings_position();
-        store.settle_sightings(&[one.name, other.name]).unwrap();
-        store.remove_sighting(&third.name).unwrap();
-        assert_eq!(store.sightings_changed_since(position), Some(vec![third.name.event]));
-        assert!(store.sightings_due(10).unwrap().is_empty());
-        assert_eq!((from(0), store.sighting(&third.name).unwrap()), (vec![other.name, one.name], None));
-        store.remove_sightings().unwrap();
-        assert!(from(0).is_empty() && store.sightings(&one.name.event).unwrap().is_empty());
+        let position = store.sightings.sightings_position();
+        store.sightings.settle_sightings(&[one.name, other.name]).unwrap();
+        store.sightings.remove_sighting(&third.name).unwrap();
+        assert_eq!(store.sightings.sightings_changed_since(position), Some(vec![third.name.event]));
+        assert!(store.sightings.sightings_due(10).unwrap().is_empty());
+        assert_eq!((from(0), store.sightings.sighting(&third.name).unwrap()), (vec![other.name, one.name], None));
+        store.sightings.remove_sightings().unwrap();
+        assert!(from(0).is_empty() && store.sightings.sightings(&one.name.event).unwrap().is_empty());
     }
 
     /// However much one reporter sees, there is room for others.
@@ -315,20 +319,23 @@ mod tests {
     fn a_reporter_s_oldest_sightings_make_room_for_its_new_ones() {
         let dir = tempfile::tempdir().unwrap();
         let store = crate::test_backend::open(dir.path());
-        store.add_sightings(&[new(1, 0xff)]).unwrap();
+        store.sightings.add_sightings(&[new(1, 0xff)]).unwrap();
         let many = |numbers: std::ops::Range<u128>| {
             let one = |number: u128| {
                 let name = SightingName { event: ObjectUuid([1; 16]), uuid: ObjectUuid(number.to_be_bytes()) };
                 NewSighting { name, reporter: [8; 16], seen: UnixSeconds(number as u64), sighting: Vec::new() }
             };
-            store.add_sightings(&numbers.map(one).collect::<Vec<_>>()).unwrap().len()
+            store.sightings.add_sightings(&numbers.map(one).collect::<Vec<_>>()).unwrap().len()
         };
         let max = SIGHTINGS_PER_REPORTER_MAX as u128;
         assert_eq!((many(0..max + 1), many(max + 1..max + 3)), (SIGHTINGS_PER_REPORTER_MAX + 1, 2));
         // Those that had to go do not come back in the place of newer ones.
         assert_eq!(many(0..3), 0);
-        assert_eq!(store.sightings(&ObjectUuid([1; 16])).unwrap().len(), SIGHTINGS_PER_REPORTER_MAX + 1);
-        assert_eq!(store.sightings_from(&ObjectUuid([0; 16]), 1).unwrap()[0].uuid, ObjectUuid(3u128.to_be_bytes()));
-        assert_eq!(store.sightings_due(usize::MAX).unwrap().len(), SIGHTINGS_PER_REPORTER_MAX + 1);
+        assert_eq!(store.sightings.sightings(&ObjectUuid([1; 16])).unwrap().len(), SIGHTINGS_PER_REPORTER_MAX + 1);
+        assert_eq!(
+            store.sightings.sightings_from(&ObjectUuid([0; 16]), 1).unwrap()[0].uuid,
+            ObjectUuid(3u128.to_be_bytes())
+        );
+        assert_eq!(store.sightings.sightings_due(usize::MAX).unwrap().len(), SIGHTINGS_PER_REPORTER_MAX + 1);
     }
 }

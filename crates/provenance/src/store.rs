@@ -1,73 +1,56 @@
-//! Opening the store, its identity, and the state shared by all operations.
+//! The store with its parts, its identity and the state of its disk.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::path::Path;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_token::keystore::{KeyName, KeyStore};
 use minicbor::{Decode, Encode};
 
+use crate::catalog::Catalog;
+use crate::cursors::Cursors;
 use crate::db::{Db, DiskTrouble};
+use crate::envelopes::Envelopes;
 use crate::erasure::DataKeys;
 use crate::error::{Result, StoreError};
-use crate::migration::{PLAINTEXT_INDEX, upgrade_schema};
-use crate::schema::{Cf, Key, LocalLog};
-use crate::tree::Edges;
-use crate::unreadable::Item;
+use crate::fence::Fence;
+use crate::keys::Keys;
+use crate::logs::{Logs, load_numbers};
+use crate::objects::Objects;
+use crate::policies::Policies;
+use crate::postgres::KeySlots;
+use crate::queues::Queues;
+use crate::schema::{Cf, Key};
+use crate::sightings::Sightings;
 
-/// Everything that a hub keeps on disk, behind typed operations. Cheap to share in an `Arc`; safe from many threads.
+pub use crate::db::StoreOptions;
+
+/// Everything that a hub keeps on disk. Cheap to share in an `Arc`; safe from many threads.
+///
+/// Each field is one part. The methods of the store itself are those that span several parts.
 pub struct Store {
+    /// The own log and all mirrors.
+    pub logs: Arc<Logs>,
+    /// Envelopes as they travel.
+    pub envelopes: Arc<Envelopes>,
+    /// Data keys and audience keys.
+    pub keys: Arc<Keys>,
+    /// Small values by name.
+    pub cursors: Arc<Cursors>,
+    /// Current versions, the index and the change feed.
+    pub catalog: Arc<Catalog>,
+    /// Records and payloads.
+    pub objects: Arc<Objects>,
+    /// Work that survives a restart.
+    pub queues: Arc<Queues>,
+    /// Sightings of attributes.
+    pub sightings: Arc<Sightings>,
+    /// Policy bundles, approvals and the access log.
+    pub policies: Arc<Policies>,
     pub(crate) db: Arc<Db>,
-    pub(crate) logs: RwLock<BTreeMap<LogId, LocalLog>>,
-    pub(crate) sighting_changes: Arc<Mutex<crate::sightings::RecentChanges>>,
-    pub(crate) edges: Mutex<BTreeMap<LocalLog, Edges>>,
-    /// Serialises read-modify-write commits; RocksDB orders the batches themselves.
-    pub(crate) commit: Mutex<()>,
-    pub(crate) data_keys: OnceLock<DataKeys>,
-    /// Directory of the data keys, for a check without the token.
-    pub(crate) locked_keys: OnceLock<PathBuf>,
-    pub(crate) unreadable: Mutex<BTreeSet<Item>>,
-    pub(crate) catalog_rows: AtomicU64,
-}
-
-/// Whoever holds it may open, change or replace a database. RocksDB's own lock is in the folder that a repair replaces.
-pub(crate) struct StoreLock(#[expect(dead_code, reason = "held, not read")] File);
-
-impl StoreLock {
-    /// # Errors
-    /// [`StoreError::Locked`] while another process, or another [`Store`] of this one, has the database.
-    pub(crate) fn take(path: &Path) -> Result<Self> {
-        let lock_path = path.with_extension("lock");
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock_path);
-        let file = file.map_err(StoreError::io(&lock_path))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => Err(StoreError::Locked { path: path.to_owned() }),
-            Err(TryLockError::Error(source)) => Err(StoreError::Io { path: lock_path, source }),
-        }
-    }
-}
-
-/// Memory and file limits.
-#[derive(Clone, Copy, Debug)]
-pub struct StoreOptions {
-    /// Cache of blocks, indexes and filters of all column families.
-    pub cache_bytes: usize,
-    /// Unflushed rows of all column families.
-    pub memtable_bytes: usize,
-    /// Open files.
-    pub open_files: i32,
-    /// Free room on the disk below which writes are refused, so that what is in memory always finds a place.
-    pub reserve_bytes: u64,
-}
-
-impl Default for StoreOptions {
-    fn default() -> Self {
-        Self { cache_bytes: 16 << 20, memtable_bytes: 16 << 20, open_files: 256, reserve_bytes: 64 << 20 }
-    }
 }
 
 /// Whom a data directory belongs to.
@@ -90,54 +73,35 @@ const PROBE_BYTES: usize = 4_096;
 pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 
 impl Store {
-    /// Creates the database, or opens the one that is there.
-    ///
-    /// # Errors
-    /// [`StoreError::Locked`], [`StoreError::NewerSchema`], [`StoreError::Damaged`], [`StoreError::DiskFull`] or others.
-    pub fn create(path: &Path, options: &StoreOptions) -> Result<Self> {
-        std::fs::create_dir_all(path).map_err(StoreError::io(path))?;
-        Self::open_any(path, options)
-    }
-
-    /// Opens an existing database.
-    ///
-    /// # Errors
-    /// As [`Store::create`], and [`StoreError::Absent`].
-    pub fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        // RocksDB would create an empty database in the place of a lost or mistyped one.
-        if !path.join("CURRENT").is_file() {
-            return Err(StoreError::Absent { path: path.to_owned() });
-        }
-        Self::open_any(path, options)
-    }
-
-    fn open_any(path: &Path, options: &StoreOptions) -> Result<Self> {
-        Self::open_locked(path, options, StoreLock::take(path)?)
-    }
-
-    pub(crate) fn open_locked(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
-        let db = open_embedded(path, options, lock)?;
-        db.refuse_if_moved()?;
-        let store = Self::on(db)?;
-        store.remove_interrupted_backup();
-        // A full or damaged disk must not keep a node from starting.
-        if let Err(error) = store.sweep_pieces() {
-            tracing::warn!(%error, "pieces of large values that nobody needs stay on the disk until the next start");
-        }
-        Ok(store)
-    }
-
     pub(crate) fn on(db: Db) -> Result<Self> {
-        Ok(Self {
-            logs: RwLock::new(crate::logs::load_numbers(&db)?),
-            db: Arc::new(db),
-            sighting_changes: Arc::default(),
-            edges: Mutex::default(),
-            commit: Mutex::default(),
+        let db = Arc::new(db);
+        let logs = Arc::new(Logs { db: db.clone(), numbers: load_numbers(&db)?.into(), edges: Mutex::default() });
+        let keys = Arc::new(Keys {
+            db: db.clone(),
             data_keys: OnceLock::new(),
             locked_keys: OnceLock::new(),
             unreadable: Mutex::default(),
-            catalog_rows: AtomicU64::new(0),
+        });
+        let catalog =
+            Arc::new(Catalog { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog_rows: 0.into() });
+        let objects =
+            Arc::new(Objects { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog: catalog.clone() });
+        Ok(Self {
+            envelopes: Arc::new(Envelopes { db: db.clone() }),
+            cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone() }),
+            queues: Arc::new(Queues {
+                db: db.clone(),
+                logs: logs.clone(),
+                keys: keys.clone(),
+                objects: objects.clone(),
+            }),
+            sightings: Arc::new(Sightings { db: db.clone(), sighting_changes: Arc::default() }),
+            policies: Arc::new(Policies { db: db.clone() }),
+            logs,
+            keys,
+            catalog,
+            objects,
+            db,
         })
     }
 
@@ -147,7 +111,7 @@ impl Store {
     /// # Errors
     /// [`StoreError::Foreign`].
     pub fn bind(&self, identity: &Identity) -> Result<()> {
-        let _commit = self.lock_commit();
+        let _commit = self.db.lock_commit();
         match self.identity()? {
             Some(bound) if bound.consortium != identity.consortium => {
                 return Err(StoreError::Foreign { what: "consortium" });
@@ -168,21 +132,6 @@ impl Store {
     /// The database's.
     pub fn identity(&self) -> Result<Option<Identity>> {
         self.db.get_row(Cf::Meta, Key::bytes(IDENTITY_KEY))
-    }
-
-    /// Gives the store the keys of opened objects; without them payloads and audience keys stay closed. After a migration from
-    /// schema 5 this encrypts the titles and values that were stored in the clear.
-    pub fn attach_data_keys(&self, keys: DataKeys) {
-        // Attached once at start-up; a second attempt has nothing to add.
-        let _ = self.data_keys.set(keys);
-        // A full or damaged disk must not keep a node from starting.
-        if let Err(error) = self.encrypt_plaintext_rows() {
-            tracing::error!(%error, "titles and values from before the upgrade are still unencrypted; the next start tries again");
-        }
-    }
-
-    pub(crate) fn data_keys(&self) -> Result<&DataKeys> {
-        self.data_keys.get().ok_or_else(|| StoreError::DataKeys { path: self.db.path().to_owned() })
     }
 
     /// What keeps the disk from working as it should, if anything does.
@@ -240,20 +189,60 @@ impl Store {
         self.db.snapshot_to(path)
     }
 
-    pub(crate) fn lock_commit(&self) -> MutexGuard<'_, ()> {
-        // The guarded value is empty: a panicked holder leaves nothing half done.
-        self.commit.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Whether the store is in PostgreSQL. Snapshots and repair then fail with [`PostgresError::EmbeddedOnly`]'s message.
+    pub fn is_postgres(&self) -> bool {
+        self.db.databases().is_some()
     }
-}
 
-/// Opens RocksDB at the current schema.
-pub(crate) fn open_embedded(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Db> {
-    let mut db = Db::open(path, options)?;
-    upgrade_schema(&db)?;
-    if db.drop_family(PLAINTEXT_INDEX)? {
-        // RocksDB's manifest quotes the first and last key of each file, until opening writes a new one.
-        drop(db);
-        db = Db::open(path, options)?;
+    /// Whether the store was opened with [`Store::open_replica`].
+    pub fn is_read_only(&self) -> bool {
+        self.db.is_read_only()
     }
-    Ok(db.holding(lock))
+
+    /// [`DataKeys::open`] for either back end; with PostgreSQL, `dir` only appears in messages. A replica creates nothing.
+    ///
+    /// # Errors
+    /// As [`DataKeys::open`], and the database's.
+    pub fn open_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<DataKeys> {
+        match self.db.databases() {
+            Some(databases) => DataKeys::open_in(KeySlots::new(databases), dir, keys, name),
+            None => DataKeys::open(dir, keys, name),
+        }
+    }
+
+    /// [`DataKeys::rewrap`] for either back end.
+    ///
+    /// # Errors
+    /// As [`DataKeys::rewrap`], and the database's.
+    pub fn rewrap_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
+        match self.db.databases() {
+            Some(databases) => DataKeys::rewrap_in(&KeySlots::new(databases), keys, name),
+            None => DataKeys::rewrap(dir, keys, name),
+        }
+    }
+
+    /// [`DataKeys::after_restore`] for either back end.
+    ///
+    /// # Errors
+    /// Those of `handle`, I/O errors, and the database's.
+    pub fn after_restore(&self, dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
+        let Some(databases) = self.db.databases() else { return DataKeys::after_restore(dir, handle) };
+        let slots = KeySlots::new(databases);
+        if slots.are_restored()? {
+            handle()?;
+            slots.set_restored(false)?;
+        }
+        Ok(())
+    }
+
+    /// [`Fence::open`] for either back end; with PostgreSQL, `dir` only appears in messages. [`crate::LogWriter`] calls this itself.
+    ///
+    /// # Errors
+    /// As [`Fence::open`].
+    pub fn open_fence(&self, dir: &Path, origin: &Origin) -> Result<Fence> {
+        match self.db.databases() {
+            Some(databases) => Fence::open_in(&databases.main, dir, origin),
+            None => Fence::open(dir, origin),
+        }
+    }
 }

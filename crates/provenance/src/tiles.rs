@@ -50,14 +50,14 @@ impl Store {
             files.add(&format!("tile/entries/{}", number_path(number, width)), width, || {
                 let start = number * TILE_WIDTH;
                 let leaves: Vec<Leaf> =
-                    self.entries(log, start..start + width)?.iter().map(|entry| entry.leaf).collect();
+                    self.logs.entries(log, start..start + width)?.iter().map(|entry| entry.leaf).collect();
                 Ok(encode_leaves(&leaves))
             })?;
         }
         for (tile, width) in tiles_of(size) {
             files.add(&tile.path(width), width, || {
                 // A tree of its own for each tile: it keeps what it reads.
-                let hashes = self.tree(log)?.tile(tile.level, tile.index)?.unwrap_or_default();
+                let hashes = self.logs.tree(log)?.tile(tile.level, tile.index)?.unwrap_or_default();
                 let hashes = usize::try_from(width).ok().and_then(|width| hashes.get(..width));
                 let hashes = hashes.ok_or(StoreError::Inconsistent { what: "tile" })?;
                 Ok(hashes.iter().flat_map(|hash| hash.0).collect())
@@ -71,18 +71,18 @@ impl Store {
 
     /// The largest signed head whose leaves are all here. A mirror may hold a newer one.
     fn newest_complete_head(&self, log: &LogId) -> Result<StoredHead> {
-        let stored = self.log_size(log)?;
+        let stored = self.logs.log_size(log)?;
         let absent = StoreError::OutOfRange { index: cresset_protocol::ids::LeafIndex(0), size: stored };
-        if let Some(head) = self.head(log)?.filter(|head| head.head.size <= stored) {
+        if let Some(head) = self.logs.head(log)?.filter(|head| head.head.size <= stored) {
             return Ok(head);
         }
-        let heads = self.checkpoints(log, TreeSize(0), usize::MAX)?;
+        let heads = self.logs.checkpoints(log, TreeSize(0), usize::MAX)?;
         heads.into_iter().rfind(|head| head.head.size <= stored).ok_or(absent)
     }
 
     /// Names the log whose files a directory holds. An interrupted export has no checkpoint yet that would tell.
     fn claim(&self, log: &LogId, path: &Path) -> Result<()> {
-        let name = format!("{}\n{log}\n", self.log(log)?.origin);
+        let name = format!("{}\n{log}\n", self.logs.log(log)?.origin);
         match std::fs::read_to_string(path) {
             Ok(there) if there == name => Ok(()),
             Ok(_) => Err(StoreError::Foreign { what: "log in the directory to export to" }),
@@ -96,8 +96,10 @@ impl Store {
         let Ok(note) = std::fs::read_to_string(checkpoint) else { return Ok(()) };
         let earlier = SignedCheckpoint::claims(&note).ok().map(|(checkpoint, _)| checkpoint);
         let continues = match &earlier {
-            Some(earlier) if earlier.origin.as_str() == self.log(log)?.origin && earlier.size <= head.head.size => {
-                self.tree(log)?.frontier_at(earlier.size)?.root() == earlier.root
+            Some(earlier)
+                if earlier.origin.as_str() == self.logs.log(log)?.origin && earlier.size <= head.head.size =>
+            {
+                self.logs.tree(log)?.frontier_at(earlier.size)?.root() == earlier.root
             }
             _ => false,
         };

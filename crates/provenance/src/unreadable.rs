@@ -2,16 +2,12 @@
 //!
 //! They are counted so that no answer passes for complete. What was erased on purpose does not count.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{MutexGuard, PoisonError};
 
 use crate::db::decode_row;
-use crate::desk::Desk;
-use crate::erasure::{DataKeyId, DataKeys, KEK, segments};
+use crate::erasure::{DataKeyId, DataKeys};
 use crate::error::{Result, StoreError};
-use crate::objects::{ObjectRecord, ObjectRef, ObjectStanding};
-use crate::queues::QueueNumber;
+use crate::record::{Item, ObjectRecord, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, last_number};
 use crate::store::Store;
 
@@ -36,25 +32,18 @@ pub enum KeyAccess {
     Locked(PathBuf),
 }
 
-/// Something that is encrypted under a data key of its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Item {
-    Object(ObjectRef),
-    Document(Desk, QueueNumber),
-}
-
 impl Store {
     /// Gives a store that is being checked what there is of its data keys.
     pub fn attach_key_access(&self, access: KeyAccess) {
         match access {
             KeyAccess::Open(keys) => self.attach_data_keys(*keys),
-            KeyAccess::Locked(dir) => drop(self.locked_keys.set(dir)),
+            KeyAccess::Locked(dir) => drop(self.keys.locked_keys.set(dir)),
         }
     }
 
     /// What is known to be unreadable: from [`Store::find_unreadable`], from [`Store::fsck`], and from reads that failed since.
     pub fn unreadable(&self) -> Unreadable {
-        let items = self.unreadable_items();
+        let items = self.keys.unreadable_items();
         let objects = items.iter().filter(|item| matches!(item, Item::Object(_))).count() as u64;
         Unreadable { objects, documents: items.len() as u64 - objects }
     }
@@ -65,8 +54,8 @@ impl Store {
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys, the database's, I/O errors.
     pub fn find_unreadable(&self, go_on: impl Fn() -> bool) -> Result<Unreadable> {
-        let keys = self.data_keys()?;
-        let marker = self.cursor(VERIFIED)?;
+        let keys = self.keys.data_keys()?;
+        let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
         for keyed in self.keyed_objects().chain(self.keyed_documents()) {
             if !go_on() {
@@ -83,7 +72,7 @@ impl Store {
         if is_verified != was_verified {
             let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
             // A full disk takes no write; the next start then decrypts everything again.
-            if let Err(error) = self.set_cursor(VERIFIED, &marker) {
+            if let Err(error) = self.cursors.set_cursor(VERIFIED, &marker) {
                 tracing::warn!(%error, "cannot record the result of the data key check");
             }
         }
@@ -95,7 +84,7 @@ impl Store {
     /// # Errors
     /// The database's, I/O errors.
     pub fn recheck_unreadable(&self) -> Result<Unreadable> {
-        let items = self.unreadable_items().clone();
+        let items = self.keys.unreadable_items().clone();
         items.into_iter().try_for_each(|item| self.check_item(item))?;
         Ok(self.unreadable())
     }
@@ -105,56 +94,38 @@ impl Store {
     /// # Errors
     /// The database's; the call can be repeated.
     pub fn discard_unreadable(&self) -> Result<Unreadable> {
-        let (found, items) = (self.unreadable(), self.unreadable_items().clone());
-        let _commit = self.lock_commit();
+        let (found, items) = (self.unreadable(), self.keys.unreadable_items().clone());
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for item in &items {
             match item {
-                Item::Object(object) => self.empty_object(&mut batch, object, ObjectStanding::Withdrawn)?,
-                Item::Document(desk, number) => desk.delete(&mut batch, *number)?,
+                Item::Object(object) => self.objects.empty_object(&mut batch, object, ObjectStatus::Withdrawn)?,
+                Item::Document(queue, number) => queue.delete(&mut batch, *number)?,
             }
         }
         // Entries without a document go, too, if the key that they were encrypted under is lost.
-        for desk in Desk::ALL.into_iter().filter(|_| self.data_keys().is_ok()) {
-            for row in self.db.scan(desk.family(), &[], None) {
+        for queue in Queue::ALL.into_iter().filter(|_| self.keys.data_keys().is_ok()) {
+            for row in self.db.scan(queue.family(), &[], None) {
                 let (key, value) = row?;
-                if self.open_row(desk.family(), &key, value.into_vec())?.is_none() {
-                    batch.delete(desk.family(), key);
+                if self.keys.open_row(queue.family(), &key, value.into_vec())?.is_none() {
+                    batch.delete(queue.family(), key);
                 }
             }
         }
         batch.commit()?;
-        self.unreadable_items().retain(|item| !items.contains(item));
+        self.keys.unreadable_items().retain(|item| !items.contains(item));
         self.db.compact(Cf::Object, &[]);
         Ok(found)
-    }
-
-    /// Records the outcome of a read.
-    pub(crate) fn note_read<T>(&self, item: Item, outcome: &Result<T>) {
-        match outcome {
-            Ok(_) | Err(StoreError::Erased) => drop(self.unreadable_items().remove(&item)),
-            Err(error) if error.is_of_one_payload() => drop(self.unreadable_items().insert(item)),
-            Err(_) => {}
-        }
-    }
-
-    /// Whether a key is present, for a store that has only the directory of its keys. Succeeds if it has not even that.
-    pub(crate) fn check_locked_key(&self, id: DataKeyId) -> Result<()> {
-        match self.locked_keys.get() {
-            None => Ok(()),
-            Some(dir) if !dir.join(KEK).is_file() => Err(StoreError::DataKeys { path: dir.clone() }),
-            Some(dir) => segments::read_slot(dir, id).map(drop),
-        }
     }
 
     /// Checks all documents with whatever the store has of the data keys.
     pub(crate) fn check_documents(&self) -> Result<()> {
         for keyed in self.keyed_documents() {
             let (item, id) = keyed?;
-            if self.data_keys().is_ok() {
+            if self.keys.data_keys().is_ok() {
                 self.check_item(item)?
             } else {
-                self.note_read(item, &self.check_locked_key(id))
+                self.keys.note_read(item, &self.keys.check_locked_key(id))
             }
         }
         Ok(())
@@ -163,8 +134,8 @@ impl Store {
     /// Reading records the outcome.
     fn check_item(&self, item: Item) -> Result<()> {
         let read = match item {
-            Item::Object(object) => self.read_payload(&object),
-            Item::Document(desk, number) => self.read_desk_document(desk, number),
+            Item::Object(object) => self.objects.read_payload(&object),
+            Item::Document(queue, number) => self.queues.read_document(queue, number),
         };
         match read {
             Err(error) if !error.is_of_one_payload() => Err(error),
@@ -174,7 +145,7 @@ impl Store {
 
     fn has_content(&self, item: Item) -> Result<bool> {
         match item {
-            Item::Object(object) => self.db.holds(Cf::Payload, self.object_key(&object)?),
+            Item::Object(object) => self.db.holds(Cf::Payload, self.logs.object_key(&object)?),
             // Its key's number and its content are one row.
             Item::Document(..) => Ok(true),
         }
@@ -190,14 +161,10 @@ impl Store {
     fn keyed_documents(&self) -> impl Iterator<Item = Result<(Item, DataKeyId)>> {
         self.db.scan(Cf::Document, &[], None).map(|row| {
             let (key, value) = row?;
-            let desk = Desk::ALL.into_iter().find(|desk| key.first() == Some(&(*desk as u8)));
+            let queue = Queue::ALL.into_iter().find(|queue| key.first() == Some(&(*queue as u8)));
             let id = value.first_chunk().map(|id| DataKeyId(u64::from_be_bytes(*id)));
-            let item = desk.zip(last_number(&key)).map(|(desk, number)| Item::Document(desk, QueueNumber(number)));
+            let item = queue.zip(last_number(&key)).map(|(queue, number)| Item::Document(queue, QueueNumber(number)));
             item.zip(id).ok_or(StoreError::Inconsistent { what: "document" })
         })
-    }
-
-    fn unreadable_items(&self) -> MutexGuard<'_, BTreeSet<Item>> {
-        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

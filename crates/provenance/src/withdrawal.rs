@@ -1,9 +1,9 @@
 //! The writes of a withdrawal. Each is one synced batch, so that what a hub has done and what it states never disagree.
 
-use crate::db::Batch;
+use crate::db::{Batch, Counter};
 use crate::error::Result;
-use crate::objects::{ObjectRecord, ObjectRef, ObjectStanding, put_standing};
-use crate::reception::Counter;
+use crate::objects::put_status;
+use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
@@ -14,8 +14,8 @@ const COMPACTED_AT_ONCE_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub struct Update {
     /// New standings of objects.
-    pub standings: Vec<(ObjectRef, ObjectStanding)>,
-    /// Objects to destroy, as [`Store::erase_object`] does.
+    pub standings: Vec<(ObjectRef, ObjectStatus)>,
+    /// Objects to destroy, as [`Objects::erase_object`](crate::objects::Objects::erase_object) does.
     pub erased: Vec<ObjectRef>,
     /// Cursors to set or, without a value, to delete.
     pub cursors: Vec<(String, Option<Vec<u8>>)>,
@@ -29,24 +29,24 @@ impl Store {
     /// # Errors
     /// I/O errors and the database's; the call can be repeated.
     pub fn update(&self, update: Update) -> Result<()> {
-        let commit = self.lock_commit();
+        let commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for (object, standing) in update.standings {
-            let key = self.object_key(&object)?;
+            let key = self.logs.object_key(&object)?;
             if let Some(record) = self.db.get_row(Cf::Object, &key)? {
-                put_standing(&mut batch, &key, record, standing)?;
+                put_status(&mut batch, &key, record, standing)?;
             }
         }
         let erased = self.erase_in(&mut batch, &update.erased)?;
         for (name, value) in &update.cursors {
             match value {
-                Some(value) => batch.put(Cf::Cursor, name, self.seal_row(Cf::Cursor, name, value)?),
+                Some(value) => batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?),
                 None => batch.delete(Cf::Cursor, name),
             }
         }
         let mut numbers = Counter::default();
         for statement in update.statements {
-            let number = numbers.next(self, &mut batch, "statement")?;
+            let number = numbers.next(&mut batch, "statement")?;
             batch.put(Cf::Statement, Key::number(number), statement);
         }
         batch.commit()?;
@@ -62,16 +62,16 @@ impl Store {
     fn erase_in(&self, batch: &mut Batch<'_>, objects: &[ObjectRef]) -> Result<Vec<Key>> {
         let (mut rows, mut data_keys) = (Vec::new(), Vec::new());
         for object in objects {
-            let key = self.object_key(object)?;
+            let key = self.logs.object_key(object)?;
             let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
             if let Some(record) = record.filter(|record| record.data_key.is_some()) {
-                data_keys.extend(self.own_data_key(key.as_ref(), &record)?);
-                self.empty_object(batch, object, ObjectStanding::Withdrawn)?;
+                data_keys.extend(self.objects.own_data_key(key.as_ref(), &record)?);
+                self.objects.empty_object(batch, object, ObjectStatus::Withdrawn)?;
                 rows.push(key);
             }
         }
         if !data_keys.is_empty() {
-            self.data_keys()?.destroy(&data_keys)?;
+            self.keys.data_keys()?.destroy(&data_keys)?;
         }
         Ok(rows)
     }

@@ -70,7 +70,7 @@ impl Store {
     ) -> Result<Backup> {
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
-        let head = self.head(&identity.log)?.map(|head| head.head);
+        let head = self.logs.head(&identity.log)?.map(|head| head.head);
         let mut writer = Writer { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
         create_private(&directory.join(POOL))?;
         create_private(&writer.folder)?;
@@ -96,7 +96,7 @@ impl Store {
         let snapshot = self.snapshot_path();
         let take =
             |keys: &Path| self.snapshot_to(&snapshot).and_then(|()| data_keys::copy(keys, &snapshot.join("erase")));
-        match self.data_keys.get() {
+        match self.keys.data_keys.get() {
             Some(keys) => keys.frozen(take)?,
             None => take(&self.path().with_file_name("erase"))?,
         }
@@ -105,7 +105,7 @@ impl Store {
 
     /// Adds the rows and files of one moment in PostgreSQL, and leaves the data keys of that moment in the snapshot folder.
     fn export(&self, databases: &Databases, writer: &mut Writer<'_>) -> Result<()> {
-        let snapshot = match self.data_keys.get() {
+        let snapshot = match self.keys.data_keys.get() {
             Some(keys) => keys.frozen(|_| Snapshot::begin(databases))?,
             None => Snapshot::begin(databases)?,
         };

@@ -9,11 +9,10 @@ use aws_lc_rs::digest::{SHA256, digest};
 
 use super::BackedUpFile;
 use super::files::{create_private, remove};
-use crate::db::Db;
+use crate::db::{Db, StoreOptions};
 use crate::error::{Result, StoreError};
 use crate::postgres::Snapshot;
 use crate::schema::Cf;
-use crate::store::StoreOptions;
 
 /// The folder of these files in a manifest.
 pub(super) const FOLDER: &str = "rows";

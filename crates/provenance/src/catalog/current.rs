@@ -2,11 +2,11 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
+use crate::catalog::Catalog;
 use crate::db::decode_row;
 use crate::error::Result;
-use crate::objects::{ObjectRecord, ObjectStanding};
+use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::Cf;
-use crate::store::Store;
 
 /// The state of an object, decided by its newest version. Versions that are held for review or were dropped do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,8 +29,8 @@ impl Current {
     }
 }
 
-impl Store {
-    /// The current version of an object. Like all records from the catalog, it has no title: see [`Store::details`].
+impl Catalog {
+    /// The current version of an object. Like all records from the catalog, it has no title: see [`Catalog::details`].
     ///
     /// # Errors
     /// The database's.
@@ -47,13 +47,13 @@ impl Store {
             }
         }
         Ok(match newest {
-            Some(record) if record.standing == ObjectStanding::Withdrawn => Current::Withdrawn(record),
+            Some(record) if record.standing == ObjectStatus::Withdrawn => Current::Withdrawn(record),
             Some(record) => Current::Live(record),
             None => Current::Absent,
         })
     }
 
-    /// One record for each version that counts, oldest first. The last one decides [`Store::current`].
+    /// One record for each version that counts, oldest first. The last one decides [`Catalog::current`].
     ///
     /// # Errors
     /// The database's.
@@ -66,7 +66,7 @@ impl Store {
         Ok(records)
     }
 
-    /// Every record of an object, by version and log. Cheaper than [`Store::object_versions`], which decrypts the titles.
+    /// Every record of an object, by version and log. Cheaper than [`Objects::object_versions`](crate::objects::Objects::object_versions), which decrypts the titles.
     ///
     /// # Errors
     /// The database's.
@@ -80,14 +80,24 @@ impl Store {
         let records = self.object_records(&record.object.uuid)?;
         Ok(records.iter().any(|other| counts(other) && other.origin != record.origin))
     }
+
+    /// An admitted object whose leaf turned out to stand behind a fork is held, without a word written about each.
+    pub(crate) fn as_it_counts(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+        if record.standing == ObjectStatus::Admitted
+            && self.logs.is_behind_fork(&record.object.log, record.object.index)?
+        {
+            record.standing = ObjectStatus::Held;
+        }
+        Ok(record)
+    }
 }
 
 fn counts(record: &ObjectRecord) -> bool {
-    !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped)
+    !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped)
 }
 
 /// Among the records of one version a withdrawal wins, then the fullest view: after a restore, an own object may be here as the
 /// views that other hubs had of it.
 fn rank(record: &ObjectRecord) -> impl Ord + use<> {
-    (record.object.version, record.standing == ObjectStanding::Withdrawn, record.units, record.object.index)
+    (record.object.version, record.standing == ObjectStatus::Withdrawn, record.units, record.object.index)
 }

@@ -6,12 +6,12 @@ use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use super::term::{OVERFLOW, Term, UNINDEXED};
+use crate::catalog::Catalog;
 use crate::db::{Batch, Db, decode_row};
 use crate::erasure::{Context, DataKey};
 use crate::error::{Result, StoreError};
-use crate::objects::{ObjectRecord, ObjectRef};
+use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key};
-use crate::store::Store;
 
 /// Terms of one object: 200,000 indicators with five terms each. An object with more matches every query.
 const TERMS_MAX: usize = 1 << 20;
@@ -71,7 +71,7 @@ pub struct Details {
     /// Title for lists.
     #[n(0)]
     pub title: String,
-    /// For [`Store::search`].
+    /// For [`Store::search`](crate::Store::search).
     #[n(1)]
     pub(crate) observables: Vec<String>,
     #[n(2)]
@@ -173,30 +173,30 @@ fn remove_terms(terms: &mut Vec<u64>, row: &[u8]) {
     terms.retain(|term| others.binary_search(&term.to_be_bytes()).is_err());
 }
 
-impl Store {
+impl Catalog {
     /// The title and summary of a version. `None` if it was erased or its data key is lost.
     ///
     /// # Errors
     /// The database's, I/O errors.
     pub fn details(&self, record: &ObjectRecord) -> Result<Option<Details>> {
         let Some(id) = record.data_key else { return Ok(None) };
-        let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.object_key(&record.object)?))? else {
+        let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.logs.object_key(&record.object)?))? else {
             // Not migrated yet, or lost.
             return Ok(Some(Details::take(&mut record.clone())));
         };
-        match self.data_keys().and_then(|keys| keys.open_attached(id, &details_context(&record.object), &sealed)) {
+        match self.keys.data_keys().and_then(|keys| keys.open_attached(id, &details_context(&record.object), &sealed)) {
             Ok(plain) => decode_row(Cf::Summary, &plain).map(Some),
             Err(error) if error.is_of_one_payload() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// [`Store::details`] of a version whose record is not at hand.
+    /// [`Catalog::details`] of a version whose record is not at hand.
     ///
     /// # Errors
-    /// As [`Store::details`].
+    /// As [`Catalog::details`].
     pub fn details_of(&self, object: &ObjectRef) -> Result<Option<Details>> {
-        let record = self.db.get_row(Cf::Object, self.object_key(object)?)?;
+        let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
         record.map_or(Ok(None), |record| self.details(&record))
     }
 
@@ -206,8 +206,8 @@ impl Store {
     /// [`StoreError::DataKeys`] if its data key is lost, the database's.
     pub fn set_catalog_entry(&self, object: &ObjectRef, title: String, entry: CatalogEntry) -> Result<()> {
         let (terms, summary) = entry.into_parts(object);
-        let _commit = self.lock_commit();
-        let key = self.object_key(object)?;
+        let _commit = self.db.lock_commit();
+        let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
         if self.details(&record)?.is_none() {
             return Ok(());
@@ -232,7 +232,7 @@ impl Store {
     ) -> Result<StoredEntry> {
         let (terms, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
         let plain = Zeroizing::new(codec::encode(&Details { summary, ..Details::take(record) }));
-        let details = self.data_keys()?.seal_attached(key, &details_context(&record.object), &plain)?;
+        let details = self.keys.data_keys()?.seal_attached(key, &details_context(&record.object), &plain)?;
         Ok(match terms {
             Some(terms) => StoredEntry { terms, details },
             None => StoredEntry::unindexed(details),
@@ -241,7 +241,7 @@ impl Store {
 
     /// Encrypts details under the data key of a stored record.
     pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &Details) -> Result<Vec<u8>> {
-        let keys = self.data_keys()?;
+        let keys = self.keys.data_keys()?;
         let key = keys.stored(record.data_key.ok_or(StoreError::Erased)?)?;
         keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
     }
@@ -251,7 +251,7 @@ impl Store {
         if record.object.version.0 >= time {
             return Ok(true);
         }
-        let terms = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.object_key(&record.object)?))?;
+        let terms = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
         Ok(terms.is_none_or(|terms| decode_terms(&terms).any(|term| Term::modified_since(time).contains(term))))
     }
 }

@@ -4,11 +4,11 @@ use aws_lc_rs::{constant_time, hmac};
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::HEXLOWER;
 
-use crate::db::{Batch, Db, Row, decode_row};
+use crate::catalog::Catalog;
+use crate::db::{Batch, Db, Position, Row, decode_row};
 use crate::error::{Result, StoreError};
-use crate::objects::{ObjectRecord, ObjectStanding};
+use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::{Cf, Key, last_number};
-use crate::store::Store;
 
 /// Text of [`Cursor::START`].
 const START: &str = "start";
@@ -16,7 +16,7 @@ const TAG_BYTES: usize = 16;
 /// Records that one read fetches.
 const RECORDS_AT_ONCE: usize = 256;
 
-/// A position in the feed. It counts all changes, so only its encrypted form ([`Store::encode_cursor`]) may reach a client.
+/// A position in the feed. It counts all changes, so only its encrypted form ([`Catalog::encode_cursor`]) may reach a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cursor(u64);
 
@@ -40,10 +40,10 @@ impl ChangeKind {
     /// The change that leads to a record's state. Versions that wait for review, or were dropped there, are not in the feed.
     pub(crate) fn of(record: &ObjectRecord) -> Option<Self> {
         match record.standing {
-            ObjectStanding::Own | ObjectStanding::Admitted => Some(Self::Stored),
-            ObjectStanding::Withdrawn if record.data_key.is_some() => Some(Self::Withdrawn),
-            ObjectStanding::Withdrawn => Some(Self::Erased),
-            ObjectStanding::Held | ObjectStanding::Dropped => None,
+            ObjectStatus::Own | ObjectStatus::Admitted => Some(Self::Stored),
+            ObjectStatus::Withdrawn if record.data_key.is_some() => Some(Self::Withdrawn),
+            ObjectStatus::Withdrawn => Some(Self::Erased),
+            ObjectStatus::Held | ObjectStatus::Dropped => None,
         }
     }
 }
@@ -68,13 +68,6 @@ pub struct Page<T> {
     pub next: Cursor,
     /// Whether there is more.
     pub more: bool,
-}
-
-/// Number and time of a row. The time is the latest `stored` up to that row, so that it never decreases.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Position {
-    number: u64,
-    time: u64,
 }
 
 /// Appends a change. The caller holds the commit lock until the batch is committed.
@@ -103,7 +96,7 @@ fn parse((key, value): &Row) -> Result<(Position, ChangeKind, &[u8])> {
     parsed.ok_or(StoreError::Inconsistent { what: "change" })
 }
 
-impl Store {
+impl Catalog {
     /// Up to `limit` changes after a position, oldest first.
     ///
     /// # Errors
@@ -138,7 +131,7 @@ impl Store {
             self.count_catalog_rows(chunk.len());
             let changes = chunk.iter().map(parse).collect::<Result<Vec<_>>>()?;
             let records = self.db.get_many(Cf::Object, &Vec::from_iter(changes.iter().map(|(.., key)| *key)))?;
-            let _prefetch = (records.len() > 1).then(|| self.prefetch_evidence());
+            let _prefetch = (records.len() > 1).then(|| self.logs.prefetch_evidence());
             for ((position, kind, _), record) in changes.into_iter().zip(records) {
                 // A version that moved to another leaf has a later row.
                 if let Some(record) = record {
@@ -195,7 +188,7 @@ impl Store {
         Ok(HEXLOWER.encode(&[tag.as_slice(), &masked.to_be_bytes()].concat()))
     }
 
-    /// Reads what [`Store::encode_cursor`] made. `None` for any other text, and for a position that a restore or repair replaced.
+    /// Reads what [`Catalog::encode_cursor`] made. `None` for any other text, and for a position that a restore or repair replaced.
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys, the database's.
@@ -217,7 +210,7 @@ impl Store {
     }
 
     fn cursor_mac<const N: usize>(&self, parts: &[&[u8]]) -> Result<[u8; N]> {
-        let mac = hmac::sign(&self.data_keys()?.derived.cursor, &parts.concat());
+        let mac = hmac::sign(&self.keys.data_keys()?.derived.cursor, &parts.concat());
         mac.as_ref().first_chunk().copied().ok_or(StoreError::Inconsistent { what: "cursor" })
     }
 }

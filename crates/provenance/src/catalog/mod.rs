@@ -2,7 +2,14 @@
 //!
 //! All of it is written in the batch that stores or changes the object. The store does not parse objects: the caller supplies the
 //! summary and the index terms in a [`CatalogEntry`]. An object that is stored without one is *unindexed*, and matches every query
-//! until [`Store::set_catalog_entry`](crate::Store::set_catalog_entry) gives it one.
+//! until [`Catalog::set_catalog_entry`] gives it one.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use crate::db::Db;
+use crate::keys::Keys;
+use crate::logs::Logs;
 
 mod current;
 pub(crate) mod entry;
@@ -19,3 +26,11 @@ pub use entry::{CatalogEntry, Details};
 pub use feed::{Change, ChangeKind, Cursor, Page};
 pub use scan::{Query, Scan};
 pub use term::{TERM_HASH_BYTES, Term, TermHasher};
+
+/// Current versions, summaries, the index and the change feed.
+pub struct Catalog {
+    pub(crate) db: Arc<Db>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) keys: Arc<Keys>,
+    pub(crate) catalog_rows: AtomicU64,
+}

@@ -8,10 +8,10 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::entry::posting;
 use super::term::{Term, UNINDEXED};
+use crate::catalog::Catalog;
 use crate::db::Keys;
 use crate::error::{Result, StoreError};
 use crate::schema::Cf;
-use crate::store::Store;
 
 /// Postings of one term that are read at a time.
 const CHUNK: usize = 32;
@@ -23,15 +23,15 @@ pub(super) const FIRST_UUID: ObjectUuid = ObjectUuid([0; 16]);
 
 /// Reads postings from the index.
 pub(super) struct Postings<'a> {
-    store: &'a Store,
+    catalog: &'a Catalog,
     keys: Keys<'a>,
     /// What is left of [`COLLECTED_MAX`].
     room: usize,
 }
 
 impl<'a> Postings<'a> {
-    pub(super) fn new(store: &'a Store) -> Self {
-        Self { store, keys: store.db.keys(Cf::Index), room: COLLECTED_MAX }
+    pub(super) fn new(catalog: &'a Catalog) -> Self {
+        Self { catalog, keys: catalog.db.keys(Cf::Index), room: COLLECTED_MAX }
     }
 
     /// Up to `limit` postings of a term, from a uuid on.
@@ -48,7 +48,7 @@ impl<'a> Postings<'a> {
             found.push(uuid);
             self.keys.advance();
         }
-        self.store.count_catalog_rows(found.len() + 1);
+        self.catalog.count_catalog_rows(found.len() + 1);
         Ok(found)
     }
 
@@ -140,9 +140,9 @@ impl Union {
     }
 }
 
-impl Store {
+impl Catalog {
     /// For each group of terms, the objects of which some version may have one of them. Unindexed objects are in every set.
-    /// `None` for a group that matches too much to hold in memory; [`Store::scan`] has no such limit.
+    /// `None` for a group that matches too much to hold in memory; [`Catalog::scan`] has no such limit.
     ///
     /// # Errors
     /// The database's.
@@ -167,7 +167,7 @@ impl Store {
         Ok(found)
     }
 
-    /// As [`Store::candidates`] for single terms, but `None` for each that more than `limit` objects have. It reads no more than that.
+    /// As [`Catalog::candidates`] for single terms, but `None` for each that more than `limit` objects have. It reads no more than that.
     ///
     /// # Errors
     /// The database's.

@@ -4,8 +4,8 @@ use super::entry::StoredEntry;
 use super::feed::{self, ChangeKind};
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;
-use crate::migration::Progress;
-use crate::objects::{ObjectRecord, time_key};
+use crate::progress::Progress;
+use crate::record::{ObjectRecord, time_key};
 use crate::schema::{Cf, Key};
 
 /// Row of `meta` while the feed is being rebuilt: the last key of the time index that is in it.

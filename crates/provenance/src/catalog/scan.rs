@@ -6,11 +6,11 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 
 use super::postings::{self, FIRST_UUID, Postings, Union};
 use super::term::Term;
+use crate::catalog::Catalog;
 use crate::db::Keys;
 use crate::error::{Result, StoreError};
-use crate::objects::ObjectRecord;
+use crate::record::ObjectRecord;
 use crate::schema::Cf;
-use crate::store::Store;
 
 /// Rows of a time index that are read for each object that a scan rejects. Both cost about the same.
 const RANGE_STEP: usize = 128;
@@ -74,16 +74,16 @@ struct TimeRange<'a> {
 }
 
 impl<'a> TimeRange<'a> {
-    fn new(store: &'a Store, cf: Cf, first: u64, last: u64) -> Self {
-        let mut keys = store.db.keys(cf);
+    fn new(catalog: &'a Catalog, cf: Cf, first: u64, last: u64) -> Self {
+        let mut keys = catalog.db.keys(cf);
         keys.seek(&first.to_be_bytes());
         Self { keys, last, found: Vec::new() }
     }
 
     /// Whether the range is complete.
-    fn read_on(&mut self, store: &Store) -> Result<bool> {
+    fn read_on(&mut self, catalog: &Catalog) -> Result<bool> {
         for _ in 0..RANGE_STEP {
-            store.count_catalog_rows(1);
+            catalog.count_catalog_rows(1);
             // Both indexes start with the time and the uuid.
             let row = self.keys.key()?.map(|key| postings::parse(key.get(..24).unwrap_or_default())).transpose()?;
             let Some((_, uuid)) = row.filter(|(time, _)| *time <= self.last) else { return Ok(true) };
@@ -96,7 +96,7 @@ impl<'a> TimeRange<'a> {
 
 /// The current, live version of each object that a [`Query`] selects, in uuid order.
 pub struct Scan<'a> {
-    store: &'a Store,
+    catalog: &'a Catalog,
     query: Query,
     postings: Postings<'a>,
     objects: Keys<'a>,
@@ -106,7 +106,7 @@ pub struct Scan<'a> {
     next: Option<ObjectUuid>,
 }
 
-impl Store {
+impl Catalog {
     /// Runs a query. The cost of a page depends on the page and on the rarest condition, not on the size of the store.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl Store {
             ranges.push(TimeRange::new(self, Cf::Index, term.first, term.last));
         }
         let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(from);
-        let mut scan = Scan { store: self, query, postings, objects: self.db.keys(Cf::Object), groups, ranges, next };
+        let mut scan = Scan { catalog: self, query, postings, objects: self.db.keys(Cf::Object), groups, ranges, next };
         scan.read_ranges()?;
         Ok(scan)
     }
@@ -136,8 +136,8 @@ impl Scan<'_> {
         while let Some(from) = self.next.take()
             && let Some(uuid) = self.candidate(from)?.filter(|uuid| self.query.uuids.contains(uuid))
         {
-            self.store.count_catalog_rows(1);
-            let found = match self.store.current(&uuid)?.live() {
+            self.catalog.count_catalog_rows(1);
+            let found = match self.catalog.current(&uuid)?.live() {
                 Some(record) if self.accepts(&record)? => Some(record),
                 _ => self.read_ranges().map(|()| None)?,
             };
@@ -174,12 +174,12 @@ impl Scan<'_> {
             && (query.origins.is_empty() || query.origins.contains(&record.origin))
             && query.stored.contains(&record.stored.0)
             && query.versions.contains(&record.object.version.0)
-            && self.store.is_modified_since(record, query.modified_since)?)
+            && self.catalog.is_modified_since(record, query.modified_since)?)
     }
 
     fn read_ranges(&mut self) -> Result<()> {
         for mut range in std::mem::take(&mut self.ranges) {
-            match range.read_on(self.store)? {
+            match range.read_on(self.catalog)? {
                 true => self.groups.push(Union::of_uuids(range.found)),
                 false => self.ranges.push(range),
             }

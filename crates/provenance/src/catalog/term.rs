@@ -2,8 +2,8 @@
 
 use aws_lc_rs::hmac;
 
+use crate::catalog::Catalog;
 use crate::error::Result;
-use crate::store::Store;
 
 /// Bytes of a term that follow its kind.
 pub const TERM_HASH_BYTES: usize = 7;
@@ -67,12 +67,12 @@ impl TermHasher<'_> {
     }
 }
 
-impl Store {
+impl Catalog {
     /// The hasher for this store's index.
     ///
     /// # Errors
     /// [`crate::StoreError::DataKeys`] without data keys.
     pub fn term_hasher(&self) -> Result<TermHasher<'_>> {
-        Ok(TermHasher(&self.data_keys()?.derived.index))
+        Ok(TermHasher(&self.keys.data_keys()?.derived.index))
     }
 }

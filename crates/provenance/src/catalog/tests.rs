@@ -11,11 +11,11 @@ use cresset_token::{FileKeyStore, KeyName, KeyStore};
 use zeroize::Zeroizing;
 
 use super::*;
-use crate::desk::Ruling;
 use crate::foreign::Fate;
 use crate::fsck::{Fsck, Part};
-use crate::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
-use crate::queues::QueueNumber;
+use crate::objects::NewObject;
+use crate::queues::Ruling;
+use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, QueueNumber};
 use crate::schema::Cf;
 use crate::{NewPayload, Reception, Store, StoreOptions};
 
@@ -30,7 +30,7 @@ pub(crate) fn attach_keys(store: &Store, dir: &Path) {
 pub(crate) fn open(dir: &Path) -> Store {
     let store = crate::test_backend::open(&dir.join("db"));
     attach_keys(&store, dir);
-    store.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
+    store.logs.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
     store
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn record(n: u64, version: u64) -> ObjectRecord {
             index: LeafIndex(n * 10 + version),
         },
         origin: HubId([6; 16]),
-        standing: ObjectStanding::Admitted,
+        standing: ObjectStatus::Admitted,
         stored: UnixSeconds(n),
         object_root: ObjectRoot([7; 32]),
         header: None,
@@ -63,7 +63,7 @@ pub(crate) fn record(n: u64, version: u64) -> ObjectRecord {
 }
 
 fn term(store: &Store, value: &str) -> Term {
-    store.term_hasher().unwrap().term(0, value.as_bytes())
+    store.catalog.term_hasher().unwrap().term(0, value.as_bytes())
 }
 
 pub(crate) fn entry(store: &Store, values: &[&str]) -> CatalogEntry {
@@ -86,7 +86,7 @@ fn put(store: &Store, record: ObjectRecord, values: &[&str]) -> ObjectRef {
 }
 
 fn numbers(store: &Store, query: Query) -> Vec<u64> {
-    store.scan(query).unwrap().map(|record| u128::from_be_bytes(record.unwrap().object.uuid.0) as u64).collect()
+    store.catalog.scan(query).unwrap().map(|record| u128::from_be_bytes(record.unwrap().object.uuid.0) as u64).collect()
 }
 
 fn query(store: &Store, groups: &[&[&str]]) -> Query {
@@ -99,7 +99,14 @@ pub(crate) fn find(store: &Store, groups: &[&[&str]]) -> Vec<u64> {
 }
 
 pub(crate) fn feed(store: &Store) -> Vec<(ChangeKind, ObjectRef)> {
-    store.changes(Cursor::START, 99).unwrap().items.iter().map(|change| (change.kind, change.record.object)).collect()
+    store
+        .catalog
+        .changes(Cursor::START, 99)
+        .unwrap()
+        .items
+        .iter()
+        .map(|change| (change.kind, change.record.object))
+        .collect()
 }
 
 /// The files below a directory, and the families whose decompressed rows hold `canary`.
@@ -124,19 +131,19 @@ pub(crate) fn leaks(store: &Store, dir: &Path) -> Vec<String> {
 fn the_newest_version_decides_and_its_withdrawal_hides_the_object() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let live = || store.current(&uuid(1)).unwrap().live().map(|record| record.object);
-    assert_eq!(store.current(&uuid(1)).unwrap(), Current::Absent);
+    let live = || store.catalog.current(&uuid(1)).unwrap().live().map(|record| record.object);
+    assert_eq!(store.catalog.current(&uuid(1)).unwrap(), Current::Absent);
     let [first, second] = [1, 2].map(|version| put(&store, record(1, version), &["a"]));
-    let held = put(&store, ObjectRecord { standing: ObjectStanding::Held, ..record(1, 3) }, &["a"]);
+    let held = put(&store, ObjectRecord { standing: ObjectStatus::Held, ..record(1, 3) }, &["a"]);
     assert_eq!(live(), Some(second));
-    store.rule_on(QueueNumber(0), &held, Ruling::Admit, b"").unwrap();
+    store.queues.rule_on(QueueNumber(0), &held, Ruling::Admit, b"").unwrap();
     assert_eq!(live(), Some(held));
-    store.set_object_standing(&held, ObjectStanding::Withdrawn).unwrap();
-    assert!(matches!(store.current(&uuid(1)).unwrap(), Current::Withdrawn(record) if record.object == held));
+    store.objects.set_status(&held, ObjectStatus::Withdrawn).unwrap();
+    assert!(matches!(store.catalog.current(&uuid(1)).unwrap(), Current::Withdrawn(record) if record.object == held));
     assert!(find(&store, &[&["a"]]).is_empty() && find(&store, &[]).is_empty());
-    store.erase_object(&held).unwrap();
-    store.erase_object(&held).unwrap();
-    let history: Vec<_> = store.version_history(&uuid(1)).unwrap().iter().map(|record| record.object).collect();
+    store.objects.erase_object(&held).unwrap();
+    store.objects.erase_object(&held).unwrap();
+    let history: Vec<_> = store.catalog.version_history(&uuid(1)).unwrap().iter().map(|record| record.object).collect();
     assert_eq!(history, [first, second, held]);
     use ChangeKind::{Erased, Stored, Withdrawn};
     assert_eq!(feed(&store), [(Stored, first), (Stored, second), (Stored, held), (Withdrawn, held), (Erased, held)]);
@@ -148,8 +155,8 @@ fn erasing_the_held_copy_of_another_hub_does_not_hide_the_owners_object() {
     let store = open(dir.path());
     let owners = put(&store, record(1, 1), &["a"]);
     let copy =
-        put(&store, ObjectRecord { standing: ObjectStanding::Held, origin: HubId([9; 16]), ..record(1, 2) }, &["a"]);
-    store.erase_object(&copy).unwrap();
+        put(&store, ObjectRecord { standing: ObjectStatus::Held, origin: HubId([9; 16]), ..record(1, 2) }, &["a"]);
+    store.objects.erase_object(&copy).unwrap();
     assert_eq!((find(&store, &[&["a"]]), feed(&store)), (vec![1], vec![(ChangeKind::Stored, owners)]));
 }
 
@@ -173,12 +180,15 @@ fn scans_agree_with_a_filter_and_read_no_more_than_their_page() {
     assert_eq!(numbers(&store, wide), expected(|n| n % 2 == 1 && (500..900).contains(n)));
     assert_eq!(numbers(&store, Query { uuids: uuid(7)..=uuid(9), versions: 0..=8, ..Query::default() }), [7, 8]);
     let groups = [vec![term(&store, "v3"), term(&store, "v4")], vec![term(&store, "none")], vec![term(&store, "v3")]];
-    assert_eq!(store.candidates(&groups).unwrap(), [[uuid(3), uuid(4)].into(), [].into(), [uuid(3)].into()].map(Some));
+    assert_eq!(
+        store.catalog.candidates(&groups).unwrap(),
+        [[uuid(3), uuid(4)].into(), [].into(), [uuid(3)].into()].map(Some)
+    );
 
     let rows = |query: Query, limit: usize| {
-        let before = store.catalog_rows_read();
-        store.scan(query).unwrap().take(limit).for_each(drop);
-        store.catalog_rows_read() - before
+        let before = store.catalog.catalog_rows_read();
+        store.catalog.scan(query).unwrap().take(limit).for_each(drop);
+        store.catalog.catalog_rows_read() - before
     };
     assert!(rows(query(&store, &[&["v5"]]), 9) < 10);
     assert!(rows(query(&store, &[&["two0"]]), 10) < 60);
@@ -191,7 +201,7 @@ fn scans_agree_with_a_filter_and_read_no_more_than_their_page() {
 fn a_nested_term_is_found_by_each_level_above_it() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let hasher = store.term_hasher().unwrap();
+    let hasher = store.catalog.term_hasher().unwrap();
     let nested = |levels: &[&str]| {
         hasher.nested(1, &levels.iter().map(|level| level.as_bytes()).zip([3, 2, 2]).collect::<Vec<_>>())
     };
@@ -211,15 +221,15 @@ fn erasure_leaves_no_entry_and_keeps_the_postings_of_other_versions() {
     let store = open(dir.path());
     let first = put(&store, record(1, 1), &["canary-old", "canary-both"]);
     let second = put(&store, record(1, 2), &["canary-both"]);
-    let current = store.current(&uuid(1)).unwrap().live().unwrap();
-    let details = store.details(&current).unwrap().unwrap();
+    let current = store.catalog.current(&uuid(1)).unwrap().live().unwrap();
+    let details = store.catalog.details(&current).unwrap().unwrap();
     assert_eq!((details.title.as_str(), details.summary()), ("canary-title-1", Some(b"canary-summary".as_slice())));
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
-    store.erase_object(&first).unwrap();
+    store.objects.erase_object(&first).unwrap();
     assert_eq!((find(&store, &[&["canary-old"]]), find(&store, &[&["canary-both"]])), (vec![], vec![1]));
-    store.erase_object(&second).unwrap();
+    store.objects.erase_object(&second).unwrap();
     assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.scan(cf, &[], None).count()), [0, 0]);
-    assert_eq!(store.details(&current).unwrap().and_then(|details| details.summary().map(<[u8]>::len)), None);
+    assert_eq!(store.catalog.details(&current).unwrap().and_then(|details| details.summary().map(<[u8]>::len)), None);
 }
 
 #[test]
@@ -237,16 +247,16 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
         header: None,
         opening: None,
     };
-    store.commit_mirror(&LOG, LeafIndex(0), &(0..20).map(leaf).collect::<Vec<_>>(), None, &[]).unwrap();
+    store.logs.commit_mirror(&LOG, LeafIndex(0), &(0..20).map(leaf).collect::<Vec<_>>(), None, &[]).unwrap();
     // Both versions go in one batch, and share a posting.
     for version in [1, 2] {
         put(&store, record(0, version), &["canary-shared"]);
     }
-    let held = ObjectRecord { standing: ObjectStanding::Held, ..record(1, 1) };
+    let held = ObjectRecord { standing: ObjectStatus::Held, ..record(1, 1) };
     let (object, review) = (held.object, Some(b"canary-case".to_vec()));
     store.receive(vec![Reception { review, ..reception(held, Some(entry(&store, &["canary-held"]))) }]).unwrap();
-    store.rule_on(QueueNumber(0), &object, Ruling::Drop, b"").unwrap();
-    assert_eq!(store.candidates(&[vec![term(&store, "canary-held")]]).unwrap(), [Some([].into())]);
+    store.queues.rule_on(QueueNumber(0), &object, Ruling::Drop, b"").unwrap();
+    assert_eq!(store.catalog.candidates(&[vec![term(&store, "canary-held")]]).unwrap(), [Some([].into())]);
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
     assert_eq!(store.destroy_foreign_objects(&HubId([1; 16]), |_, _| Fate::Destroyed(Vec::new())).unwrap(), 2);
     for cf in [Cf::Index, Cf::Summary] {
@@ -261,33 +271,36 @@ fn a_cursor_is_opaque_survives_a_restart_and_names_one_history() {
     let store = open(dir.path());
     let commits = Arc::new(AtomicUsize::new(0));
     let counter = commits.clone();
-    store.on_change(move || _ = counter.fetch_add(1, Ordering::Relaxed));
+    store.catalog.on_change(move || _ = counter.fetch_add(1, Ordering::Relaxed));
     let objects = [5, 9, 7].map(|n| put(&store, record(n, 1), &[]));
-    store.set_cursor("unrelated", &[]).unwrap();
+    store.cursors.set_cursor("unrelated", &[]).unwrap();
     assert_eq!(commits.load(Ordering::Relaxed), 3);
-    let page = store.changes(Cursor::START, 2).unwrap();
-    let text = store.encode_cursor(page.next).unwrap();
+    let page = store.catalog.changes(Cursor::START, 2).unwrap();
+    let text = store.catalog.encode_cursor(page.next).unwrap();
     assert!(page.more && !text.contains("00000000"), "{text}");
-    assert_eq!([6, 8, 10].map(|time| store.cursor_at(UnixSeconds(time)).unwrap()), {
-        [page.items[0].cursor, page.items[0].cursor, store.changes_head().unwrap()]
+    assert_eq!([6, 8, 10].map(|time| store.catalog.cursor_at(UnixSeconds(time)).unwrap()), {
+        [page.items[0].cursor, page.items[0].cursor, store.catalog.changes_head().unwrap()]
     });
     drop(store);
 
     let store = open(dir.path());
     let of = |page: Page<Change>| (page.items.iter().map(|change| change.record.object).collect::<Vec<_>>(), page.more);
-    assert_eq!(of(store.changes(store.decode_cursor(&text).unwrap().unwrap(), 9).unwrap()), (vec![objects[2]], false));
-    let newest = store.changes_before(store.changes_head().unwrap(), 2).unwrap();
-    assert_eq!(of(store.changes_before(newest.next, 2).unwrap()), (vec![objects[0]], false));
+    assert_eq!(
+        of(store.catalog.changes(store.catalog.decode_cursor(&text).unwrap().unwrap(), 9).unwrap()),
+        (vec![objects[2]], false)
+    );
+    let newest = store.catalog.changes_before(store.catalog.changes_head().unwrap(), 2).unwrap();
+    assert_eq!(of(store.catalog.changes_before(newest.next, 2).unwrap()), (vec![objects[0]], false));
     assert_eq!(of(newest), (vec![objects[2], objects[1]], true));
     for invalid in ["", "zz", &text[2..], &"0".repeat(text.len())] {
-        assert_eq!(store.decode_cursor(invalid).unwrap(), None);
+        assert_eq!(store.catalog.decode_cursor(invalid).unwrap(), None);
     }
     // As after a restore: the same number, another change.
     let mut batch = store.db.batch();
     batch.delete_from(Cf::Change, &[], &2u64.to_be_bytes());
     batch.commit().unwrap();
     put(&store, record(11, 1), &[]);
-    assert_eq!(store.decode_cursor(&text).unwrap(), None);
+    assert_eq!(store.catalog.decode_cursor(&text).unwrap(), None);
 }
 
 #[test]
@@ -304,7 +317,7 @@ fn an_object_whose_entry_was_lost_matches_everything_after_a_repair() {
     assert_eq!((repair.found.findings[0].part, repair.left.findings), (Part::Indexes, vec![]));
     attach_keys(&store, dir.path());
     assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![1], vec![1]));
-    store.set_catalog_entry(&object, "from the content".into(), entry(&store, &["a"])).unwrap();
-    assert_eq!(store.object(&object).unwrap().unwrap().title, "from the content");
+    store.catalog.set_catalog_entry(&object, "from the content".into(), entry(&store, &["a"])).unwrap();
+    assert_eq!(store.objects.object(&object).unwrap().unwrap().title, "from the content");
     assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![1], vec![]));
 }

@@ -7,12 +7,11 @@ use cresset_protocol::codec;
 use rocksdb::WriteBatch;
 
 use super::embedded::Rocks;
-use super::{Backend, Commit, Db, range_end};
-use crate::catalog::feed::Position;
+use super::{Backend, Commit, Db};
+use crate::db::{Loose, Pieces, PiecesId};
 use crate::error::Result;
-use crate::large::{Loose, Pieces, PiecesId};
 use crate::postgres::{Durability, Tables, Writes};
-use crate::schema::Cf;
+use crate::schema::{Cf, range_end};
 
 /// One atomic change.
 pub(crate) struct Batch<'a> {
@@ -27,6 +26,13 @@ pub(crate) struct Batch<'a> {
     pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
     /// Keys of the family `large` that are known to have no row.
     pub(crate) without_pieces: BTreeSet<Vec<u8>>,
+}
+
+/// Number and time of a row of the change feed. The time is the latest `stored` up to that row, so that it never decreases.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position {
+    pub(crate) number: u64,
+    pub(crate) time: u64,
 }
 
 enum Pending<'a> {

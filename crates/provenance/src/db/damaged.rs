@@ -6,10 +6,10 @@ use rocksdb::{DB, DBRawIterator, ReadOptions};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{Db, classify, options};
+use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::rot::{self, CorrectedByte};
 use crate::schema::Cf;
-use crate::store::StoreOptions;
 
 /// A stretch of keys that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -192,7 +192,7 @@ fn leave_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
     }
     match damaged.plus(0) {
         Some(edge) => rows.seek(edge.0),
-        None => rows.seek([u8::MAX; super::KEY_BYTES_MAX]),
+        None => rows.seek([u8::MAX; crate::schema::KEY_BYTES_MAX]),
     }
 }
 

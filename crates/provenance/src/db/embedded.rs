@@ -9,9 +9,9 @@ use rocksdb::{
 use rustix::fs::statvfs;
 
 use super::{Commit, options};
+use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, prefix_end};
-use crate::store::StoreOptions;
 
 pub(super) struct Rocks {
     inner: DB,

@@ -6,7 +6,25 @@ use rocksdb::{
 };
 
 use crate::schema::Cf;
-use crate::store::StoreOptions;
+
+/// Memory and file limits.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreOptions {
+    /// Cache of blocks, indexes and filters of all column families.
+    pub cache_bytes: usize,
+    /// Unflushed rows of all column families.
+    pub memtable_bytes: usize,
+    /// Open files.
+    pub open_files: i32,
+    /// Free room on the disk below which writes are refused, so that what is in memory always finds a place.
+    pub reserve_bytes: u64,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self { cache_bytes: 16 << 20, memtable_bytes: 16 << 20, open_files: 256, reserve_bytes: 64 << 20 }
+    }
+}
 
 /// Smaller values stay in the tree. An ordinary object of 1 kB is a blob: compaction then never rewrites it.
 const BLOB_BYTES_MIN: u64 = 512;

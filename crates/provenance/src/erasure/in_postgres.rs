@@ -6,9 +6,10 @@ use cresset_protocol::domain::AT_REST;
 use cresset_token::keystore::{KeyName, KeyStore};
 use zeroize::Zeroizing;
 
-use super::{DataKeys, KEY_BYTES, random};
-use crate::error::Result;
-use crate::postgres::KeySlots;
+use super::{DataKeys, KEK, KEY_BYTES, random, segments};
+use crate::error::{Result, StoreError};
+use crate::postgres::{KeySlots, Snapshot};
+use crate::schema::{SLOTS_PER_SEGMENT, last_number};
 
 impl DataKeys {
     /// As [`DataKeys::open`]. `dir` only appears in messages.
@@ -31,5 +32,28 @@ impl DataKeys {
         let Some(wrapped) = rows.kek()? else { return Ok(()) };
         let kek = keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?;
         Ok(rows.set_kek(&keys.wrap(name, AT_REST.as_bytes(), &kek)?)?)
+    }
+}
+
+impl Snapshot<'_> {
+    /// Writes the data keys as the files of `erase/`.
+    pub(crate) fn write_data_keys(&self, dir: &Path) -> Result<()> {
+        super::create_private_dir(dir)?;
+        for rows in self.key_slots() {
+            let mut rows = rows.peekable();
+            while rows.peek().is_some() {
+                let step: Vec<_> = rows.by_ref().take(SLOTS_PER_SEGMENT as usize).collect::<Result<_, _>>()?;
+                let mut slots = Vec::with_capacity(step.len());
+                for (id, slot) in &step {
+                    match last_number(id) {
+                        Some(id) => slots.push((id, slot.as_slice())),
+                        None if id.is_empty() => super::write_whole(dir, &dir.join(KEK), slot)?,
+                        None => return Err(StoreError::Inconsistent { what: "data key" }),
+                    }
+                }
+                segments::write_slots(dir, &slots)?;
+            }
+        }
+        Ok(())
     }
 }

@@ -6,8 +6,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::{DataKeyId, ERASED, SEGMENT_DIGITS, SLOT_BYTES, SLOTS_PER_SEGMENT, private, slot_offset, sync_dir};
+use super::{DataKeyId, ERASED, SEGMENT_DIGITS, SLOT_BYTES, private, slot_offset, sync_dir};
 use crate::error::{Result, StoreError};
+use crate::schema::SLOTS_PER_SEGMENT;
 
 /// The segments in a directory, by number. A missing directory has none.
 pub(crate) fn list(dir: &Path) -> Result<BTreeMap<u64, PathBuf>> {

@@ -11,14 +11,14 @@ use super::report::{Fault, Finding, FsckReport, Part, Remedy};
 use super::{Fsck, Progress};
 use crate::catalog::rebuild;
 use crate::db::decode_row;
-use crate::envelopes::{EnvelopeHolding, EnvelopeStanding};
+use crate::envelopes::{EnvelopeHolding, EnvelopeStatus};
 use crate::error::{Result, StoreError};
-use crate::large::{BulkReader, PayloadReader};
-use crate::leaf_index::{by_hash, by_header, log_of_header_key};
-use crate::objects::ObjectRecord;
+use crate::large::BulkReader;
+use crate::logs::leaf_index::{by_hash, by_header, log_of_header_key};
+use crate::objects::PayloadReader;
+use crate::record::{Item, ObjectRecord};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
-use crate::unreadable::Item;
 
 /// What the leaves say must be there.
 #[derive(Default)]
@@ -115,7 +115,7 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
     for row in store.db.scan(Cf::EnvelopeMeta, &[], None) {
         let held = row.and_then(|(key, value)| {
             let digest = HeaderDigest::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "envelope" })?;
-            Ok((digest, decode_row::<EnvelopeStanding>(Cf::EnvelopeMeta, &value)?))
+            Ok((digest, decode_row::<EnvelopeStatus>(Cf::EnvelopeMeta, &value)?))
         });
         let (digest, standing) = match held {
             Ok(held) => held,
@@ -126,14 +126,14 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         }
         report.envelopes += 1;
         (plan.progress)(Progress { part: "envelopes", done: report.envelopes, total: None });
-        let body = store.envelope_reader(&digest);
+        let body = store.envelopes.envelope_reader(&digest);
         let fault = match body.and_then(|body| body.map(|body| is_body_of(store, plan, &digest, body)).transpose()) {
             Ok(Some(true)) => continue,
             Ok(Some(false)) => Fault::Wrong,
             Ok(None) => Fault::Missing,
             Err(fault) => Fault::of(&fault),
         };
-        let leaf = store.locate_header(&digest).ok().flatten();
+        let leaf = store.logs.locate_header(&digest).ok().flatten();
         let remedy = if leaf.is_some() { Remedy::Receive } else { Remedy::Backup };
         let range = leaf.map(|(_, index)| index.0..index.0 + 1);
         report.add(Finding { log: leaf.map(|(log, _)| log), part: Part::Envelopes, range, fault, remedy });
@@ -150,8 +150,8 @@ fn is_body_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest, mut body: B
 
 /// None for a header of a version to come, which replicates all the same.
 fn header_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest) -> Option<EnvelopeHeader> {
-    let (log, index) = store.locate_header(digest).ok()??;
-    EnvelopeHeader::from_wire(&store.entry(&log, index).ok()?.header?, &plan.consortium, &log).ok()
+    let (log, index) = store.logs.locate_header(digest).ok()??;
+    EnvelopeHeader::from_wire(&store.logs.entry(&log, index).ok()?.header?, &plan.consortium, &log).ok()
 }
 
 /// Whether a version that is not erased lacks its catalog entry. Rows that cannot be read are reported with their family.
@@ -180,13 +180,13 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
             report.add(wrong_index());
         }
         // With the data keys at hand the payload is decrypted, else it is only looked for.
-        let checked = if store.data_keys().is_ok() {
-            store.read_payload(&object).and_then(|payload| payload.map_or(Ok(()), PayloadReader::check))
+        let checked = if store.keys.data_keys().is_ok() {
+            store.objects.read_payload(&object).and_then(|payload| payload.map_or(Ok(()), PayloadReader::check))
         } else {
-            let is_held = store.check_locked_key(id).and_then(|()| store.db.holds(Cf::Payload, &key));
+            let is_held = store.keys.check_locked_key(id).and_then(|()| store.db.holds(Cf::Payload, &key));
             is_held.and_then(|is_held| is_held.then_some(()).ok_or(StoreError::PayloadLost))
         };
-        store.note_read(Item::Object(object), &checked);
+        store.keys.note_read(Item::Object(object), &checked);
         let fault = match checked {
             // Erased after the backup that this database came from: a repair must not bring it back.
             Ok(()) | Err(StoreError::Erased) => continue,
@@ -202,7 +202,7 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
 /// What was announced can be opened again: its envelope is here, or at other hubs. A view that came by direct delivery is not,
 /// and an own object comes back as the views that others got of it.
 fn opened_again(store: &Store, plan: &Fsck<'_>, log: &LogId, index: LeafIndex) -> Remedy {
-    let is_possible = match store.entry(log, index) {
+    let is_possible = match store.logs.entry(log, index) {
         _ if *log == plan.own => was_shared(store, log, index),
         Ok(entry) => entry.header.is_some(),
         Err(fault) => matches!(fault, StoreError::Gap { .. }),
@@ -213,7 +213,7 @@ fn opened_again(store: &Store, plan: &Fsck<'_>, log: &LogId, index: LeafIndex) -
 /// Whether there is an announced view of the own object that is kept with this leaf. That is its RELEASE, which grants and
 /// views follow; or a view itself, for an object that came back before.
 fn was_shared(store: &Store, own: &LogId, index: LeafIndex) -> bool {
-    let kind = |index: u64| store.entry(own, LeafIndex(index)).map(|entry| entry.leaf.kind);
+    let kind = |index: u64| store.logs.entry(own, LeafIndex(index)).map(|entry| entry.leaf.kind);
     matches!(kind(index.0), Ok(LeafKind::Publish))
         || (index.0 + 1..)
             .map(kind)

@@ -12,13 +12,13 @@ use cresset_protocol::log::record::Opening;
 use super::companions::Expected;
 use super::report::{Fault, Finding, FsckReport, Part, Remedy};
 use super::{Fsck, Progress};
-use crate::bundles::{BUNDLE_LEAVES, StoredRow};
 use crate::db::decode_row;
 use crate::error::{Result, StoreError};
+use crate::logs::bundles::{BUNDLE_LEAVES, StoredRow};
+use crate::logs::tree::{Edges, hashes_in_tree, stored_tile};
 use crate::logs::{LogRecord, StoredHead};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
-use crate::tree::{Edges, stored_tile};
 
 /// Edges, note and pending head of the own log are read one after the other: a writer at work can move one in between.
 const STATE_READS: u8 = 8;
@@ -49,7 +49,7 @@ pub(super) fn check(
     check.read_heads();
     // The writer moves both in one step; what it appends after this is not looked at.
     let (extent, edges) = {
-        let _commit = store.lock_commit();
+        let _commit = store.db.lock_commit();
         (extent(store, number), Edges::load(&store.db, number))
     };
     check.beside.extents.insert(number, extent);
@@ -70,16 +70,6 @@ pub(super) fn extent(store: &Store, number: LocalLog) -> u64 {
     let tail = last(Cf::Tail).map_or(0, |index| index + 1);
     let edges = Edges::load(&store.db, number).map_or(0, |edges| edges.size().0);
     bundles.max(tail).max(edges)
-}
-
-/// Hashes of a damaged bundle as the tree still has them.
-pub(crate) fn hashes_in_tree(store: &Store, number: LocalLog, range: &Range<u64>) -> Option<Vec<NodeHash>> {
-    let hashes = if range.end - range.start == BUNDLE_LEAVES {
-        stored_tile(&store.db, number, 0, range.start / BUNDLE_LEAVES).ok()??
-    } else {
-        Edges::load(&store.db, number).ok()?.level(0).to_vec()
-    };
-    (hashes.len() as u64 == range.end - range.start).then_some(hashes)
 }
 
 struct Check<'a> {
@@ -120,7 +110,7 @@ impl Check<'_> {
     /// Looks at up to 256 leaves; false if nothing can be said of the leaves after them.
     fn bundle(&mut self, range: Range<u64>) -> bool {
         let mut is_readable = true;
-        let hashes = match self.store.stored_rows(self.number, range.clone()) {
+        let hashes = match self.store.logs.stored_rows(self.number, range.clone()) {
             Ok(rows) => {
                 let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
                 self.entries(&range, rows);
@@ -130,10 +120,10 @@ impl Check<'_> {
                 let fault = Fault::of(&fault);
                 let is_full = range.end - range.start == BUNDLE_LEAVES;
                 // What this hub never signed no peer has.
-                let newest = self.store.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
+                let newest = self.store.logs.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
                 let signed = self.heads.last_key_value().map_or(0, |(size, _)| *size).max(newest);
                 let is_elsewhere = is_full && (!self.is_own || range.end <= signed);
-                match hashes_in_tree(self.store, self.number, &range).filter(|_| is_elsewhere) {
+                match hashes_in_tree(&self.store.db, self.number, &range).filter(|_| is_elsewhere) {
                     Some(hashes) => {
                         for (index, hash) in (range.start..).zip(&hashes) {
                             self.beside.indexes.add_hash(self.number, LeafIndex(index), hash);
@@ -204,7 +194,7 @@ impl Check<'_> {
         let mut from = LeafIndex(range.start);
         loop {
             // One at a time: the audit part of a RELEASE may have megabytes.
-            let fault = match self.store.audit_parts(&self.record.id, from, 1).map(|mut page| page.pop()) {
+            let fault = match self.store.logs.audit_parts(&self.record.id, from, 1).map(|mut page| page.pop()) {
                 Ok(Some((index, audit))) if index.0 < range.end => {
                     from = LeafIndex(index.0 + 1);
                     let fits = openings.get(&index.0).is_some_and(|opening| audit.check(opening).is_ok());
@@ -265,7 +255,7 @@ impl Check<'_> {
         if !edges.is_ok_and(|edges| edges == self.edges) {
             self.find(Part::Tiles, None, Fault::Wrong, Remedy::Compute);
         }
-        let newest = self.store.head(&self.record.id);
+        let newest = self.store.logs.head(&self.record.id);
         let largest = self.heads.last_key_value().map(|(_, head)| head.clone());
         let size = self.frontier.size();
         let newest_size = |head: &Option<StoredHead>| head.as_ref().map(|head| head.head.size);

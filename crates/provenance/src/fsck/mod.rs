@@ -15,7 +15,6 @@ use crate::error::Result;
 use crate::logs::StoredHead;
 use crate::store::Store;
 
-pub(crate) use leaves::hashes_in_tree;
 pub use repair::Repair;
 pub use report::{Fault, Finding, FsckReport, Part, Remedy};
 
@@ -52,7 +51,7 @@ impl Store {
     pub fn fsck(&self, plan: &Fsck<'_>) -> Result<FsckReport> {
         let mut report = FsckReport::default();
         let mut beside = companions::Expected::default();
-        let records = match self.logs() {
+        let records = match self.logs.logs() {
             Ok(records) => records,
             Err(fault) => {
                 report.add(Finding::rows("log", &fault));

@@ -11,17 +11,17 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::writer::Head;
 
 use super::Fsck;
-use super::leaves::{hashes_in_tree, says_what_it_is};
+use super::leaves::says_what_it_is;
 use super::report::Part;
-use crate::bundles::BUNDLE_LEAVES;
 use crate::db::{Batch, decode_row};
 use crate::error::{Result, StoreError};
-use crate::logs::{HEAD_SIGNED, LogRecord, StoredHead};
+use crate::logs::bundles::BUNDLE_LEAVES;
+use crate::logs::tree::{Edges, hashes_in_tree, put_tile};
+use crate::logs::{HEAD_SIGNED, LogRecord, Logs, StoredHead};
 use crate::own_log::{PendingRow, pending_key};
 use crate::restored::OWN_LOG_LOST;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
-use crate::tree::{Edges, put_tile};
 
 /// After this many bundles a batch is written.
 const BUNDLES_PER_BATCH: u64 = 64;
@@ -46,7 +46,7 @@ impl Store {
     /// Drops the leaves from `size` on. Openings stay: they are the same when the leaves come back.
     pub(super) fn cut_back(&self, log: LocalLog, size: TreeSize) -> Result<()> {
         let (prefix, bundle) = (Key::log(log), size.0 / BUNDLE_LEAVES);
-        let kept = self.stored_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
+        let kept = self.logs.stored_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
         let from = Key::log(log).then_number(bundle);
         let mut batch = self.db.batch();
         batch.delete_from(Cf::Bundle, prefix.as_ref(), from.as_ref());
@@ -88,14 +88,14 @@ impl Store {
         batch.delete_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
         edges.put(&mut batch, log);
         batch.commit()?;
-        self.set_edges(log, edges);
+        self.logs.set_edges(log, edges);
         Ok(())
     }
 
     fn hashes(&self, log: LocalLog, range: &Range<u64>) -> Result<Vec<NodeHash>> {
-        match self.stored_rows(log, range.clone()) {
+        match self.logs.stored_rows(log, range.clone()) {
             Ok(rows) => Ok(rows.iter().map(|row| row.leaf.hash()).collect()),
-            Err(fault) => hashes_in_tree(self, log, range).ok_or(fault),
+            Err(fault) => hashes_in_tree(&self.db, log, range).ok_or(fault),
         }
     }
 
@@ -103,7 +103,7 @@ impl Store {
     /// signed once binds. Returns its size.
     pub(super) fn compute_notes(&self, log: LocalLog, plan: &Fsck<'_>) -> Result<TreeSize> {
         let prefix = Key::log(log);
-        let Some(id) = self.id_of(log) else { return Ok(TreeSize(0)) };
+        let Some(id) = self.logs.id_of(log) else { return Ok(TreeSize(0)) };
         let newest = self.db.get_row::<StoredHead>(Cf::Head, Key::log(log).then_byte(HEAD_SIGNED)).ok().flatten();
         let mut heads: Vec<StoredHead> = Vec::new();
         let mut batch = self.db.batch();
@@ -123,7 +123,7 @@ impl Store {
             batch.delete(Cf::Checkpoint, Key::log(log).then_number(head.head.size.0));
         }
         match heads.last() {
-            Some(head) => Self::put_own_head(&mut batch, log, head),
+            Some(head) => Logs::put_own_head(&mut batch, log, head),
             None => batch.delete(Cf::Head, Key::log(log).then_byte(HEAD_SIGNED)),
         }
         batch.commit()?;
@@ -132,7 +132,7 @@ impl Store {
 
     /// The own log's pending head, with what its leaves took: the one that is there, if it fits the tree.
     pub(super) fn compute_pending(&self, log: LocalLog, signed: TreeSize) -> Result<()> {
-        let edges = self.edges(log)?;
+        let edges = self.logs.edges(log)?;
         let (size, first) = (edges.size(), LeafIndex(signed.0));
         let mut batch = self.db.batch();
         if signed < size {
@@ -179,8 +179,8 @@ impl Store {
         let mut batch = self.db.batch();
         batch.delete_from(Cf::LeafByHash, &[], &[]);
         batch.delete_from(Cf::LeafByHeader, &[], &[]);
-        for record in self.logs()? {
-            let (log, size) = (LocalLog(record.number), self.log_size(&record.id)?.0);
+        for record in self.logs.logs()? {
+            let (log, size) = (LocalLog(record.number), self.logs.log_size(&record.id)?.0);
             for bundle in 0..size.div_ceil(BUNDLE_LEAVES) {
                 let range = bundle * BUNDLE_LEAVES..size.min((bundle + 1) * BUNDLE_LEAVES);
                 self.index_bundle(&mut batch, log, &range)?;
@@ -193,16 +193,16 @@ impl Store {
     }
 
     fn index_bundle(&self, batch: &mut Batch<'_>, log: LocalLog, range: &Range<u64>) -> Result<()> {
-        let Ok(rows) = self.stored_rows(log, range.clone()) else {
+        let Ok(rows) = self.logs.stored_rows(log, range.clone()) else {
             // The headers of a gap are known when it is filled.
             for (index, hash) in (range.start..).zip(self.hashes(log, range)?) {
-                Self::put_indexes(batch, log, LeafIndex(index), &hash, None);
+                Logs::put_indexes(batch, log, LeafIndex(index), &hash, None);
             }
             return Ok(());
         };
         for (index, row) in (range.start..).zip(rows) {
             let header = row.header.as_ref().map(|_| row.leaf.binding.as_bytes().as_slice());
-            Self::put_indexes(batch, log, LeafIndex(index), &row.leaf.hash(), header);
+            Logs::put_indexes(batch, log, LeafIndex(index), &row.leaf.hash(), header);
         }
         Ok(())
     }
@@ -213,7 +213,7 @@ impl Store {
         let mut number = Some(LocalLog(0));
         while let Some(log) = number {
             let has_leaves = self.leaves_there(log)? > 0;
-            if has_leaves && self.id_of(log).is_none() {
+            if has_leaves && self.logs.id_of(log).is_none() {
                 match self.log_of_first_leaf(log, consortium) {
                     Some(record) => self.adopt(&record)?,
                     None => self.drop_log(log)?,
@@ -246,7 +246,7 @@ impl Store {
     }
 
     fn log_of_first_leaf(&self, log: LocalLog, consortium: &ConsortiumId) -> Option<LogRecord> {
-        let leaf = self.stored_rows(log, 0..1).ok()?.pop()?.leaf;
+        let leaf = self.logs.stored_rows(log, 0..1).ok()?.pop()?.leaf;
         let opening: Opening = self.db.get_row(Cf::Opening, Key::leaf(log, LeafIndex(0))).ok()??;
         let manifest = codec::decode::<GenesisShare>(&opening.share, SHARE_BYTES_MAX).ok()?.manifest;
         let canonical = LogManifest::decode(&manifest).ok()?;
@@ -259,8 +259,7 @@ impl Store {
         let mut batch = self.db.batch();
         batch.put_row(Cf::Log, record.id, record);
         batch.commit()?;
-        self.logs = std::sync::RwLock::new(crate::logs::load_numbers(&self.db)?);
-        Ok(())
+        self.logs.reload_numbers()
     }
 
     /// Lost counters must not count the same numbers again.

@@ -12,14 +12,14 @@ use cresset_protocol::log::leaf::LeafKind;
 
 use super::report::{Finding, FsckReport, Part, Remedy};
 use super::{Fsck, leaves};
-use crate::bundles::BUNDLE_LEAVES;
 use crate::catalog::rebuild;
-use crate::db::{self, Hole, Mended};
+use crate::db::{self, Hole, Mended, StoreLock, StoreOptions};
 use crate::error::Result;
-use crate::queues::{Awaits, InboxEntry};
+use crate::logs::bundles::BUNDLE_LEAVES;
+use crate::logs::inbox::{Awaits, InboxEntry};
 use crate::rot::CorrectedByte;
 use crate::schema::{Cf, Key, LocalLog, last_number};
-use crate::store::{Store, StoreLock, StoreOptions};
+use crate::store::Store;
 use crate::unreadable::KeyAccess;
 
 /// What a repair did.
@@ -119,7 +119,7 @@ impl Store {
         let mut ordered: Vec<&Finding> = findings.iter().collect();
         ordered.sort_by_key(cuts_first);
         for finding in ordered {
-            let Some(log) = finding.log.map(|log| self.number(&log)).transpose()? else { continue };
+            let Some(log) = finding.log.map(|log| self.logs.number(&log)).transpose()? else { continue };
             let mut range = finding.range.clone().unwrap_or_default();
             range.end = range.end.min(self.leaves_there(log)?);
             match finding.remedy {
@@ -150,7 +150,7 @@ impl Store {
         for log in &changed {
             self.compute_tree(*log)?;
             let signed = self.compute_notes(*log, plan)?;
-            if self.id_of(*log) == Some(plan.own) {
+            if self.logs.id_of(*log) == Some(plan.own) {
                 self.compute_pending(*log, signed)?;
             }
         }
@@ -184,11 +184,11 @@ impl Store {
         if !keys_lost && objects.is_none() && by_leaf.is_empty() {
             return Ok(again);
         }
-        for record in self.logs()?.into_iter().filter(|record| record.id != plan.own) {
+        for record in self.logs.logs()?.into_iter().filter(|record| record.id != plan.own) {
             let log = LocalLog(record.number);
             let extent = leaves::extent(self, log);
             for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
-                let Ok(rows) = self.stored_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
+                let Ok(rows) = self.logs.stored_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
                 for (index, row) in (first..).zip(rows).filter(|(_, row)| row.header.is_some()) {
                     let key = Key::leaf(log, LeafIndex(index));
                     let grant_lost = keys_lost && row.leaf.kind == LeafKind::KeyGrant;
@@ -250,7 +250,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::create(&dir.path().join("db"), &StoreOptions::default()).unwrap();
         let (mirror, own) = (LogId([2; 32]), LogId([3; 32]));
-        store.register_log(&mirror, "lu.example/prov/1", b"manifest").unwrap();
+        store.logs.register_log(&mirror, "lu.example/prov/1", b"manifest").unwrap();
         let leaf = Leaf {
             kind: LeafKind::Publish,
             flags: LeafFlags { header_follows: true, ..LeafFlags::default() },
@@ -259,11 +259,11 @@ mod tests {
             binding: Binding([5; 32]),
         };
         let entry = Entry { leaf, header: Some(vec![6; 150]), opening: None };
-        store.commit_mirror(&mirror, LeafIndex(0), &[entry], None, &[]).unwrap();
+        store.logs.commit_mirror(&mirror, LeafIndex(0), &[entry], None, &[]).unwrap();
         let plan = Fsck { consortium: ConsortiumId([1; 32]), own, is_signed: &|_, _| true, progress: &|_| {} };
         store.apply(&plan, &[], &[]).unwrap();
-        assert_eq!(store.inbox_entry(&mirror, LeafIndex(0)).unwrap(), None);
+        assert_eq!(store.queues.inbox_entry(&mirror, LeafIndex(0)).unwrap(), None);
         store.apply(&plan, &[], &[Hole::anywhere_in(Cf::Opening)]).unwrap();
-        assert_eq!(store.inbox_entry(&mirror, LeafIndex(0)).unwrap(), Some(InboxEntry::new(Awaits::Envelope)));
+        assert_eq!(store.queues.inbox_entry(&mirror, LeafIndex(0)).unwrap(), Some(InboxEntry::new(Awaits::Envelope)));
     }
 }

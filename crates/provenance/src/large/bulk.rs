@@ -4,10 +4,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use super::cut::Cutter;
-use super::pieces::PieceWriter;
-use super::{BulkReader, Held, MEMORY_BYTES_MAX};
+use crate::db::{Db, Held, PieceWriter};
 use crate::error::Result;
-use crate::store::Store;
 
 /// Bytes of an envelope that are to be stored: in memory while they are few, else on the disk already. Dropped before the store has taken
 /// them in, they are gone.
@@ -41,6 +39,10 @@ pub struct SpoolWriter {
 }
 
 impl SpoolWriter {
+    pub(crate) fn new(db: &Arc<Db>) -> Result<Self> {
+        Ok(Self { cutter: Cutter::default(), pieces: PieceWriter::new(db)? })
+    }
+
     /// Waits until everything is on disk, if it was too long for memory.
     ///
     /// # Errors
@@ -55,7 +57,7 @@ impl SpoolWriter {
         Ok(Bulk(Held::Pieces(pieces.finish()?)))
     }
 
-    fn take(&mut self, bytes: &[u8]) -> Result<usize> {
+    pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<usize> {
         let pieces = &mut self.pieces;
         self.cutter.write(bytes, |piece| pieces.put(piece.len(), piece))
     }
@@ -69,37 +71,5 @@ impl Write for SpoolWriter {
     /// Does nothing: only [`SpoolWriter::finish`] makes anything durable.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl Store {
-    /// Begins to take an envelope's bytes. They belong to nothing until a leaf or a reception brings them.
-    ///
-    /// # Errors
-    /// Only if the operating system has no randomness.
-    pub fn spool(&self) -> Result<SpoolWriter> {
-        Ok(SpoolWriter { cutter: Cutter::default(), pieces: PieceWriter::new(&self.db)? })
-    }
-
-    /// Reads what is not taken in yet.
-    pub fn read_bulk<'a>(&self, bulk: &'a Bulk) -> BulkReader<'a> {
-        match &bulk.0 {
-            Held::Whole(bytes) => BulkReader::whole(bytes.into()),
-            Held::Pieces(pieces) => BulkReader::in_pieces(Arc::clone(&self.db), pieces.clone()),
-        }
-    }
-
-    /// Whoever has a large value in memory gets it onto the disk in pieces, too: batches stay small, and ranges cheap.
-    pub(crate) fn spooled(&self, bulk: Bulk) -> Result<Held> {
-        let bytes = match bulk.0 {
-            Held::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,
-            held => return Ok(held),
-        };
-        let (mut spool, mut rest) = (self.spool()?, bytes.as_slice());
-        while !rest.is_empty() {
-            let taken = spool.take(rest)?;
-            rest = rest.get(taken..).unwrap_or_default();
-        }
-        Ok(spool.finish()?.0)
     }
 }

@@ -2,19 +2,20 @@
 
 use zeroize::Zeroizing;
 
-use super::{MEMORY_BYTES_MAX, PIECE_BYTES};
+use super::MEMORY_BYTES_MAX;
+use crate::db::PIECE_BYTES;
 use crate::error::Result;
 
 /// What was written and is in no piece yet. It may be a secret.
 #[derive(Default)]
-pub(super) struct Cutter {
+pub(crate) struct Cutter {
     buffer: Zeroizing<Vec<u8>>,
     is_cut: bool,
 }
 
 impl Cutter {
     /// Takes some of `bytes`. `piece` gets each piece that others follow; where it fails, nothing was taken, and the call can be repeated.
-    pub(super) fn write(&mut self, bytes: &[u8], mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<usize> {
+    pub(crate) fn write(&mut self, bytes: &[u8], mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<usize> {
         if bytes.is_empty() {
             return Ok(0);
         }
@@ -27,7 +28,7 @@ impl Cutter {
     }
 
     /// The last piece, or all of what never was cut.
-    pub(super) fn rest(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn rest(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
         // More than the last one is here only if a piece was refused and not offered again.
         while self.is_cut && self.buffer.len() > PIECE_BYTES {
             self.cut(&mut piece)?;

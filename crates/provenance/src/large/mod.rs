@@ -7,26 +7,15 @@
 
 mod bulk;
 mod cut;
-mod held;
-mod payload;
-mod payload_reader;
-mod pieces;
 mod reader;
-mod sweep;
 
 #[cfg(test)]
 mod tests;
 
+pub use crate::objects::{NewPayload, PayloadReader, PayloadWriter};
 pub use bulk::{Bulk, SpoolWriter};
-pub use payload::{NewPayload, PayloadWriter};
-pub use payload_reader::PayloadReader;
+pub(crate) use cut::Cutter;
 pub use reader::BulkReader;
-
-pub(crate) use held::Held;
-pub(crate) use pieces::{Loose, Pieces, PiecesId};
-
-/// Octets of a piece before encryption at rest; only the last one is shorter.
-pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
 /// What is no longer than this is kept in memory and written as one row.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;

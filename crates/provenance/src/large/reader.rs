@@ -4,8 +4,7 @@ use std::borrow::Cow;
 use std::io::{self, BufRead, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
-use super::{PIECE_BYTES, Pieces};
-use crate::db::Db;
+use crate::db::{Db, PIECE_BYTES, Pieces};
 use crate::error::{Result, StoreError};
 
 /// Reads an envelope's bytes from any place on. At most one piece of them is in memory, unless they are one row.

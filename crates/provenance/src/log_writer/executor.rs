@@ -76,7 +76,7 @@ impl Executor {
         events: Arc<dyn Fn(WriterEvent) + Send + Sync>,
         status: Arc<Mutex<WriterStatus>>,
     ) -> Result<Self> {
-        let newest = store.head(&config.log)?.map(|head| head.timestamp);
+        let newest = store.logs.head(&config.log)?.map(|head| head.timestamp);
         let state = store.own_state(&config.log)?;
         let resume = Resume {
             frontier: state.frontier,
@@ -403,7 +403,7 @@ impl Executor {
         let entries = match self.flushed.take() {
             Some(entries) => entries,
             // A resumed flush was persisted by an earlier run.
-            None => match self.store.entries(&self.log, first.0..checkpoint.checkpoint.size.0) {
+            None => match self.store.logs.entries(&self.log, first.0..checkpoint.checkpoint.size.0) {
                 Ok(entries) => entries,
                 Err(fault) => return (self.events)(WriterEvent::StorageTrouble(fault)),
             },

@@ -71,7 +71,7 @@ impl LogWriter {
     /// A writer that only queues until [`LogWriter::resume`].
     pub fn paused(store: Arc<Store>, keys: Arc<dyn KeyStore>, config: LogWriterConfig, events: Events) -> Self {
         // A log that cannot be read shows its fault as soon as the thread starts.
-        let closed = store.is_closed(&config.log).unwrap_or(false) || store.close_is_queued().unwrap_or(false);
+        let closed = store.logs.is_closed(&config.log).unwrap_or(false) || store.close_is_queued().unwrap_or(false);
         Self {
             closed: Arc::new(AtomicBool::new(closed)),
             store,
@@ -284,7 +284,7 @@ impl LogWriter {
                     entry: leaf.entry,
                     opening: leaf.opening,
                     audit: leaf.audit,
-                    envelope: leaf.envelope.map(|bytes| self.store.spooled(bytes)).transpose()?,
+                    envelope: leaf.envelope.map(|bytes| self.store.envelopes.spooled(bytes)).transpose()?,
                     object: None,
                     deliveries: leaf.deliveries,
                     publish_key: leaf.publish_key,
@@ -294,7 +294,7 @@ impl LogWriter {
             out.push(prepared);
         }
         if !objects.is_empty() {
-            for ((append, row), object) in owners.into_iter().zip(self.store.encrypt_objects(objects)?) {
+            for ((append, row), object) in owners.into_iter().zip(self.store.objects.encrypt_objects(objects)?) {
                 if let Some(leaf) = out.get_mut(append).and_then(|leaves| leaves.get_mut(row)) {
                     leaf.object = Some(object);
                 }

@@ -23,7 +23,8 @@ use crate::error::StoreError;
 use crate::large::Bulk;
 use crate::objects::NewObject;
 use crate::own_log::PublishKey;
-use crate::queues::{Delivery, QueueNumber};
+use crate::queues::Delivery;
+use crate::record::QueueNumber;
 
 pub use cresset_protocol::log::writer::Lane;
 pub use handle::LogWriter;
@@ -68,7 +69,7 @@ impl NewLeaf {
 /// Answer to an append.
 #[derive(Clone, Debug)]
 pub enum AppendAnswer {
-    /// Under a signed, stored checkpoint. Proofs come from [`crate::Store::tree`].
+    /// Under a signed, stored checkpoint. Proofs come from [`Logs::tree`](crate::logs::Logs::tree).
     Signed {
         /// Index of the first leaf.
         first: LeafIndex,

@@ -5,9 +5,8 @@ use cresset_protocol::ids::UnixSeconds;
 use super::*;
 use crate::catalog::ChangeKind;
 use crate::catalog::tests::{attach_keys, entry, feed, find, leaks, open, reception, record, uuid};
-use crate::desk::Desk;
-use crate::objects::ObjectStanding;
-use crate::store::StoreOptions;
+use crate::db::StoreOptions;
+use crate::record::{ObjectStatus, Queue};
 
 fn set_schema(store: &Store, version: u32) {
     let mut batch = store.db.batch();
@@ -18,12 +17,12 @@ fn set_schema(store: &Store, version: u32) {
 /// Objects 1 to 3, of which 2 is held, as schema 5 stored them: half in table files and half in the write-ahead log.
 fn schema_5(dir: &Path) {
     let store = open(dir);
-    let held = ObjectRecord { standing: ObjectStanding::Held, ..record(2, 1) };
+    let held = ObjectRecord { standing: ObjectStatus::Held, ..record(2, 1) };
     store.receive([record(3, 1), held, record(1, 1)].map(|record| reception(record, None)).into()).unwrap();
     for n in 1..=3 {
-        let stored = store.object(&record(n, 1).object).unwrap().unwrap();
+        let stored = store.objects.object(&record(n, 1).object).unwrap().unwrap();
         let mut batch = store.db.batch();
-        let key = store.object_key(&stored.object).unwrap();
+        let key = store.logs.object_key(&stored.object).unwrap();
         batch.put_row(Cf::Object, key, &ObjectRecord { observables: vec!["canary-value".into()], ..stored });
         batch.put(Cf::Review, Key::number(n), "canary-case");
         batch.put(Cf::Contribution, Key::number(n), "canary-draft");
@@ -58,21 +57,21 @@ fn schema_5_is_migrated_whole_and_leaves_no_plaintext() {
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
 
     let [first, third] = [1, 3].map(|n| record(n, 1).object);
-    let migrated = store.object(&first).unwrap().unwrap();
+    let migrated = store.objects.object(&first).unwrap().unwrap();
     assert_eq!((migrated.title.as_str(), migrated.observables), ("canary-title-1", vec!["canary-value".to_owned()]));
-    assert_eq!(store.on_desk(Desk::Review, 1).unwrap()[0].1, b"canary-case");
-    assert_eq!(store.on_desk(Desk::Contribution, 9).unwrap().len(), 3);
-    assert_eq!(store.cursor("private/server/1").unwrap().unwrap(), b"canary-error");
+    assert_eq!(store.queues.list(Queue::Review, 1).unwrap()[0].1, b"canary-case");
+    assert_eq!(store.queues.list(Queue::Contribution, 9).unwrap().len(), 3);
+    assert_eq!(store.cursors.cursor("private/server/1").unwrap().unwrap(), b"canary-error");
     assert_eq!(feed(&store), [(ChangeKind::Stored, first), (ChangeKind::Stored, third)]);
 
     // Until an object is indexed, every query has it.
     assert_eq!(find(&store, &[&["a"]]), [1, 3]);
-    store.set_catalog_entry(&first, migrated.title, entry(&store, &["b"])).unwrap();
+    store.catalog.set_catalog_entry(&first, migrated.title, entry(&store, &["b"])).unwrap();
     drop(store);
     let store = open(dir.path());
     assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![3], vec![1, 3]));
-    assert_eq!(store.unindexed(&uuid(0), 9).unwrap(), [uuid(2), uuid(3)]);
-    assert_eq!(store.objects_since(UnixSeconds(0), 1).unwrap()[0].title, "canary-title-1");
+    assert_eq!(store.catalog.unindexed(&uuid(0), 9).unwrap(), [uuid(2), uuid(3)]);
+    assert_eq!(store.objects.objects_since(UnixSeconds(0), 1).unwrap()[0].title, "canary-title-1");
 }
 
 #[test]
@@ -81,8 +80,8 @@ fn a_start_without_the_data_keys_encrypts_nothing_under_a_new_key() {
     schema_5(dir.path());
     attach_keys(&Store::open(&dir.path().join("db"), &StoreOptions::default()).unwrap(), elsewhere.path());
     let store = open(dir.path());
-    assert_eq!(store.on_desk(Desk::Review, 1).unwrap()[0].1, b"canary-case");
-    assert_eq!(store.object(&record(1, 1).object).unwrap().unwrap().title, "canary-title-1");
+    assert_eq!(store.queues.list(Queue::Review, 1).unwrap()[0].1, b"canary-case");
+    assert_eq!(store.objects.object(&record(1, 1).object).unwrap().unwrap().title, "canary-title-1");
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
 }
 
@@ -90,11 +89,11 @@ fn a_start_without_the_data_keys_encrypts_nothing_under_a_new_key() {
 fn reviews_of_schema_2_are_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    store.note_on_desk(Desk::Review, b"5f1c2d8e another hub owns this uuid").unwrap();
+    store.queues.enqueue_note(Queue::Review, b"5f1c2d8e another hub owns this uuid").unwrap();
     set_schema(&store, 2);
     drop(store);
     let store = open(dir.path());
-    assert_eq!(store.desk_len(Desk::Review, 9).unwrap(), 0);
+    assert_eq!(store.queues.count(Queue::Review, 9).unwrap(), 0);
     assert_eq!(store.db.get(Cf::Meta, SCHEMA_KEY).unwrap().unwrap(), SCHEMA_VERSION.to_be_bytes());
 }
 

@@ -1,8 +1,8 @@
 //! Refuses a server that could lose what it has acknowledged.
 
 use super::connection::{Connection, READ_TIMEOUT};
-use super::error::PostgresError;
 use super::servers::Servers;
+use crate::error::PostgresError;
 
 /// `idle_session_timeout`, which ends the lock of a paused writer, came with this version.
 const VERSION_MIN: i32 = 14;

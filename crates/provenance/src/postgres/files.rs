@@ -1,10 +1,10 @@
 //! Small named files that all processes of a hub share.
 
-use super::error::PostgresError;
 use super::layout::FILES;
 use super::pages::Pages;
 use super::tables::Tables;
 use super::writes::{Durability, Writes};
+use crate::error::PostgresError;
 
 /// Longest name of a file.
 pub const FILE_NAME_BYTES_MAX: usize = 512;

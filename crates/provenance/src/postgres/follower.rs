@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use cresset_protocol::codec;
 
 use super::connection::{CONNECT_TIMEOUT, Connection, Fault};
-use super::error::PostgresError;
 use super::layout::{COUNTERS, LAYOUT, STATE};
 use super::pool::Pool;
 use super::progress::{Changes, Counters};
 use super::servers::{Purpose, Servers};
+use crate::error::PostgresError;
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 const RECONNECT_PERIOD: Duration = Duration::from_millis(500);

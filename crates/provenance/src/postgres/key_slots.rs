@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::error::PostgresError;
 use super::layout::{KEY_SLOTS, STATE};
 use super::pages::Pages;
 use super::prefetched::Set;
 use super::tables::{Databases, Tables};
 use super::writes::{Durability, Writes};
 use super::{Row, scrub};
-use crate::db::range_end;
-use crate::erasure::SLOTS_PER_SEGMENT;
-use crate::schema::last_number;
+use crate::error::PostgresError;
+use crate::schema::{SLOTS_PER_SEGMENT, last_number, range_end};
 
 /// The key-encryption key has the empty key in the first table, so it is scrubbed like a data key.
 const KEK: (&str, &[u8]) = (KEY_SLOTS[0], &[]);
@@ -40,11 +38,11 @@ impl KeySlots {
         }
     }
 
-    pub(super) fn are_restored(&self) -> Result<bool, PostgresError> {
+    pub(crate) fn are_restored(&self) -> Result<bool, PostgresError> {
         self.0.main.contains(STATE, RESTORED)
     }
 
-    pub(super) fn set_restored(&self, are_restored: bool) -> Result<(), PostgresError> {
+    pub(crate) fn set_restored(&self, are_restored: bool) -> Result<(), PostgresError> {
         let mut writes = Writes::default();
         writes.set(STATE, RESTORED, are_restored.then_some(&[][..]));
         self.0.main.commit(writes, Durability::Replicated)
@@ -97,14 +95,14 @@ impl KeySlots {
     }
 
     /// The slots of one segment of `erase/`, in order.
-    pub(super) fn segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
+    pub(crate) fn segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
         let (first, end) = (segment * SLOTS_PER_SEGMENT, (segment + 1) * SLOTS_PER_SEGMENT);
         let rows = Pages::forward(self.keys(), family(first), &[], Some(&first.to_be_bytes()));
         rows.take_while(|row| !row.as_ref().is_ok_and(|(key, _)| last_number(key) >= Some(end))).collect()
     }
 
     /// Deletes all slots and the key-encryption key.
-    pub(super) fn clear(&self) -> Result<(), PostgresError> {
+    pub(crate) fn clear(&self) -> Result<(), PostgresError> {
         let (mut keys, mut main) = (Writes::default(), Writes::default());
         for family in KEY_SLOTS {
             keys.delete_range(family, &[], &range_end(&[]));

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::error::PostgresError;
 use super::files::Files;
 use super::scrub;
 use super::servers::Servers;
 use super::tables::{Databases, Tables};
 use super::writer::{Loss, Writer};
+use crate::error::PostgresError;
 
 /// The right to write: an advisory lock and an epoch. A thread keeps it alive; the server ends it 20 s after a pause or a cut.
 ///
@@ -16,7 +16,7 @@ use super::writer::{Loss, Writer};
 /// It is released when the last clone and the last store are dropped.
 #[derive(Clone)]
 pub struct Lease {
-    pub(super) databases: Databases,
+    pub(crate) databases: Databases,
     writers: Vec<Arc<Writer>>,
     epoch: u64,
     loss: Arc<Loss>,

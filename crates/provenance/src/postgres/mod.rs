@@ -10,18 +10,14 @@
 //!
 //! Deliberately absent: failover of PostgreSQL itself, and repair. PostgreSQL's own tools do these.
 
-pub mod migrate;
-
 mod check;
 mod connection;
 mod diagnosis;
-mod error;
 mod files;
 mod follower;
 mod key_slots;
 mod layout;
 mod lease;
-mod open;
 mod pages;
 mod pool;
 mod prefetched;
@@ -37,8 +33,9 @@ mod writes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+pub use crate::error::PostgresError;
+pub use crate::transfer as migrate;
 pub use check::DatabaseStatus;
-pub use error::PostgresError;
 pub use files::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, Files};
 pub use follower::ReadFrom;
 pub(crate) use key_slots::KeySlots;
@@ -55,7 +52,7 @@ pub(crate) use tables::{Databases, Tables};
 pub(crate) use writes::{Durability, Writes};
 
 /// A key with its value.
-type Row = (Vec<u8>, Vec<u8>);
+pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.
 #[derive(Clone)]

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 
 use super::Row;
 use super::connection::{Connection, READ_TIMEOUT, Session};
-use super::error::PostgresError;
 use super::tables::Tables;
-use crate::db::range_end;
+use crate::error::PostgresError;
+use crate::schema::range_end;
 
 /// Most scans end within a few rows.
 const FIRST_PAGE_ROWS: usize = 8;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 use super::connection::{Fault, Session};
 use super::writes::{Touched, Writes};
 use super::{Row, lock};
-use crate::db::range_end;
+use crate::schema::range_end;
 
 /// A prefix with more or longer rows is read when it is needed.
 const ROWS_MAX: usize = 4;

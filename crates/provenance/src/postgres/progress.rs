@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 
 use super::layout::FILES;
 use super::writes::Writes;
-use crate::schema::Cf;
+use crate::schema::{Cf, sighted_event};
 
 /// Events with changed sightings that the row names. A reader that missed more assumes that all have changed.
 const SIGHTED_MAX: usize = 32;
@@ -21,7 +21,7 @@ pub struct Changes {
     /// Drafts or submitted documents were added, changed or removed.
     pub drafts: bool,
     /// The events whose sightings changed; `None` if they are unknown.
-    pub(super) sighted: Option<Vec<ObjectUuid>>,
+    pub(crate) sighted: Option<Vec<ObjectUuid>>,
 }
 
 /// Counts the commits of one epoch.
@@ -61,7 +61,7 @@ impl Counters {
         self.files += u64::from(writes.family(FILES).is_some());
         self.drafts += u64::from(writes.family(Cf::Contribution.name()).is_some());
         let Some(sightings) = writes.family(Cf::Sighting.name()) else { return };
-        let mut events: Vec<_> = sightings.rows.keys().filter_map(|key| crate::sightings::event_of_row(key)).collect();
+        let mut events: Vec<_> = sightings.rows.keys().filter_map(|key| sighted_event(key)).collect();
         events.dedup();
         self.sightings += events.len() as u64;
         self.sighted.append(&mut events);

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::error::PostgresError;
 use super::files::Files;
 use super::follower::{Follower, ReadFrom};
 use super::progress::Changes;
 use super::servers::Servers;
 use super::tables::{Databases, Tables};
+use crate::error::PostgresError;
 
 /// Read-only access that moves to another server when its own fails or falls behind. Each server is polled ten times a second.
 #[derive(Clone)]
@@ -72,7 +72,7 @@ impl Replica {
         Files(self.databases().main)
     }
 
-    pub(super) fn databases(&self) -> Databases {
+    pub(crate) fn databases(&self) -> Databases {
         Databases { main: Tables::Reader(Arc::clone(&self.main)), keys: Tables::Reader(Arc::clone(&self.keys)) }
     }
 }

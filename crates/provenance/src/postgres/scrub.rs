@@ -7,7 +7,6 @@ use std::time::Duration;
 use postgres::error::SqlState;
 
 use super::connection::{Fault, Session};
-use super::error::PostgresError;
 use super::layout::{FILES, KEY_SLOTS, STATE};
 use super::lock;
 use super::pages::Pages;
@@ -15,6 +14,7 @@ use super::servers::Purpose;
 use super::tables::Tables;
 use super::writer::Writer;
 use super::writes::{Durability, Writes};
+use crate::error::PostgresError;
 use crate::schema::Cf;
 
 const PERIOD: Duration = Duration::from_secs(60);

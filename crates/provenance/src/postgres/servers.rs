@@ -14,8 +14,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
 
 use super::connection::{CONNECT_TIMEOUT, Connection, Fault};
-use super::error::PostgresError;
 use super::settings::{Address, DatabaseSettings, invalid};
+use crate::error::PostgresError;
 use crate::pinning::PinningVerifier;
 
 /// The server ends a lock's session, and either side a connection, after so much silence.

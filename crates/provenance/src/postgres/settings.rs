@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 
-use super::error::PostgresError;
+use crate::error::PostgresError;
 
 const DEFAULT_PORT: u16 = 5432;
 const HOSTS_MAX: usize = 16;

@@ -1,17 +1,13 @@
 //! One consistent state of a store, for a backup.
 
-use std::path::Path;
-
 use super::Row;
 use super::connection::{CONNECT_TIMEOUT, Connection};
-use super::error::PostgresError;
 use super::layout::{FILES, KEY_SLOTS};
 use super::pages::Pages;
 use super::servers::Purpose;
 use super::tables::{Databases, Tables};
-use crate::erasure::{self, KEK, SLOTS_PER_SEGMENT, segments};
-use crate::error::{Result, StoreError};
-use crate::schema::{Cf, last_number};
+use crate::error::{PostgresError, Result};
+use crate::schema::Cf;
 
 /// The first statement fixes what the transaction sees.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
@@ -40,25 +36,9 @@ impl<'a> Snapshot<'a> {
         Pages::in_transaction(&self.databases.main, &self.main, FILES)
     }
 
-    /// Writes the data keys as the files of `erase/`.
-    pub(crate) fn write_data_keys(&self, dir: &Path) -> Result<()> {
-        erasure::create_private_dir(dir)?;
-        for family in KEY_SLOTS {
-            let mut rows = Pages::in_transaction(&self.databases.keys, &self.keys, family).peekable();
-            while rows.peek().is_some() {
-                let step: Vec<Row> = rows.by_ref().take(SLOTS_PER_SEGMENT as usize).collect::<Result<_, _>>()?;
-                let mut slots = Vec::with_capacity(step.len());
-                for (id, slot) in &step {
-                    match last_number(id) {
-                        Some(id) => slots.push((id, slot.as_slice())),
-                        None if id.is_empty() => erasure::write_whole(dir, &dir.join(KEK), slot)?,
-                        None => return Err(StoreError::Inconsistent { what: "data key" }),
-                    }
-                }
-                segments::write_slots(dir, &slots)?;
-            }
-        }
-        Ok(())
+    /// The rows of each table of data keys.
+    pub(crate) fn key_slots(&self) -> impl Iterator<Item = impl Iterator<Item = Result<Row, PostgresError>>> {
+        KEY_SLOTS.into_iter().map(|family| Pages::in_transaction(&self.databases.keys, &self.keys, family))
     }
 
     /// Ends the transactions. Fails if this process has lost its lease, because it may then have read a commit that no standby has.

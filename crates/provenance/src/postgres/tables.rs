@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::connection::{CONNECT_TIMEOUT, Fault, Session};
-use super::error::PostgresError;
 use super::follower::Follower;
 use super::pool::Pool;
 use super::prefetched::Set;
 use super::writer::Writer;
 use super::writes::{Durability, Writes};
 use super::{Row, scrub};
+use crate::error::PostgresError;
 
 const RETRY_PERIOD: Duration = Duration::from_millis(200);
 /// Prefixes of one prefetch. A single one would save nothing, and further ones are read when they are needed.
@@ -124,7 +124,7 @@ impl Tables {
         matches!(self, Self::Reader(_))
     }
 
-    pub(super) fn schema(&self) -> &str {
+    pub(crate) fn schema(&self) -> &str {
         &self.pool().servers.schema
     }
 

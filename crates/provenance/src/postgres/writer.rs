@@ -12,7 +12,6 @@ use cresset_protocol::codec;
 
 use super::check::check;
 use super::connection::{CONNECT_TIMEOUT, Connection, Fault, READ_TIMEOUT, Session, WRITE_TIMEOUT};
-use super::error::PostgresError;
 use super::layout::{self, COUNTERS, LAYOUT, STATE};
 use super::lock;
 use super::pool::Pool;
@@ -20,6 +19,7 @@ use super::prefetched::Prefetched;
 use super::progress::Counters;
 use super::servers::{Purpose, SILENCE_MAX, Servers};
 use super::writes::{Durability, Writes};
+use crate::error::PostgresError;
 
 const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
 /// Invalid data, a lack of resources, an exceeded limit: errors that say nothing against the lease.

@@ -29,9 +29,9 @@ fn change(store: &Store, rows: &[Change<'_>]) {
 /// Reads it both ways: neither gives anything that was not written.
 fn is_refused(store: &Store, whole: &[u8]) -> bool {
     let mut read = Vec::new();
-    let streamed = store.read_payload(&object(1)).map(|reader| reader.unwrap().read_to_end(&mut read));
+    let streamed = store.objects.read_payload(&object(1)).map(|reader| reader.unwrap().read_to_end(&mut read));
     assert!(whole.starts_with(&read));
-    let refused = store.payload(&object(1)).is_err();
+    let refused = store.objects.payload(&object(1)).is_err();
     assert_eq!(refused, !matches!(streamed, Ok(Ok(_))));
     refused
 }
@@ -85,7 +85,7 @@ fn no_part_of_a_payload_passes_for_the_whole() {
     let mut batch = store.db.batch();
     batch.put(Cf::Payload, &key[1..], &pieces(&store)[0].1);
     batch.commit().unwrap();
-    assert!(matches!(store.payload(&object(1)), Err(StoreError::DataKeys { .. })));
+    assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::DataKeys { .. })));
 }
 
 /// What damage left of a value is dropped as a whole: then it is missed, and taken when it comes again.
@@ -100,23 +100,25 @@ fn a_value_without_one_of_its_pieces_is_lost_and_comes_back() {
     assert!(!store.drop_torn().unwrap());
     let of = |key: &[u8]| store.db.get_row::<Pieces>(Cf::Large, key).unwrap().unwrap().id;
     let envelope = of(&[&[0], &digest(1).0[..]].concat());
-    let payload = of(&[&[1], store.object_key(&object(1)).unwrap().as_ref()].concat());
+    let payload = of(&[&[1], store.logs.object_key(&object(1)).unwrap().as_ref()].concat());
     for id in [envelope, payload] {
         change(&store, &[(&[id.as_ref(), &3u32.to_be_bytes()].concat(), None)]);
     }
-    assert!(store.envelope_range(&digest(1), 0, PIECE_BYTES as u64).is_ok(), "what is there is served");
-    assert!(matches!(store.envelope(&digest(1)), Err(StoreError::Inconsistent { .. })));
-    assert!(matches!(store.payload(&object(1)), Err(StoreError::PayloadLost)));
+    assert!(store.envelopes.envelope_range(&digest(1), 0, PIECE_BYTES as u64).is_ok(), "what is there is served");
+    assert!(matches!(store.envelopes.envelope(&digest(1)), Err(StoreError::Inconsistent { .. })));
+    assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::PayloadLost)));
 
     assert!(!store.drop_torn().unwrap());
     assert_eq!(piece_rows(&store), 2 * ROWS);
-    assert!(!store.holds_envelope(&digest(1)).unwrap() && store.envelope(&digest(1)).unwrap().is_none());
-    let record = store.object(&object(1)).unwrap().unwrap();
-    assert!(store.has_lost_payload(&record).unwrap());
+    assert!(
+        !store.envelopes.holds_envelope(&digest(1)).unwrap() && store.envelopes.envelope(&digest(1)).unwrap().is_none()
+    );
+    let record = store.objects.object(&object(1)).unwrap().unwrap();
+    assert!(store.objects.has_lost_payload(&record).unwrap());
     store.receive(all(1)).unwrap();
     for n in [1, 2] {
-        assert!(store.envelope(&digest(n)).unwrap().unwrap() == whole);
-        assert!(*store.payload(&object(n)).unwrap().unwrap() == whole);
+        assert!(store.envelopes.envelope(&digest(n)).unwrap().unwrap() == whole);
+        assert!(*store.objects.payload(&object(n)).unwrap().unwrap() == whole);
     }
 }
 
@@ -147,9 +149,11 @@ fn a_repair_gives_up_what_lost_a_sector_and_nothing_else() {
     let plan = Fsck { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, repair) = Store::repair(&dir.path().join("db"), &StoreOptions::default(), &plan).unwrap();
     assert!(repair.dropped.contains(&Cf::Piece.name()), "{repair:?}");
-    assert!(store.envelope(&digest(1)).unwrap().is_none() && !store.holds_envelope(&digest(1)).unwrap());
-    assert!(store.envelope(&digest(2)).unwrap().unwrap() == bytes(2, LARGE));
+    assert!(
+        store.envelopes.envelope(&digest(1)).unwrap().is_none() && !store.envelopes.holds_envelope(&digest(1)).unwrap()
+    );
+    assert!(store.envelopes.envelope(&digest(2)).unwrap().unwrap() == bytes(2, LARGE));
     assert_eq!(piece_rows(&store), ROWS);
     store.receive(vec![with_envelope(1, spooled(&store, &bytes(1, LARGE)))]).unwrap();
-    assert!(store.envelope(&digest(1)).unwrap().unwrap() == bytes(1, LARGE));
+    assert!(store.envelopes.envelope(&digest(1)).unwrap().unwrap() == bytes(1, LARGE));
 }

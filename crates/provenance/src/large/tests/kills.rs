@@ -53,8 +53,9 @@ fn kills_leave_whole_values_or_nothing() {
         let mut there = 0;
         for n in 0..round * 16 + 16 {
             let whole = bytes(n, LARGE);
-            let envelope = store.envelope(&digest(n)).unwrap();
-            let payload = store.object(&object(n)).unwrap().map(|_| store.payload(&object(n)).unwrap().unwrap());
+            let envelope = store.envelopes.envelope(&digest(n)).unwrap();
+            let payload =
+                store.objects.object(&object(n)).unwrap().map(|_| store.objects.payload(&object(n)).unwrap().unwrap());
             assert_eq!(envelope.is_some(), payload.is_some(), "{n}");
             assert!(envelope.is_some() || !acknowledged.contains(&n), "{n} was stored");
             there += usize::from(envelope.is_some());

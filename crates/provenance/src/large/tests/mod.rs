@@ -14,10 +14,13 @@ use cresset_token::{FileKeyStore, KeyName, KeyStore};
 use zeroize::Zeroizing;
 
 use super::*;
-use crate::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use crate::db::StoreOptions;
+use crate::db::{Held, PIECE_BYTES, Pieces};
+use crate::objects::NewObject;
 use crate::reception::{ForeignEnvelope, Reception};
+use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::schema::Cf;
-use crate::store::{Store, StoreOptions};
+use crate::store::Store;
 
 const LOG: LogId = LogId([2; 32]);
 /// Six pieces, the last of them short.
@@ -28,7 +31,7 @@ fn open(dir: &Path) -> Store {
     let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
     let _ = keys.generate_wrapping(&wrap);
     store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &keys, &wrap).unwrap());
-    store.register_log(&LOG, "at.example/prov/1", b"manifest").unwrap();
+    store.logs.register_log(&LOG, "at.example/prov/1", b"manifest").unwrap();
     store
 }
 
@@ -64,7 +67,7 @@ fn with_object(n: u8, payload: NewPayload) -> Reception {
     let record = ObjectRecord {
         object: object(n),
         origin: HubId([6; 16]),
-        standing: ObjectStanding::Admitted,
+        standing: ObjectStatus::Admitted,
         stored: UnixSeconds(1),
         object_root: ObjectRoot([7; 32]),
         header: None,
@@ -81,13 +84,13 @@ fn with_object(n: u8, payload: NewPayload) -> Reception {
 }
 
 fn spooled(store: &Store, bytes: &[u8]) -> Bulk {
-    let mut spool = store.spool().unwrap();
+    let mut spool = store.envelopes.spool().unwrap();
     bytes.chunks(100_003).for_each(|portion| spool.write_all(portion).unwrap());
     spool.finish().unwrap()
 }
 
 fn written(store: &Store, n: u8, bytes: &[u8]) -> NewPayload {
-    let mut writer = store.payload_writer(&object(n)).unwrap();
+    let mut writer = store.objects.payload_writer(&object(n)).unwrap();
     bytes.chunks(100_003).for_each(|portion| writer.write_all(portion).unwrap());
     writer.finish().unwrap()
 }
@@ -110,24 +113,24 @@ fn envelopes_and_payloads_of_every_length_read_back() {
         for (n, bytes) in all() {
             let bulk = spooled(&store, &bytes);
             let mut read = Vec::new();
-            store.read_bulk(&bulk).read_to_end(&mut read).unwrap();
+            store.envelopes.read_bulk(&bulk).read_to_end(&mut read).unwrap();
             assert!(read == bytes && bulk.len() == bytes.len() as u64);
             store.receive(vec![with_envelope(n, bulk), with_object(n, written(&store, n, &bytes))]).unwrap();
         }
     }
     let store = open(dir.path());
     for (n, bytes) in all() {
-        assert!(store.envelope(&digest(n)).unwrap().unwrap() == bytes, "{n}");
-        assert_eq!(store.envelope_standing(&digest(n)).unwrap().unwrap().len, bytes.len() as u64);
-        assert!(*store.payload(&object(n)).unwrap().unwrap() == bytes, "{n}");
-        let (mut reader, mut read) = (store.read_payload(&object(n)).unwrap().unwrap(), Vec::new());
+        assert!(store.envelopes.envelope(&digest(n)).unwrap().unwrap() == bytes, "{n}");
+        assert_eq!(store.envelopes.status(&digest(n)).unwrap().unwrap().len, bytes.len() as u64);
+        assert!(*store.objects.payload(&object(n)).unwrap().unwrap() == bytes, "{n}");
+        let (mut reader, mut read) = (store.objects.read_payload(&object(n)).unwrap().unwrap(), Vec::new());
         assert_eq!(reader.len(), bytes.len() as u64);
         reader.read_to_end(&mut read).unwrap();
         assert!(read == bytes, "{n}");
     }
     // What is in the clear is nowhere on the disk: the seed makes it other bytes than the envelope's.
     let clear = &bytes(6, LARGE)[PIECE_BYTES..PIECE_BYTES + 64];
-    store.erase_envelope(&digest(6)).unwrap();
+    store.envelopes.erase_envelope(&digest(6)).unwrap();
     let files = std::fs::read_dir(dir.path().join("db")).unwrap().map(|file| std::fs::read(file.unwrap().path()));
     assert!(files.flatten().all(|file| !file.windows(64).any(|window| window == clear)));
 }
@@ -141,11 +144,12 @@ fn ranges_are_right_at_every_border() {
     store.receive(vec![with_envelope(1, whole.clone().into()), with_envelope(2, bytes(2, 1_000).into())]).unwrap();
     assert_eq!(piece_rows(&store), ROWS);
     let borders = [0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1, 5 * PIECE_BYTES, LARGE - 1, LARGE, LARGE + 1];
-    let mut reader = store.envelope_reader(&digest(1)).unwrap().unwrap();
+    let mut reader = store.envelopes.envelope_reader(&digest(1)).unwrap().unwrap();
     for from in borders {
         for length in [0, 1, PIECE_BYTES, 2 * PIECE_BYTES + 1, LARGE] {
             let expected = &whole[from.min(LARGE)..(from + length).min(LARGE)];
-            let (total, range) = store.envelope_range(&digest(1), from as u64, length as u64).unwrap().unwrap();
+            let (total, range) =
+                store.envelopes.envelope_range(&digest(1), from as u64, length as u64).unwrap().unwrap();
             assert!(total == LARGE as u64 && range == expected, "{length} from {from}");
             let mut read = Vec::new();
             reader.seek(SeekFrom::Start(from as u64)).unwrap();
@@ -156,9 +160,12 @@ fn ranges_are_right_at_every_border() {
     assert_eq!(reader.seek(SeekFrom::End(-1)).unwrap(), LARGE as u64 - 1);
     assert_eq!(reader.seek(SeekFrom::Current(-1)).unwrap(), LARGE as u64 - 2);
     assert!(reader.seek(SeekFrom::Current(-(LARGE as i64))).is_err());
-    assert_eq!(store.envelope_range(&digest(2), 990, 20).unwrap().unwrap(), (1_000, bytes(2, 1_000)[990..].to_vec()));
-    assert_eq!(store.envelope_range(&digest(2), u64::MAX, u64::MAX).unwrap().unwrap(), (1_000, Vec::new()));
-    assert_eq!(store.envelope_range(&digest(3), 0, 1).unwrap(), None);
+    assert_eq!(
+        store.envelopes.envelope_range(&digest(2), 990, 20).unwrap().unwrap(),
+        (1_000, bytes(2, 1_000)[990..].to_vec())
+    );
+    assert_eq!(store.envelopes.envelope_range(&digest(2), u64::MAX, u64::MAX).unwrap().unwrap(), (1_000, Vec::new()));
+    assert_eq!(store.envelopes.envelope_range(&digest(3), 0, 1).unwrap(), None);
 }
 
 #[test]
@@ -168,7 +175,7 @@ fn the_payload_of_another_object_is_refused() {
     let refused = store.receive(vec![with_object(2, written(&store, 1, &bytes(1, LARGE)))]);
     assert!(matches!(refused, Err(crate::StoreError::Inconsistent { .. })), "{refused:?}");
     assert_eq!(piece_rows(&store), 0);
-    assert_eq!(store.payload(&object(2)).unwrap(), None::<Zeroizing<Vec<u8>>>);
+    assert_eq!(store.objects.payload(&object(2)).unwrap(), None::<Zeroizing<Vec<u8>>>);
 }
 
 /// As software before schema version 5 left it: without the families, and with a large value in one row.
@@ -189,10 +196,10 @@ fn an_older_data_directory_goes_on() {
     older.drop_cf(Cf::Large.name()).unwrap();
     drop(older);
     let store = open(dir.path());
-    let range = store.envelope_range(&digest(1), PIECE_BYTES as u64, 9).unwrap().unwrap();
+    let range = store.envelopes.envelope_range(&digest(1), PIECE_BYTES as u64, 9).unwrap().unwrap();
     assert_eq!(range, (LARGE as u64, bytes(1, LARGE)[PIECE_BYTES..PIECE_BYTES + 9].to_vec()));
     store.receive(vec![with_envelope(2, spooled(&store, &bytes(2, LARGE)))]).unwrap();
-    assert!(store.envelope(&digest(2)).unwrap().unwrap() == bytes(2, LARGE));
+    assert!(store.envelopes.envelope(&digest(2)).unwrap().unwrap() == bytes(2, LARGE));
 }
 
 #[test]
@@ -204,7 +211,7 @@ fn payloads_are_stored_compressed_where_that_is_shorter() {
     let payloads = [text(2_000), bytes(2, 2_000), [text(LARGE), bytes(3, 2 * PIECE_BYTES)].concat()];
     for (n, payload) in (1..).zip(&payloads) {
         store.receive(vec![with_object(n, written(&store, n, payload))]).unwrap();
-        assert!(*store.payload(&object(n)).unwrap().unwrap() == *payload, "{n}");
+        assert!(*store.objects.payload(&object(n)).unwrap().unwrap() == *payload, "{n}");
     }
     let lengths = |cf| store.db.scan(cf, &[], None).map(|row| row.unwrap().1.len()).collect::<Vec<_>>();
     assert!(matches!(lengths(Cf::Payload)[..], [..200, 2_016]), "{:?}", lengths(Cf::Payload));

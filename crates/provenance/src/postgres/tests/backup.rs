@@ -5,8 +5,8 @@ use cresset_protocol::ids::{ConsortiumId, HubId};
 use super::*;
 use crate::StoreOptions;
 use crate::backup::restore;
-use crate::postgres::migrate::{Embedded, MigrateError, prepare_restore, to_postgres};
 use crate::store::Identity;
+use crate::transfer::{Embedded, MigrateError, prepare_restore, to_postgres};
 
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
 
@@ -17,7 +17,7 @@ fn bound(lease: &Lease, dir: &Path) -> Store {
 }
 
 fn is_readable(store: &Store, object: &ObjectRef) -> bool {
-    matches!(store.payload(object), Ok(Some(_)))
+    matches!(store.objects.payload(object), Ok(Some(_)))
 }
 
 /// Restores a backup through the directory `name`, and returns the store and whether it knows that it was restored.
@@ -52,10 +52,10 @@ fn a_backup_adds_only_what_changed_and_loses_erased_keys() {
     let (store, backups) = (bound(&lease, dir), dir.join("backups"));
     lease.files().update(&[("national/accounts.cbor", Some(b"accounts")), ("fence/writer.stamp", Some(b"1"))]).unwrap();
     let [erased, kept] = [1, 2].map(|n| put(&store, n).unwrap());
-    (0..96_u8).for_each(|n| store.set_cursor(&format!("large/{n:02}"), &vec![n; 256 << 10]).unwrap());
+    (0..96_u8).for_each(|n| store.cursors.set_cursor(&format!("large/{n:02}"), &vec![n; 256 << 10]).unwrap());
     let first = store.back_up(&backups, "1", &[], UnixSeconds(1)).unwrap();
-    store.erase_object(&erased).unwrap();
-    store.set_cursor("large/50", b"changed").unwrap();
+    store.objects.erase_object(&erased).unwrap();
+    store.cursors.set_cursor("large/50", b"changed").unwrap();
     let later = put(&store, 3).unwrap();
     let second = store.back_up(&backups, "2", &[], UnixSeconds(2)).unwrap();
     assert!(second.new_bytes < first.new_bytes / 2, "{} of {}", second.new_bytes, first.new_bytes);
@@ -88,7 +88,7 @@ fn a_surviving_key_database_keeps_what_was_erased_after_the_backup_erased() {
     let store = bound(&lease, dir);
     let [erased, kept] = [1, 2].map(|n| put(&store, n).unwrap());
     store.back_up(&dir.join("backups"), "1", &[], UnixSeconds(1)).unwrap();
-    store.erase_object(&erased).unwrap();
+    store.objects.erase_object(&erased).unwrap();
     lease.release();
     let (restored, _) = restore_to(&Settings { database: in_schema(&server, "restored"), ..settings }, dir, "through");
     assert_eq!([&erased, &kept].map(|object| is_readable(&restored, object)), [false, true]);

@@ -38,7 +38,7 @@ fn a_stale_epoch_writes_nothing() {
     let store = open(&old, dir.path());
     assert!(postgres.try_acquire().unwrap().is_none());
     // A rejected write does not cost the lease.
-    assert_fails(store.set_cursor(&"long".repeat(1 << 20), b""), "rejected a statement");
+    assert_fails(store.cursors.set_cursor(&"long".repeat(1 << 20), b""), "rejected a statement");
 
     // The database's own check, whatever the former writer believes.
     let pool = old.databases.main.pool();

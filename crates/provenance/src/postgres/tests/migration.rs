@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::StoreOptions;
 use crate::db::Db;
-use crate::postgres::migrate::{Embedded, MigrateError, Phase, to_embedded, to_postgres};
+use crate::transfer::{Embedded, MigrateError, Phase, to_embedded, to_postgres};
 
 pub(super) fn leaf(n: u64) -> Entry {
     let (commitment, binding) = (Commitment([1; 32]), Binding([4; 32]));
@@ -36,14 +36,14 @@ fn check_and_extend(store: &Store, dir: &Path, stage: u64) {
         boot: BootId([1; 16]),
     };
     assert_eq!(find(store, &[&["value"]]), Vec::from_iter(0..stage));
-    assert_eq!(store.entries(&LOG, 0..u64::MAX).unwrap(), Vec::from_iter((0..stage * 200).map(leaf)));
-    assert!(*store.payload(&record(90, 1).object).unwrap().unwrap() == large());
-    let erased = store.data_keys().unwrap().decrypt(crate::erasure::DataKeyId(1), b"", b"");
+    assert_eq!(store.logs.entries(&LOG, 0..u64::MAX).unwrap(), Vec::from_iter((0..stage * 200).map(leaf)));
+    assert!(*store.objects.payload(&record(90, 1).object).unwrap().unwrap() == large());
+    let erased = store.keys.data_keys().unwrap().decrypt(crate::erasure::DataKeyId(1), b"", b"");
     assert!(matches!(erased, Err(StoreError::Erased)));
     let fence = store.open_fence(&dir.join("fence"), &Origin::new("ee.example", 1).unwrap()).unwrap();
     fence.compare_and_swap(stage.checked_sub(1).map(value).as_ref(), &value(stage)).unwrap();
     let leaves = Vec::from_iter((stage * 200..(stage + 1) * 200).map(leaf));
-    store.commit_mirror(&LOG, LeafIndex(stage * 200), &leaves, None, &[]).unwrap();
+    store.logs.commit_mirror(&LOG, LeafIndex(stage * 200), &leaves, None, &[]).unwrap();
     put(store, stage).unwrap();
 }
 
@@ -58,12 +58,12 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
     assert!(matches!(to_embedded(&lease, &embedded, &mut drop), Err(MigrateError::NoSource)));
 
     let store = open_embedded().unwrap();
-    store.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
+    store.logs.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
     let mut big = reception(record(90, 1), Some(entry(&store, &[])));
     big.object.as_mut().unwrap().payload =
         crate::NewPayload::from(Zeroizing::new(large())).with_entry(entry(&store, &[]));
     store.receive(vec![big]).unwrap();
-    store.erase_object(&put(&store, 91).unwrap()).unwrap();
+    store.objects.erase_object(&put(&store, 91).unwrap()).unwrap();
     check_and_extend(&store, dir, 0);
     assert!(matches!(to_postgres(&embedded, &lease, &mut drop), Err(MigrateError::Store(StoreError::Locked { .. }))));
     drop(store);

@@ -17,10 +17,11 @@ use cresset_token::{FileKeyStore, KeyName};
 
 use super::*;
 use crate::catalog::tests::{LOG, attach_keys, entry, find, reception, record, uuid};
-use crate::objects::ObjectRef;
+use crate::record::ObjectRef;
 use crate::sightings::{NewSighting, SightingName};
 use crate::test_backend::{acquire, database, eventually};
 use crate::{Store, StoreError};
+
 use server::Server;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -30,7 +31,7 @@ const KEYS_OID: u32 = 100_000;
 fn open(lease: &Lease, dir: &Path) -> Store {
     let store = Store::create_postgres(lease, &dir.join("db")).unwrap();
     attach_keys(&store, dir);
-    store.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
+    store.logs.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
     store
 }
 
@@ -115,7 +116,7 @@ fn an_erased_key_leaves_the_files_of_the_key_database() {
     };
     let mut older = server.connect("keys");
     older.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").unwrap();
-    store.erase_object(&erased).unwrap();
+    store.objects.erase_object(&erased).unwrap();
     assert!(matches!(lease.scrub(), Err(PostgresError::ErasedRowsKept { .. })));
     assert!(lease.scrub_failure().is_some());
     assert_eq!(on_disk(), [true, true]);
@@ -124,7 +125,7 @@ fn an_erased_key_leaves_the_files_of_the_key_database() {
     eventually("the rewrite", || lease.scrub().ok());
     assert_eq!(lease.scrub_failure(), None);
     assert_eq!(on_disk(), [false, true]);
-    assert!(store.payload(&kept).unwrap().is_some());
+    assert!(store.objects.payload(&kept).unwrap().is_some());
 
     lease.release();
     let without_keys = Store::open_postgres(&acquire(&server.settings()), dir.path()).unwrap();

@@ -1,0 +1,86 @@
+//! Small values by name, such as the position of a connector.
+
+use std::sync::Arc;
+
+use crate::db::Db;
+use crate::error::Result;
+use crate::keys::Keys;
+use crate::schema::Cf;
+
+mod numbers;
+mod stash;
+
+/// Small values by name. Those under `private/` are encrypted.
+pub struct Cursors {
+    pub(crate) db: Arc<Db>,
+    pub(crate) keys: Arc<Keys>,
+}
+
+impl Cursors {
+    /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `private/` are encrypted.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
+        let mut batch = self.db.batch();
+        batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?);
+        batch.commit_unsynced()
+    }
+
+    /// Deletes a progress mark. Not synced.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn remove_cursor(&self, name: &str) -> Result<()> {
+        let mut batch = self.db.batch();
+        batch.delete(Cf::Cursor, name);
+        batch.commit_unsynced()
+    }
+
+    /// A progress mark.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn cursor(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        self.keys.get_private(Cf::Cursor, name)
+    }
+
+    /// The names of the progress marks that begin with a prefix, without it.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn cursor_names(&self, prefix: &str) -> Result<Vec<String>> {
+        let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), None);
+        rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned()))
+            .collect()
+    }
+
+    /// Up to `limit` progress marks that begin with a prefix, in the order of their names, starting at `from`. Names are without the prefix.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn cursors_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>> {
+        let open = |(key, value): crate::db::Row| {
+            let name = String::from_utf8_lossy(key.get(prefix.len()..).unwrap_or_default()).into_owned();
+            Ok(self.keys.open_row(Cf::Cursor, &key, value.into_vec())?.map(|value| (name, value)))
+        };
+        let start = format!("{prefix}{from}");
+        let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), Some(start.as_bytes()));
+        rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
+    }
+
+    /// Sets progress marks, and removes those without a value, in one synced batch.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
+        let mut batch = self.db.batch();
+        for (name, value) in changes {
+            match value {
+                Some(value) => batch.put(Cf::Cursor, &name, self.keys.seal_row(Cf::Cursor, &name, &value)?),
+                None => batch.delete(Cf::Cursor, &name),
+            }
+        }
+        batch.commit()
+    }
+}

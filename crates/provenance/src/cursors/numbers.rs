@@ -1,0 +1,109 @@
+//! Numeric ids for clients that cannot use UUIDs. Each id belongs to the first UUID that claims it, permanently.
+
+use std::collections::HashMap;
+
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::cursors::Cursors;
+use crate::error::{Result, StoreError};
+use crate::schema::{Cf, Key};
+
+/// Prefix of the rows in the cursor family.
+const PREFIX: &[u8] = b"number/";
+/// Ids claimed in one write, so that a large event does not block other commits.
+const BATCH_MAX: usize = 1_024;
+/// Candidates tried for one UUID. With half of all ids taken, one UUID in 2^64 needs more.
+const ATTEMPTS_MAX: u32 = 64;
+
+impl Cursors {
+    /// Gives each UUID the first of its candidate ids that no other UUID has, and returns those that did not get their first
+    /// candidate. Repeating the call returns the same and writes nothing.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn claim_numbers(
+        &self,
+        uuids: &[ObjectUuid],
+        candidate: impl Fn(&ObjectUuid, u32) -> u32,
+    ) -> Result<Vec<(ObjectUuid, u32)>> {
+        let mut displaced = Vec::new();
+        for chunk in uuids.chunks(BATCH_MAX) {
+            let mut claims = self.find_numbers(chunk, &candidate)?;
+            if !claims.new.is_empty() {
+                let _commit = self.db.lock_commit();
+                // Another thread may have claimed some of them since.
+                claims = self.find_numbers(chunk, &candidate)?;
+                let mut batch = self.db.batch();
+                claims.new.iter().for_each(|(number, uuid)| batch.put(Cf::Cursor, key(*number), uuid.as_bytes()));
+                batch.commit_unsynced()?;
+            }
+            displaced.append(&mut claims.displaced);
+        }
+        Ok(displaced)
+    }
+
+    /// The UUID that has an id.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn number_owner(&self, number: u32) -> Result<Option<ObjectUuid>> {
+        self.db.get(Cf::Cursor, key(number))?.map(owner).transpose()
+    }
+
+    fn find_numbers(&self, uuids: &[ObjectUuid], candidate: &impl Fn(&ObjectUuid, u32) -> u32) -> Result<Claims> {
+        let mut claims = Claims::default();
+        // Nearly every uuid gets its first candidate.
+        let first: Vec<Key> = uuids.iter().map(|uuid| key(candidate(uuid, 0))).collect();
+        for (uuid, mut first) in uuids.iter().zip(self.db.get_many(Cf::Cursor, &first)?) {
+            for attempt in 0..ATTEMPTS_MAX {
+                let number = candidate(uuid, attempt);
+                let stored =
+                    if attempt == 0 { first.take().map(owner).transpose()? } else { self.number_owner(number)? };
+                let owner = match stored {
+                    Some(owner) => owner,
+                    None => *claims.new.entry(number).or_insert(*uuid),
+                };
+                if owner == *uuid {
+                    claims.displaced.extend((attempt > 0).then_some((*uuid, number)));
+                    break;
+                }
+            }
+        }
+        Ok(claims)
+    }
+}
+
+#[derive(Default)]
+struct Claims {
+    /// Ids that are not stored yet.
+    new: HashMap<u32, ObjectUuid>,
+    displaced: Vec<(ObjectUuid, u32)>,
+}
+
+fn owner(row: Vec<u8>) -> Result<ObjectUuid> {
+    row.try_into().map(ObjectUuid).map_err(|_| StoreError::Inconsistent { what: "numeric id" })
+}
+
+fn key(number: u32) -> Key {
+    Key::bytes(PREFIX).then(&number.to_be_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn colliding_uuids_get_distinct_ids_that_survive_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let [a, b, c] = [1, 2, 3].map(|byte| ObjectUuid([byte; 16]));
+        let candidate = |_: &ObjectUuid, attempt: u32| 100 + attempt;
+        let store = crate::test_backend::open(dir.path());
+        assert_eq!(store.cursors.claim_numbers(&[a, b], candidate).unwrap(), [(b, 101)]);
+        drop(store);
+
+        let store = crate::test_backend::open(dir.path());
+        assert_eq!(store.cursors.claim_numbers(&[c, b, a], candidate).unwrap(), [(c, 102), (b, 101)]);
+        let owners = [100, 101, 102, 103].map(|number| store.cursors.number_owner(number).unwrap());
+        assert_eq!(owners, [Some(a), Some(b), Some(c), None]);
+    }
+}

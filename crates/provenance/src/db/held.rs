@@ -1,0 +1,143 @@
+//! Where the bytes of an envelope or payload are: in a row of their own family, or in pieces that a row of the family `large` names.
+//!
+//! The two never share a family, so that no value, whoever made it, can pass for a name of pieces.
+
+use minicbor::data::Type;
+use minicbor::decode::{Decode, Decoder, Error as DecodeError};
+use minicbor::encode::{Encode, Encoder, Error as EncodeError, Write};
+
+use crate::db::{Batch, Db, Pieces};
+use crate::error::{Result, StoreError};
+use crate::schema::{Cf, Key};
+
+/// Bytes of an envelope or payload: themselves, or what names their pieces.
+#[derive(Clone, Debug)]
+pub(crate) enum Held {
+    Whole(Vec<u8>),
+    Pieces(Pieces),
+}
+
+impl Held {
+    /// Octets, without what encryption at rest adds to pieces.
+    pub(crate) const fn len(&self) -> u64 {
+        match self {
+            Self::Whole(bytes) => bytes.len() as u64,
+            Self::Pieces(pieces) => pieces.len,
+        }
+    }
+}
+
+/// In the durable queue: a byte string is the value itself, a map names its pieces.
+impl<C> Encode<C> for Held {
+    fn encode<W: Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), EncodeError<W::Error>> {
+        match self {
+            Self::Whole(bytes) => e.bytes(bytes)?.ok(),
+            Self::Pieces(pieces) => pieces.encode(e, ctx),
+        }
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Held {
+    fn decode(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Self, DecodeError> {
+        match d.datatype()? {
+            Type::Bytes => Ok(Self::Whole(d.bytes()?.to_vec())),
+            _ => Pieces::decode(d, ctx).map(Self::Pieces),
+        }
+    }
+}
+
+impl Db {
+    /// What belongs to a key of `envelope` or `payload`.
+    pub(crate) fn held(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Held>> {
+        match self.get(cf, &key)? {
+            Some(bytes) => Ok(Some(Held::Whole(bytes))),
+            None => Ok(self.named_pieces(cf, key)?.map(Held::Pieces)),
+        }
+    }
+
+    /// Whether anything belongs to it.
+    pub(crate) fn holds(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
+        Ok(self.contains(cf, &key)? || self.contains(Cf::Large, large_key(cf, key)?)?)
+    }
+
+    pub(crate) fn named_pieces(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Pieces>> {
+        self.get_row(Cf::Large, large_key(cf, key)?)
+    }
+}
+
+impl Batch<'_> {
+    /// Looks up in one round trip what [`Batch::hold`] would look up for each of these keys.
+    pub(crate) fn prepare_to_hold(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
+        if self.db().databases().is_some() {
+            let keys = keys.map(|key| large_key(cf, key)).collect::<Result<Vec<_>>>()?;
+            let absent = self.db().get_many(Cf::Large, &keys)?.into_iter().zip(keys).filter(|(row, _)| row.is_none());
+            self.without_pieces.extend(absent.map(|(_, key)| key.as_ref().to_vec()));
+        }
+        Ok(())
+    }
+
+    /// Puts bytes at a key of `envelope` or `payload`, in the place of what was there.
+    pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, held: &Held) -> Result<()> {
+        let large = large_key(cf, &key)?;
+        let former: Option<Pieces> =
+            if self.without_pieces.contains(large.as_ref()) { None } else { self.db().get_row(Cf::Large, large)? };
+        match held {
+            Held::Whole(bytes) => {
+                self.put(cf, &key, bytes);
+                if former.is_some() {
+                    self.delete(Cf::Large, large_key(cf, &key)?);
+                }
+            }
+            Held::Pieces(pieces) => {
+                self.delete(cf, &key);
+                self.put_row(Cf::Large, large_key(cf, &key)?, pieces);
+                self.names(pieces);
+            }
+        }
+        // A flush that is repeated brings the same pieces again.
+        let is_same = |former: &Pieces| matches!(held, Held::Pieces(pieces) if pieces.id == former.id);
+        if let Some(former) = former.filter(|former| !is_same(former)) {
+            self.delete_pieces(&former.id);
+        }
+        Ok(())
+    }
+
+    /// Deletes what belongs to a key of `envelope` or `payload`.
+    pub(crate) fn let_go(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<()> {
+        if let Some(pieces) = self.db().named_pieces(cf, &key)? {
+            self.delete(Cf::Large, large_key(cf, &key)?);
+            self.delete_pieces(&pieces.id);
+        }
+        self.delete(cf, key);
+        Ok(())
+    }
+
+    /// Takes bytes out of their place, for a row that gets them in the same batch.
+    pub(crate) fn move_out(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Held>> {
+        let held = self.db().held(cf, &key)?;
+        self.delete(Cf::Large, large_key(cf, &key)?);
+        self.delete(cf, key);
+        Ok(held)
+    }
+}
+
+/// The family, then the key there.
+fn large_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
+    let family = match cf {
+        Cf::Envelope => 0,
+        Cf::Payload => 1,
+        Cf::Document => 2,
+        _ => return Err(StoreError::Inconsistent { what: "family of a large value" }),
+    };
+    Ok(Key::bytes(&[family]).then(key.as_ref()))
+}
+
+/// What such a key says.
+pub(crate) fn owner(large_key: &[u8]) -> Option<(Cf, &[u8])> {
+    match large_key.split_first()? {
+        (0, key) => Some((Cf::Envelope, key)),
+        (1, key) => Some((Cf::Payload, key)),
+        (2, key) => Some((Cf::Document, key)),
+        _ => None,
+    }
+}

@@ -1,0 +1,24 @@
+//! The lock file beside an embedded database.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::path::Path;
+
+use crate::error::{Result, StoreError};
+
+/// Whoever holds it may open, change or replace a database. RocksDB's own lock is in the folder that a repair replaces.
+pub(crate) struct StoreLock(#[expect(dead_code, reason = "held, not read")] File);
+
+impl StoreLock {
+    /// # Errors
+    /// [`StoreError::Locked`] while another process, or another [`Store`] of this one, has the database.
+    pub(crate) fn take(path: &Path) -> Result<Self> {
+        let lock_path = path.with_extension("lock");
+        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock_path);
+        let file = file.map_err(StoreError::io(&lock_path))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(TryLockError::WouldBlock) => Err(StoreError::Locked { path: path.to_owned() }),
+            Err(TryLockError::Error(source)) => Err(StoreError::Io { path: lock_path, source }),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The pieces of one value: rows under a random name, written one after the other and gone together.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use minicbor::{Decode, Encode};
+
+use crate::db::Db;
+use crate::error::{Result, StoreError};
+use crate::schema::{Cf, Key};
+
+/// Octets of a piece before encryption at rest; only the last one is shorter.
+pub(crate) const PIECE_BYTES: usize = 256 << 10;
+
+/// After so much a writer waits until it is on disk. Left to itself, RocksDB would make the writers of all families wait instead.
+const FLUSH_BYTES: usize = 4 << 20;
+
+/// Names the pieces of one value. Random, so that no two values share a name, whatever was lost or restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(transparent)]
+pub(crate) struct PiecesId(#[cbor(with = "minicbor::bytes")] [u8; Self::LEN]);
+
+impl PiecesId {
+    const LEN: usize = 16;
+
+    /// The name that a key of the family begins with.
+    pub(crate) fn of_key(key: &[u8]) -> Option<Self> {
+        key.first_chunk().copied().map(Self)
+    }
+
+    fn random() -> Result<Self> {
+        let mut id = [0; Self::LEN];
+        SystemRandom::new().fill(&mut id).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
+        Ok(Self(id))
+    }
+
+    fn piece(&self, number: u32) -> Key {
+        Key::bytes(&self.0).then(&number.to_be_bytes())
+    }
+}
+
+impl AsRef<[u8]> for PiecesId {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// What a row says of a value in pieces.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Pieces {
+    #[n(0)]
+    pub(crate) id: PiecesId,
+    /// Octets of the value, without what encryption at rest adds.
+    #[n(1)]
+    pub(crate) len: u64,
+    /// Held while no row names them.
+    #[cbor(skip)]
+    pub(crate) loose: Option<Arc<Loose>>,
+}
+
+impl Pieces {
+    pub(crate) const fn count(&self) -> u64 {
+        self.len.div_ceil(PIECE_BYTES as u64)
+    }
+
+    /// Length of a piece before encryption at rest.
+    pub(crate) fn len_of(&self, number: u32) -> usize {
+        let before = u64::from(number) * PIECE_BYTES as u64;
+        usize::try_from(self.len.saturating_sub(before)).unwrap_or(usize::MAX).min(PIECE_BYTES)
+    }
+
+    /// One piece as it is stored; `None` if it is gone.
+    pub(crate) fn piece(&self, db: &Db, number: u32) -> Result<Option<Vec<u8>>> {
+        db.get(Cf::Piece, self.id.piece(number))
+    }
+}
+
+/// Pieces that no row names: deleted with the last handle of them.
+pub(crate) struct Loose {
+    db: Arc<Db>,
+    id: PiecesId,
+    is_deleted_on_drop: AtomicBool,
+}
+
+impl Loose {
+    /// A row is about to name them. Should writing it fail, it may be on disk all the same: from here on only the next start can tell.
+    pub(crate) fn is_being_named(&self) {
+        self.is_deleted_on_drop.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Loose {
+    fn drop(&mut self) {
+        if !self.is_deleted_on_drop.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut batch = self.db.batch();
+        batch.delete_pieces(&self.id);
+        if let Err(error) = batch.commit_unsynced() {
+            tracing::debug!(%error, "pieces that nobody needs stay until the next start");
+        }
+    }
+}
+
+impl std::fmt::Debug for Loose {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Loose").field(&self.id).finish()
+    }
+}
+
+/// Writes a value piece by piece. Dropped before its end, it leaves nothing behind.
+pub(crate) struct PieceWriter {
+    loose: Arc<Loose>,
+    count: u32,
+    len: u64,
+    /// Pieces since the last flush, with their numbers.
+    waiting: Vec<(u32, Vec<u8>)>,
+}
+
+impl PieceWriter {
+    /// Nothing is written yet.
+    pub(crate) fn new(db: &Arc<Db>) -> Result<Self> {
+        let loose = Loose { db: Arc::clone(db), id: PiecesId::random()?, is_deleted_on_drop: AtomicBool::new(false) };
+        Ok(Self { loose: Arc::new(loose), count: 0, len: 0, waiting: Vec::new() })
+    }
+
+    /// Number of the next piece.
+    pub(crate) const fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// Writes a piece of `len` octets in the form in which it is stored.
+    pub(crate) fn put(&mut self, len: usize, stored: &[u8]) -> Result<()> {
+        let next = self.count.checked_add(1).ok_or(StoreError::Inconsistent { what: "number of pieces" })?;
+        // Before the piece: where this fails, it was not written, and is offered again.
+        if self.waiting.len() >= FLUSH_BYTES / PIECE_BYTES {
+            self.flush()?;
+        }
+        if self.count == 0 {
+            let Loose { db, id, is_deleted_on_drop } = &*self.loose;
+            let mut batch = db.batch();
+            is_deleted_on_drop.store(true, Ordering::Relaxed);
+            // A start finds the names by these rows, without reading a piece.
+            batch.put(Cf::Piece, id, []);
+            batch.commit_unlogged()?;
+        }
+        self.waiting.push((self.count, stored.to_vec()));
+        self.count = next;
+        self.len += len as u64;
+        Ok(())
+    }
+
+    /// Waits until every piece is on disk.
+    pub(crate) fn finish(mut self) -> Result<Pieces> {
+        self.flush()?;
+        Ok(Pieces { id: self.loose.id, len: self.len, loose: Some(self.loose) })
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        let Loose { db, id, .. } = &*self.loose;
+        db.write_apart(Cf::Piece, self.waiting.iter().map(|(number, stored)| (id.piece(*number), stored.as_slice())))?;
+        self.waiting.clear();
+        Ok(())
+    }
+}

@@ -1,0 +1,160 @@
+//! When audience keys are destroyed, and how one comes back for an envelope that still needs it.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
+use cresset_protocol::ids::{AudienceId, ConsortiumId, GrantSerial, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::log::entry::Entry;
+
+use crate::error::{Result, StoreError};
+use crate::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S, context};
+use crate::logs::bundles::BUNDLE_LEAVES;
+use crate::logs::inbox::{Awaits, InboxEntry};
+use crate::schema::{Cf, Key, last_number};
+use crate::store::Store;
+
+/// Inbox entries whose leaves are read at a time.
+const LEAVES_PER_READ: usize = 1_024;
+
+impl Store {
+    /// Retires the keys of a log whose life ended before `followed`, the time up to which this hub has all its leaves. Destroys
+    /// retired keys whose grace period is over and that no leaf in the inbox needs. Returns how many were destroyed.
+    ///
+    /// # Errors
+    /// The database's; nothing is destroyed then.
+    pub fn expire_audience_keys(
+        &self,
+        consortium: &ConsortiumId,
+        log: &LogId,
+        followed: UnixSeconds,
+        now: UnixSeconds,
+    ) -> Result<usize> {
+        let mut due = Vec::new();
+        for (audience, info) in self.keys.audiences(log)? {
+            let rotated = info.granted.0.saturating_add(AUDIENCE_LIFE_S);
+            if rotated > followed.0 {
+                continue;
+            }
+            let destroy_after = info.destroy_after.unwrap_or(UnixSeconds(rotated.saturating_add(AUDIENCE_GRACE_S)));
+            if destroy_after <= now {
+                due.push(audience);
+            } else if info.destroy_after.is_none() {
+                self.keys.retire_audience_key(log, &audience, destroy_after)?;
+            }
+        }
+        if !due.is_empty() {
+            let awaited = self.awaited_audiences(consortium, log)?;
+            due.retain(|audience| !awaited.contains(audience));
+        }
+        if due.is_empty() {
+            return Ok(0);
+        }
+        let mut batch = self.db.batch();
+        batch.put(Cf::Cursor, serial_cursor(log), self.highest_grant_serial(log)?.0.to_be_bytes());
+        for audience in &due {
+            batch.delete(Cf::AudienceKey, context(log, audience));
+            batch.put(Cf::Cursor, expired_cursor(log, audience), []);
+        }
+        batch.commit()?;
+        self.db.compact(Cf::AudienceKey, log.as_bytes());
+        Ok(due.len())
+    }
+
+    /// The highest serial of a log's grants, those of destroyed keys included; 0 before the first.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn highest_grant_serial(&self, log: &LogId) -> Result<GrantSerial> {
+        let destroyed = self.cursors.cursor(&serial_cursor(log))?.and_then(|bytes| bytes.try_into().ok());
+        let held = self.keys.audiences(log)?.into_iter().map(|(_, info)| info.serial.0);
+        Ok(GrantSerial(held.chain(destroyed.map(u64::from_be_bytes)).max().unwrap_or(0)))
+    }
+
+    /// Whether this hub had an audience key and destroyed it when its time was over.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn has_audience_expired(&self, log: &LogId, audience: &AudienceId) -> Result<bool> {
+        Ok(self.cursors.cursor(&expired_cursor(log, audience))?.is_some())
+    }
+
+    /// For the leaf at `index`, whose audience key has expired or was lost with `erase/`: puts the grant back into the inbox. It opens
+    /// for as long as the hub has the encryption key of its time. Does nothing for a key that the hub never had.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn reopen_grant(
+        &self,
+        consortium: &ConsortiumId,
+        log: &LogId,
+        audience: &AudienceId,
+        index: LeafIndex,
+    ) -> Result<()> {
+        self.keys.data_keys()?;
+        let is_gone = match self.keys.audience_key(log, audience) {
+            Ok(key) => key.is_none() && self.has_audience_expired(log, audience)?,
+            Err(StoreError::DataKeys { .. }) => true,
+            Err(error) => return Err(error),
+        };
+        if !is_gone {
+            return Ok(());
+        }
+        let grant = self.find_grant(consortium, log, audience, index)?;
+        // Without key and marker, the next leaf of this audience does not search again.
+        let mut batch = self.db.batch();
+        batch.put(Cf::Cursor, serial_cursor(log), self.highest_grant_serial(log)?.0.to_be_bytes());
+        batch.delete(Cf::AudienceKey, context(log, audience));
+        batch.delete(Cf::Cursor, expired_cursor(log, audience));
+        if let Some(grant) = grant {
+            batch.put_row(Cf::Inbox, Key::leaf(self.logs.number(log)?, grant), &InboxEntry::new(Awaits::Envelope));
+        }
+        batch.commit()
+    }
+
+    /// Searches backwards: a grant is at most a day older than its envelopes.
+    fn find_grant(
+        &self,
+        consortium: &ConsortiumId,
+        log: &LogId,
+        wanted: &AudienceId,
+        before: LeafIndex,
+    ) -> Result<Option<LeafIndex>> {
+        let grants = |entry: &Entry| matches!(addressing(consortium, log, entry), Some(Addressing::Grant { audience, .. }) if audience == *wanted);
+        for bundle in (0..before.0.div_ceil(BUNDLE_LEAVES)).rev() {
+            let first = bundle * BUNDLE_LEAVES;
+            if let Some(at) =
+                self.logs.entries(log, first..before.0.min(first + BUNDLE_LEAVES))?.iter().position(grants)
+            {
+                return Ok(Some(LeafIndex(first + at as u64)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Audiences of the envelopes that are not dealt with yet.
+    fn awaited_audiences(&self, consortium: &ConsortiumId, log: &LogId) -> Result<BTreeSet<AudienceId>> {
+        let rows = self.db.scan(Cf::Inbox, Key::log(self.logs.number(log)?).as_ref(), None);
+        let waiting = rows.map(|row| Ok(LeafIndex(last_number(&row?.0).unwrap_or_default())));
+        let mut awaited = BTreeSet::new();
+        for indexes in waiting.collect::<Result<Vec<_>>>()?.chunks(LEAVES_PER_READ) {
+            for entry in self.logs.entries_at(log, indexes)? {
+                if let Some(Addressing::Audience { audience }) = addressing(consortium, log, &entry) {
+                    awaited.insert(audience);
+                }
+            }
+        }
+        Ok(awaited)
+    }
+}
+
+fn addressing(consortium: &ConsortiumId, log: &LogId, entry: &Entry) -> Option<Addressing> {
+    Some(EnvelopeHeader::from_wire(entry.header.as_ref()?, consortium, log).ok()?.terms().addressing.clone())
+}
+
+fn expired_cursor(log: &LogId, audience: &AudienceId) -> String {
+    format!("audience/expired/{log}/{audience}")
+}
+
+fn serial_cursor(log: &LogId) -> String {
+    format!("audience/serial/{log}")
+}

@@ -1,0 +1,61 @@
+//! Rows that may quote a title or a value but belong to no stored object. They are encrypted under the key-encryption key.
+
+use crate::error::Result;
+use crate::keys::Keys;
+use crate::schema::Cf;
+
+/// Families, each with the prefix of the keys that are private: review cases, contributions, and cursors that ask for it by
+/// their name.
+pub(crate) const PRIVATE_ROWS: [(Cf, &[u8]); 3] =
+    [(Cf::Review, b""), (Cf::Contribution, b""), (Cf::Cursor, b"private/")];
+
+/// Starts an encrypted row. No CBOR value starts with 0xff.
+const SEALED: &[u8] = b"\xffsealed1";
+
+pub(crate) fn is_sealed(value: &[u8]) -> bool {
+    value.starts_with(SEALED)
+}
+
+fn is_private(cf: Cf, key: &[u8]) -> bool {
+    PRIVATE_ROWS.iter().any(|(family, prefix)| *family == cf && key.starts_with(prefix))
+}
+
+fn context(cf: Cf, key: &[u8]) -> Vec<u8> {
+    [b"row", cf.name().as_bytes(), &[0], key].concat()
+}
+
+impl Keys {
+    /// Takes deleted and replaced private rows out of the table files, and everything deleted out of the write-ahead log. Their key
+    /// outlives them, so deleting alone does not make them unreadable.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn purge_deleted_rows(&self) -> Result<()> {
+        self.db.flush()?;
+        PRIVATE_ROWS.iter().for_each(|(family, prefix)| self.db.compact(*family, prefix));
+        Ok(())
+    }
+
+    /// A value as it is stored: encrypted if the row is private and the store has data keys.
+    pub(crate) fn seal_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: &[u8]) -> Result<Vec<u8>> {
+        match self.data_keys.get().filter(|_| is_private(cf, key.as_ref())) {
+            Some(keys) => Ok([SEALED, &keys.wrap(&context(cf, key.as_ref()), value)?].concat()),
+            None => Ok(value.to_vec()),
+        }
+    }
+
+    /// Undoes [`Keys::seal_row`]. `None` if the row was encrypted under a key that is lost.
+    pub(crate) fn open_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: Vec<u8>) -> Result<Option<Vec<u8>>> {
+        match value.strip_prefix(SEALED).filter(|_| is_private(cf, key.as_ref())) {
+            Some(sealed) => {
+                Ok(self.data_keys()?.unwrap(&context(cf, key.as_ref()), sealed).ok().map(|plain| plain.to_vec()))
+            }
+            None => Ok(Some(value)),
+        }
+    }
+
+    /// Reads a row that may be private.
+    pub(crate) fn get_private(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
+        self.db.get(cf, &key)?.map_or(Ok(None), |value| self.open_row(cf, &key, value))
+    }
+}

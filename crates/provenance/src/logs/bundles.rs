@@ -1,0 +1,176 @@
+//! Leaves with their headers on disk: bundles of 256, single rows while a bundle is not full, and gaps after damage.
+
+use std::ops::Range;
+
+use cresset_protocol::ids::LeafIndex;
+use cresset_protocol::limits::PACKAGE_LEAVES;
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::leaf::{LEAF_BYTES, Leaf};
+
+use crate::db::Batch;
+use crate::error::{Result, StoreError};
+use crate::logs::Logs;
+use crate::schema::{Cf, Key, LocalLog, last_number};
+
+/// Leaves per stored bundle.
+pub(crate) const BUNDLE_LEAVES: u64 = PACKAGE_LEAVES;
+
+impl Logs {
+    /// Full bundles become one row each; the rest stays as single rows until its bundle is full.
+    pub(crate) fn put_bundles(
+        &self,
+        batch: &mut Batch<'_>,
+        number: LocalLog,
+        first: u64,
+        entries: &[&Entry],
+    ) -> Result<()> {
+        let open_start = first - first % BUNDLE_LEAVES;
+        let end = first + entries.len() as u64;
+        let mut rows = entries.iter().map(|entry| stored_bytes(&entry.leaf, entry.header.as_deref()));
+        if end - open_start < BUNDLE_LEAVES {
+            for (index, row) in (first..).zip(rows) {
+                batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row);
+            }
+            return Ok(());
+        }
+        let mut bundle = self.tail(number, open_start..first)?;
+        if bundle.len() as u64 != first - open_start {
+            return Err(StoreError::Inconsistent { what: "tail" });
+        }
+        for index in open_start..first {
+            batch.delete(Cf::Tail, Key::leaf(number, LeafIndex(index)));
+        }
+        for index in first..end {
+            bundle.extend(rows.next());
+            if (index + 1) % BUNDLE_LEAVES == 0 {
+                batch.put(Cf::Bundle, Key::log(number).then_number(index / BUNDLE_LEAVES), frame(&bundle));
+                bundle.clear();
+            }
+        }
+        let rest_start = end - bundle.len() as u64;
+        for (index, row) in (rest_start..).zip(bundle) {
+            batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row);
+        }
+        Ok(())
+    }
+
+    /// Takes the rows of a range at the end of the log out of bundles and tail; a bundle that opens again goes to the tail.
+    pub(crate) fn cut_bundles(&self, batch: &mut Batch<'_>, number: LocalLog, range: Range<u64>) -> Result<()> {
+        let bundle = range.start / BUNDLE_LEAVES;
+        let full_bundles = range.end / BUNDLE_LEAVES;
+        if bundle < full_bundles {
+            let first = bundle * BUNDLE_LEAVES;
+            for (index, row) in (first..).zip(self.stored_rows(number, first..range.start)?) {
+                batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row.to_bytes());
+            }
+        }
+        for gone in bundle..full_bundles {
+            batch.delete(Cf::Bundle, Key::log(number).then_number(gone));
+            batch.delete(Cf::Gap, Key::log(number).then_number(gone));
+        }
+        for index in range.start.max(full_bundles * BUNDLE_LEAVES)..range.end {
+            batch.delete(Cf::Tail, Key::leaf(number, LeafIndex(index)));
+        }
+        Ok(())
+    }
+
+    /// Leaves with headers of a range within one bundle.
+    pub(crate) fn stored_rows(&self, number: LocalLog, range: Range<u64>) -> Result<Vec<StoredRow>> {
+        let key = Key::log(number).then_number(range.start / BUNDLE_LEAVES);
+        let count = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
+        let in_bundle = |bundle: &[u8]| unframe(bundle, range.start % BUNDLE_LEAVES, count);
+        let mut rows = match self.db.get(Cf::Bundle, &key)? {
+            Some(bundle) => in_bundle(&bundle)?,
+            None => self.tail(number, range.clone())?.iter().map(|row| StoredRow::parse(row)).collect::<Result<_>>()?,
+        };
+        if rows.len() < count
+            && let Some(bundle) = self.db.get(Cf::Bundle, &key)?
+        {
+            // The bundle became full between the two looks.
+            rows = in_bundle(&bundle)?;
+        }
+        if rows.len() == count {
+            return Ok(rows);
+        }
+        Err(match self.db.contains(Cf::Gap, &key)? {
+            true => StoreError::Gap { first: LeafIndex(range.start), end: LeafIndex(range.end) },
+            false => StoreError::Inconsistent { what: "bundle" },
+        })
+    }
+
+    fn tail(&self, number: LocalLog, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
+        let prefix = Key::log(number);
+        let start = Key::leaf(number, LeafIndex(range.start));
+        let mut out = Vec::new();
+        for row in self.db.scan(Cf::Tail, prefix.as_ref(), Some(start.as_ref())) {
+            let (key, value) = row?;
+            let expected = range.start + out.len() as u64;
+            if expected >= range.end || last_number(&key) != Some(expected) {
+                break;
+            }
+            out.push(value.into_vec());
+        }
+        Ok(out)
+    }
+
+    /// Adds the public opening, which is kept apart because it is erasable.
+    pub(crate) fn complete_entry(&self, number: LocalLog, index: LeafIndex, row: StoredRow) -> Result<Entry> {
+        let opening = if row.leaf.kind.opening_is_public() {
+            let opening = self.db.get_row(Cf::Opening, Key::leaf(number, index))?;
+            // No public opening is ever erased: one that is missing was damaged.
+            Some(opening.ok_or(StoreError::Gap { first: index, end: LeafIndex(index.0 + 1) })?)
+        } else {
+            None
+        };
+        Ok(Entry { leaf: row.leaf, header: row.header, opening })
+    }
+}
+
+/// A leaf with the header that it announces.
+pub(crate) struct StoredRow {
+    pub(crate) leaf: Leaf,
+    pub(crate) header: Option<Vec<u8>>,
+}
+
+impl StoredRow {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        stored_bytes(&self.leaf, self.header.as_deref())
+    }
+
+    fn parse(row: &[u8]) -> Result<Self> {
+        let inconsistent = || StoreError::Inconsistent { what: "entry" };
+        let (leaf, header) = row.split_at_checked(LEAF_BYTES).ok_or_else(inconsistent)?;
+        let leaf = Leaf::from_bytes(leaf).map_err(|_| inconsistent())?;
+        Ok(Self { leaf, header: (!header.is_empty()).then(|| header.to_vec()) })
+    }
+}
+
+/// Leaf, then the header's wire form if there is one.
+fn stored_bytes(leaf: &Leaf, header: Option<&[u8]>) -> Vec<u8> {
+    let mut out = leaf.to_bytes().to_vec();
+    out.extend_from_slice(header.unwrap_or_default());
+    out
+}
+
+/// u16 length in front of each row, as in C2SP entry bundles.
+fn frame(rows: &[Vec<u8>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for row in rows {
+        let len = u16::try_from(row.len()).expect("a leaf and its header are below 1 KiB");
+        out.extend_from_slice(&len.to_be_bytes());
+        out.extend_from_slice(row);
+    }
+    out
+}
+
+/// Up to `count` rows from a position on; a malformed rest ends them early.
+fn unframe(bundle: &[u8], position: u64, count: usize) -> Result<Vec<StoredRow>> {
+    let mut rest = bundle;
+    let rows = std::iter::from_fn(|| {
+        let (len, after) = rest.split_first_chunk::<2>()?;
+        let (row, after) = after.split_at_checked(usize::from(u16::from_be_bytes(*len)))?;
+        rest = after;
+        Some(row)
+    });
+    rows.skip(usize::try_from(position).unwrap_or(usize::MAX)).take(count).map(StoredRow::parse).collect()
+}

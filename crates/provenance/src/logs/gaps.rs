@@ -1,0 +1,58 @@
+//! Gaps: bundles that damage took, and how they are filled again with what peers have.
+
+use std::ops::Range;
+
+use cresset_protocol::ids::{LeafIndex, LogId};
+use cresset_protocol::log::entry::Entry;
+
+use crate::error::{Result, StoreError};
+use crate::logs::Logs;
+use crate::logs::bundles::BUNDLE_LEAVES;
+use crate::logs::tree::hashes_in_tree;
+use crate::schema::{Cf, Key, LocalLog, last_number};
+
+impl Logs {
+    /// Bundles that damage took and that are to be fetched again: the log, and the leaves of each.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn gaps(&self) -> Result<Vec<(LogId, Range<u64>)>> {
+        let mut gaps = Vec::new();
+        for row in self.db.scan(Cf::Gap, &[], None) {
+            let (key, _) = row?;
+            let number = key.first_chunk::<4>().map(|bytes| LocalLog(u32::from_be_bytes(*bytes)));
+            let log = number.and_then(|number| Some((number, self.id_of(number)?)));
+            let (Some((number, id)), Some(bundle)) = (log, last_number(&key)) else {
+                return Err(StoreError::Inconsistent { what: "gap" });
+            };
+            let first = bundle * BUNDLE_LEAVES;
+            gaps.push((id, first..self.edges(number)?.size().0.min(first + BUNDLE_LEAVES)));
+        }
+        Ok(gaps)
+    }
+    /// Fills a gap with the entries of its whole range, each checked against its own leaf. The leaves must be those whose
+    /// hashes the tree has; it was compared with a signed head when the gap was found.
+    ///
+    /// # Errors
+    /// [`StoreError::Refilled`] for other leaves or another range; the database's.
+    pub fn fill_gap(&self, log: &LogId, range: Range<u64>, entries: &[Entry]) -> Result<()> {
+        let _commit = self.db.lock_commit();
+        let number = self.number(log)?;
+        let hashes: Vec<_> = entries.iter().map(|entry| entry.leaf.hash()).collect();
+        if hashes_in_tree(&self.db, number, &range).is_none_or(|known| known != hashes) {
+            return Err(StoreError::Refilled { first: LeafIndex(range.start) });
+        }
+        let rows: Vec<&Entry> = entries.iter().collect();
+        let mut batch = self.db.batch();
+        for ((index, entry), hash) in (range.start..).zip(entries).zip(&hashes) {
+            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
+            Self::put_indexes(&mut batch, number, LeafIndex(index), hash, header);
+            if let Some(opening) = &entry.opening {
+                batch.put_row(Cf::Opening, Key::leaf(number, LeafIndex(index)), opening);
+            }
+        }
+        self.put_bundles(&mut batch, number, range.start, &rows)?;
+        batch.delete(Cf::Gap, Key::log(number).then_number(range.start / BUNDLE_LEAVES));
+        batch.commit()
+    }
+}

@@ -1,0 +1,37 @@
+//! Heads of all logs as this database holds them: what hubs compare, and what the sync engine reads.
+
+use cresset_protocol::ids::{LogId, TreeSize};
+use cresset_protocol::log::heads::{HeadsTable, LogHead};
+use cresset_protocol::log::merkle::NodeSource;
+use cresset_protocol::sync::engine::History;
+
+use crate::error::Result;
+use crate::logs::Logs;
+
+impl Logs {
+    /// The newest head of every log, own and mirrored, whose leaves are all held. A frozen log ends where its histories part.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn heads(&self) -> Result<HeadsTable> {
+        let mut table = HeadsTable::new();
+        for record in self.logs()? {
+            let size = self.log_size(&record.id)?;
+            let head = match self.frozen_at(&record.id)?.filter(|frozen| *frozen <= size) {
+                Some(frozen) => Some((frozen, self.tree(&record.id)?.frontier_at(frozen)?.root())),
+                None => self.head(&record.id)?.map(|stored| (stored.head.size, stored.head.root)),
+            };
+            if let Some((size, root)) = head.filter(|(at, _)| *at <= size && *at > TreeSize(0)) {
+                table.advance(LogHead { log: record.id, size, root });
+            }
+        }
+        Ok(table)
+    }
+}
+
+impl History for Logs {
+    fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>> {
+        let tree = Logs::tree(self, log).ok()?;
+        Some(Box::new(tree))
+    }
+}

@@ -1,0 +1,174 @@
+//! Finding leaves by their hash, and by the header that they bind.
+//!
+//! A row holds the first octets only, which lead to candidates; the leaf itself decides.
+
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, NodeHash};
+use cresset_protocol::log::leaf::Leaf;
+
+use crate::db::{Batch, Db};
+use crate::error::{Result, StoreError};
+use crate::logs::Logs;
+use crate::schema::{Cf, Key, LocalLog, last_number};
+
+const PREFIX_BYTES: usize = 8;
+/// Rows changed in one batch of a migration.
+const ROWS_PER_BATCH: usize = 16_384;
+/// Both kinds of keys: prefix, log and index.
+const INDEX_KEY_BYTES: usize = PREFIX_BYTES + 4 + 8;
+
+pub(crate) fn by_hash(log: LocalLog, hash: &[u8], index: LeafIndex) -> Key {
+    Key::log(log).then(prefix(hash)).then_number(index.0)
+}
+
+pub(crate) fn by_header(header: &[u8], log: LocalLog, index: LeafIndex) -> Key {
+    Key::bytes(prefix(header)).then(Key::leaf(log, index).as_ref())
+}
+
+/// The local number of the log in a key of the header index.
+pub(crate) fn log_of_header_key(key: &[u8]) -> Option<[u8; 4]> {
+    key.get(PREFIX_BYTES..).and_then(|rest| rest.first_chunk::<4>()).copied()
+}
+
+fn prefix(digest: &[u8]) -> &[u8] {
+    digest.get(..PREFIX_BYTES).unwrap_or(digest)
+}
+
+impl Logs {
+    /// Where a leaf hash stands in a log; the first place if the log repeats a leaf.
+    ///
+    /// # Errors
+    /// [`StoreError::UnknownLog`] or the database's.
+    pub fn index_of(&self, id: &LogId, leaf: &NodeHash) -> Result<Option<LeafIndex>> {
+        let number = self.number(id)?;
+        for row in self.db.scan(Cf::LeafByHash, Key::log(number).then(prefix(leaf.as_bytes())).as_ref(), None) {
+            let index = last_number(&row?.0).ok_or(StoreError::Inconsistent { what: "leaf index" })?;
+            let found = self.stored_rows(number, index..index + 1)?;
+            if found.first().is_some_and(|row| row.leaf.hash() == *leaf) {
+                return Ok(Some(LeafIndex(index)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Which leaf an envelope header belongs to.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn locate_header(&self, header: &HeaderDigest) -> Result<Option<(LogId, LeafIndex)>> {
+        for row in self.db.scan(Cf::LeafByHeader, prefix(header.as_bytes()), None) {
+            let (key, _) = row?;
+            let inconsistent = StoreError::Inconsistent { what: "header index" };
+            let (Some(log), Some(index)) = (log_of_header_key(&key), last_number(&key)) else {
+                return Err(inconsistent);
+            };
+            let log = LocalLog(u32::from_be_bytes(log));
+            let found = self.stored_rows(log, index..index + 1)?;
+            if found.first().is_some_and(|row| row.leaf.binding.0 == header.0) {
+                return Ok(Some((self.id_of(log).ok_or(inconsistent)?, LeafIndex(index))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes a leaf out of both indexes; it need not be in the second one.
+    pub(crate) fn delete_indexes(batch: &mut Batch<'_>, log: LocalLog, index: LeafIndex, leaf: &Leaf) {
+        batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));
+        batch.delete(Cf::LeafByHeader, by_header(leaf.binding.as_bytes(), log, index));
+    }
+
+    pub(crate) fn put_indexes(
+        batch: &mut Batch<'_>,
+        log: LocalLog,
+        index: LeafIndex,
+        hash: &NodeHash,
+        header: Option<&[u8]>,
+    ) {
+        batch.put(Cf::LeafByHash, by_hash(log, hash.as_bytes(), index), []);
+        if let Some(header) = header {
+            batch.put(Cf::LeafByHeader, by_header(header, log, index), []);
+        }
+    }
+}
+
+/// Schema version 1 kept whole digests as keys: 36 octets with a log in front, 32 without.
+pub(crate) fn shorten(db: &Db) -> Result<()> {
+    let inconsistent = || StoreError::Inconsistent { what: "index of schema version 1" };
+    let mut batch = db.batch();
+    let mut changed = 0;
+    for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
+        for row in db.scan(cf, &[], None) {
+            let (key, value) = row?;
+            if key.len() == INDEX_KEY_BYTES {
+                continue;
+            }
+            let index = LeafIndex(last_number(&value).ok_or_else(inconsistent)?);
+            let log = if cf == Cf::LeafByHash { &key } else { &value };
+            let (log, after) = log.split_first_chunk::<4>().ok_or_else(inconsistent)?;
+            let log = LocalLog(u32::from_be_bytes(*log));
+            let short = if cf == Cf::LeafByHash { by_hash(log, after, index) } else { by_header(&key, log, index) };
+            batch.delete(cf, &key);
+            batch.put(cf, short, []);
+            changed += 1;
+            if changed % ROWS_PER_BATCH == 0 {
+                std::mem::replace(&mut batch, db.batch()).commit()?;
+            }
+        }
+    }
+    batch.commit()
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{Binding, Commitment, UnixSeconds};
+    use cresset_protocol::log::entry::Entry;
+    use cresset_protocol::log::leaf::{LeafFlags, LeafKind};
+
+    use super::*;
+    use crate::db::StoreOptions;
+    use crate::store::Store;
+
+    const LOG: LogId = LogId([2; 32]);
+
+    fn entry(n: u8) -> Entry {
+        let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
+        let (commitment, binding) = (Commitment([n; 32]), Binding([n; 32]));
+        let leaf = Leaf { kind: LeafKind::Publish, flags, time: UnixSeconds(1), commitment, binding };
+        Entry { leaf, header: Some(vec![n; 20]), opening: None }
+    }
+
+    /// Rows as version 1 wrote them, half of them: a migration that was interrupted.
+    fn back_to_version_1(store: &Store) {
+        let mut batch = store.db.batch();
+        for n in (0..200).step_by(2) {
+            let (log, index, leaf) = (LocalLog(0), LeafIndex(u64::from(n)), entry(n).leaf);
+            batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));
+            batch.delete(Cf::LeafByHeader, by_header(&leaf.binding.0, log, index));
+            batch.put(Cf::LeafByHash, Key::log(log).then(leaf.hash().as_bytes()), index.0.to_be_bytes());
+            batch.put(Cf::LeafByHeader, leaf.binding, Key::leaf(log, index));
+        }
+        batch.put(Cf::Meta, "schema", 1u32.to_be_bytes());
+        batch.commit().unwrap();
+    }
+
+    #[test]
+    fn a_database_of_schema_version_1_is_migrated_when_it_is_opened() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::create(dir.path(), &StoreOptions::default()).unwrap();
+        store.logs.register_log(&LOG, "lu.example/prov/1", b"m").unwrap();
+        let entries: Vec<Entry> = (0..200).map(entry).collect();
+        store.logs.commit_mirror(&LOG, LeafIndex(0), &entries, None, &[]).unwrap();
+        back_to_version_1(&store);
+        drop(store);
+        let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
+        for (n, entry) in (0..).zip(&entries) {
+            assert_eq!(store.logs.index_of(&LOG, &entry.leaf.hash()).unwrap(), Some(LeafIndex(n)));
+            let header = HeaderDigest(entry.leaf.binding.0);
+            assert_eq!(store.logs.locate_header(&header).unwrap(), Some((LOG, LeafIndex(n))));
+        }
+        for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
+            let lengths: Vec<usize> = store.db.scan(cf, &[], None).map(|row| row.unwrap().0.len()).collect();
+            assert_eq!(lengths, [INDEX_KEY_BYTES; 200], "{cf:?}");
+        }
+        assert_eq!(store.db.get(Cf::Meta, "schema").unwrap(), Some(crate::SCHEMA_VERSION.to_be_bytes().to_vec()));
+    }
+}

@@ -1,0 +1,130 @@
+//! What peers are known to hold, and evidence against logs.
+
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
+use cresset_protocol::log::writer::Head;
+use minicbor::{Decode, Encode};
+
+use crate::db::{Prefetch, decode_row};
+use crate::error::{Result, StoreError};
+use crate::logs::Logs;
+use crate::schema::{Cf, Key, last_number};
+
+/// Head of a log as a hub last reported or confirmed it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Observation {
+    /// The head.
+    #[n(0)]
+    pub head: Head,
+    /// When it was heard.
+    #[n(1)]
+    pub heard: UnixSeconds,
+    /// Index of the HEADS leaf that confirms it, in that hub's log; absent while only reported.
+    #[n(2)]
+    pub confirmed_by: Option<u64>,
+}
+
+impl Logs {
+    /// Notes what a hub holds of a log. Not synced: it is heard again.
+    ///
+    /// # Errors
+    /// [`StoreError::UnknownLog`] or the database's.
+    pub fn put_observation(&self, hub: &HubId, log: &LogId, observation: &Observation) -> Result<()> {
+        let key = Key::hub(hub).then(&self.number(log)?.0.to_be_bytes());
+        let mut batch = self.db.batch();
+        batch.put_row(Cf::Observation, key, observation);
+        batch.commit_unsynced()
+    }
+
+    /// What a hub holds of a log.
+    ///
+    /// # Errors
+    /// [`StoreError::UnknownLog`] or the database's.
+    pub fn observation(&self, hub: &HubId, log: &LogId) -> Result<Option<Observation>> {
+        self.db.get_row(Cf::Observation, Key::hub(hub).then(&self.number(log)?.0.to_be_bytes()))
+    }
+
+    /// All observations of a log.
+    ///
+    /// # Errors
+    /// [`StoreError::UnknownLog`] or the database's.
+    pub fn observations(&self, log: &LogId) -> Result<Vec<(HubId, Observation)>> {
+        let number = self.number(log)?.0.to_be_bytes();
+        let mut out = Vec::new();
+        for row in self.db.scan(Cf::Observation, &[], None) {
+            let (key, value) = row?;
+            if !key.ends_with(&number) {
+                continue;
+            }
+            let hub =
+                key.first_chunk::<{ HubId::LEN }>().copied().ok_or(StoreError::Inconsistent { what: "observation" })?;
+            out.push((HubId(hub), decode_row(Cf::Observation, &value)?));
+        }
+        Ok(out)
+    }
+
+    /// Keeps fork evidence with the size up to which the log counts; of several pieces the first with the lowest size, so
+    /// that nobody fills this disk with forks. The log may be one that is not mirrored yet.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn put_evidence(&self, log: &LogId, size: TreeSize, evidence: &[u8]) -> Result<()> {
+        if self.frozen_at(log)?.is_some_and(|frozen| frozen <= size) {
+            return Ok(());
+        }
+        let key = |size: TreeSize| Key::bytes(log.as_bytes()).then_number(size.0);
+        let mut batch = self.db.batch();
+        for (higher, _) in self.evidence(log)? {
+            batch.delete(Cf::Evidence, key(higher));
+        }
+        batch.put(Cf::Evidence, key(size), evidence);
+        batch.commit()
+    }
+
+    /// Whether a leaf stands behind the fork of its log: it is in one history only, and does not count.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn is_behind_fork(&self, log: &LogId, index: LeafIndex) -> Result<bool> {
+        Ok(self.frozen_at(log)?.is_some_and(|frozen| index.0 >= frozen.0))
+    }
+
+    /// Up to which size a log counts that signed two histories, `TREE_SIZE_MAX` if that is unknown; `None` for all others.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn frozen_at(&self, log: &LogId) -> Result<Option<TreeSize>> {
+        let lowest = self.db.scan(Cf::Evidence, log.as_bytes(), None).next().transpose()?;
+        Ok(lowest.and_then(|(key, _)| last_number(&key)).map(TreeSize))
+    }
+
+    /// Evidence against all logs, by log id and size.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn all_evidence(&self) -> Result<Vec<(LogId, TreeSize, Vec<u8>)>> {
+        let rows = self.db.scan(Cf::Evidence, &[], None);
+        rows.map(|row| {
+            let (key, value) = row?;
+            let log = key.first_chunk::<{ LogId::LEN }>().ok_or(StoreError::Inconsistent { what: "evidence" })?;
+            Ok((LogId(*log), TreeSize(last_number(&key).unwrap_or_default()), value.into_vec()))
+        })
+        .collect()
+    }
+
+    /// Evidence against a log, by size.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn evidence(&self, log: &LogId) -> Result<Vec<(TreeSize, Vec<u8>)>> {
+        let rows = self.db.scan(Cf::Evidence, log.as_bytes(), None);
+        rows.map(|row| row.map(|(key, value)| (TreeSize(last_number(&key).unwrap_or_default()), value.into_vec())))
+            .collect()
+    }
+
+    /// For [`Logs::is_behind_fork`], which is asked about every received record.
+    pub(crate) fn prefetch_evidence(&self) -> Prefetch {
+        let logs = self.db.databases().and_then(|_| self.log_ids());
+        self.db.prefetch(Cf::Evidence, logs.into_iter().flatten().map(|log| log.0))
+    }
+}

@@ -1,0 +1,145 @@
+//! Objects whose payload was lost to a damaged disk: how they are told from erased ones, and how another copy takes their
+//! place.
+
+use crate::db::Batch;
+use crate::error::{Result, StoreError};
+use crate::objects::{Objects, delete_record};
+use crate::record::{Item, ObjectRecord, ObjectRef};
+use crate::schema::Cf;
+
+impl Objects {
+    /// Whether damage took an object's payload or its data key. One that was destroyed on purpose is not missed.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn has_lost_payload(&self, record: &ObjectRecord) -> Result<bool> {
+        if record.data_key.is_none() {
+            return Ok(false);
+        }
+        let has_lost_key = || {
+            self.keys.data_keys().is_ok()
+                && matches!(self.read_payload(&record.object), Err(StoreError::DataKeys { .. }))
+        };
+        Ok(!self.db.holds(Cf::Payload, self.logs.object_key(&record.object)?)? || has_lost_key())
+    }
+
+    /// Forgets what a new copy of an object replaces: an earlier one from the same leaf, and those whose payload damage took.
+    pub(crate) fn drop_replaced(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
+        for record in self.catalog.object_records(&object.uuid)? {
+            let is_meant = record.object.log == object.log && record.object.version == object.version;
+            if is_meant && (record.object.index == object.index || self.has_lost_payload(&record)?) {
+                delete_record(batch, &self.logs.object_key(&record.object)?, &record)?;
+                self.keys.note_read(Item::Object(record.object), &Ok(()));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{
+        Binding, Commitment, ConsortiumId, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
+    };
+    use cresset_protocol::log::entry::Entry;
+    use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
+    use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
+    use cresset_token::{FileKeyStore, KeyName, KeyStore};
+    use zeroize::Zeroizing;
+
+    use super::*;
+    use crate::fsck::{Fsck, Part, Remedy};
+    use crate::objects::{NewObject, ObjectStatus};
+    use crate::reception::Reception;
+    use crate::store::Store;
+
+    const OWN: LogId = LogId([2; 32]);
+
+    fn leaf(kind: LeafKind) -> Entry {
+        let flags = LeafFlags { header_follows: kind.has_header(), ..LeafFlags::default() };
+        let audit = empty_audit(Blinding::new([9; 32]));
+        let opening = Opening { r: Blinding::new([1; 32]), share: vec![1], inner_mac: audit.inner_mac() };
+        Entry {
+            leaf: Leaf {
+                kind,
+                flags,
+                time: UnixSeconds(1),
+                commitment: Commitment([3; 32]),
+                binding: Binding([kind.code(); 32]),
+            },
+            header: kind.has_header().then(|| vec![kind.code(); 150]),
+            opening: kind.opening_is_public().then_some(opening),
+        }
+    }
+
+    fn own_object(index: u64) -> Reception {
+        let object =
+            ObjectRef { uuid: ObjectUuid([5; 16]), version: ObjectVersion(1), log: OWN, index: LeafIndex(index) };
+        let record = ObjectRecord {
+            object,
+            origin: HubId([6; 16]),
+            standing: ObjectStatus::Own,
+            stored: UnixSeconds(1),
+            object_root: ObjectRoot([7; 32]),
+            header: None,
+            format: "misp".into(),
+            title: "title".into(),
+            marking: Vec::new(),
+            units: 1,
+            data_key: None,
+            observables: Vec::new(),
+            retain_until: None,
+        };
+        let object =
+            NewObject { record, payload: Zeroizing::new(vec![8; 100]).into(), observables: vec!["192.0.2.1".into()] };
+        Reception { object: Some(object), ..Reception::nothing(OWN, LeafIndex(index)) }
+    }
+
+    /// What the look through a store says of an own object without its payload, whose RELEASE other leaves follow.
+    fn remedy(behind: &[LeafKind]) -> (tempfile::TempDir, Store, Remedy) {
+        let dir = tempfile::tempdir().unwrap();
+        let store = crate::test_backend::open(&dir.path().join("db"));
+        let (keys, wrap) = (FileKeyStore::open(dir.path().join("keys")).unwrap(), KeyName::new("wrap").unwrap());
+        keys.generate_wrapping(&wrap).unwrap();
+        store.attach_data_keys(store.open_data_keys(&dir.path().join("erase"), &keys, &wrap).unwrap());
+        store.logs.register_log(&OWN, "at.example/prov/1", b"manifest").unwrap();
+        let leaves: Vec<Entry> = [LeafKind::Private].iter().chain(behind).map(|kind| leaf(*kind)).collect();
+        store.logs.commit_mirror(&OWN, LeafIndex(0), &leaves, None, &[]).unwrap();
+        store.receive(vec![own_object(0)]).unwrap();
+        let mut batch = store.db.batch();
+        batch.delete_from(Cf::Payload, &[], &[]);
+        batch.commit().unwrap();
+        let plan = Fsck { consortium: ConsortiumId([1; 32]), own: OWN, is_signed: &|_, _| true, progress: &|_| {} };
+        let findings = store.fsck(&plan).unwrap().findings;
+        let remedy = findings.iter().find(|finding| finding.part == Part::Objects).unwrap().remedy;
+        (dir, store, remedy)
+    }
+
+    #[test]
+    fn an_own_object_comes_back_if_others_got_a_view_of_it() {
+        assert_eq!(remedy(&[LeafKind::KeyGrant, LeafKind::Publish]).2, Remedy::Receive);
+        assert_eq!(remedy(&[LeafKind::Publish, LeafKind::Heads]).2, Remedy::Receive);
+        assert_eq!(remedy(&[LeafKind::Private, LeafKind::Publish]).2, Remedy::Backup);
+        assert_eq!(remedy(&[]).2, Remedy::Backup);
+    }
+
+    #[test]
+    fn another_copy_takes_the_place_of_one_without_payload() {
+        let (_dir, store, _) = remedy(&[LeafKind::Publish]);
+        let only_copy = || {
+            let copies = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap();
+            assert_eq!((copies.len(), store.objects.objects_since(UnixSeconds(0), 9).unwrap().len()), (1, 1));
+            copies[0].clone()
+        };
+        let lost = only_copy();
+        assert!(store.objects.has_lost_payload(&lost).unwrap());
+        assert!(matches!(store.objects.payload(&lost.object), Err(StoreError::PayloadLost)));
+        store.receive(vec![own_object(1)]).unwrap();
+        let found = only_copy();
+        assert_eq!((found.object.index, store.objects.has_lost_payload(&found).unwrap()), (LeafIndex(1), false));
+        // What was erased is not missed.
+        store.objects.erase_object(&found.object).unwrap();
+        let erased = store.objects.object(&found.object).unwrap().unwrap();
+        assert!(!store.objects.has_lost_payload(&erased).unwrap());
+    }
+}

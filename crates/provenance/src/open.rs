@@ -1,0 +1,73 @@
+//! Opening a store, with the migrations and the cleaning up that a start needs.
+
+use std::path::Path;
+
+use crate::db::{Db, StoreLock, StoreOptions};
+use crate::erasure::DataKeys;
+use crate::error::{Result, StoreError};
+use crate::migration::{PLAINTEXT_INDEX, upgrade_schema};
+use crate::store::Store;
+
+mod postgres;
+
+impl Store {
+    /// Creates the database, or opens the one that is there.
+    ///
+    /// # Errors
+    /// [`StoreError::Locked`], [`StoreError::NewerSchema`], [`StoreError::Damaged`], [`StoreError::DiskFull`] or others.
+    pub fn create(path: &Path, options: &StoreOptions) -> Result<Self> {
+        std::fs::create_dir_all(path).map_err(StoreError::io(path))?;
+        Self::open_any(path, options)
+    }
+
+    /// Opens an existing database.
+    ///
+    /// # Errors
+    /// As [`Store::create`], and [`StoreError::Absent`].
+    pub fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
+        // RocksDB would create an empty database in the place of a lost or mistyped one.
+        if !path.join("CURRENT").is_file() {
+            return Err(StoreError::Absent { path: path.to_owned() });
+        }
+        Self::open_any(path, options)
+    }
+
+    fn open_any(path: &Path, options: &StoreOptions) -> Result<Self> {
+        Self::open_locked(path, options, StoreLock::take(path)?)
+    }
+
+    pub(crate) fn open_locked(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
+        let db = open_embedded(path, options, lock)?;
+        db.refuse_if_moved()?;
+        let store = Self::on(db)?;
+        store.remove_interrupted_backup();
+        // A full or damaged disk must not keep a node from starting.
+        if let Err(error) = store.sweep_pieces() {
+            tracing::warn!(%error, "pieces of large values that nobody needs stay on the disk until the next start");
+        }
+        Ok(store)
+    }
+
+    /// Gives the store the keys of opened objects; without them payloads and audience keys stay closed. After a migration from
+    /// schema 5 this encrypts the titles and values that were stored in the clear.
+    pub fn attach_data_keys(&self, keys: DataKeys) {
+        // Attached once at start-up; a second attempt has nothing to add.
+        let _ = self.keys.data_keys.set(keys);
+        // A full or damaged disk must not keep a node from starting.
+        if let Err(error) = self.encrypt_plaintext_rows() {
+            tracing::error!(%error, "titles and values from before the upgrade are still unencrypted; the next start tries again");
+        }
+    }
+}
+
+/// Opens RocksDB at the current schema.
+pub(crate) fn open_embedded(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Db> {
+    let mut db = Db::open(path, options)?;
+    upgrade_schema(&db)?;
+    if db.drop_family(PLAINTEXT_INDEX)? {
+        // RocksDB's manifest quotes the first and last key of each file, until opening writes a new one.
+        drop(db);
+        db = Db::open(path, options)?;
+    }
+    Ok(db.holding(lock))
+}

@@ -1,0 +1,75 @@
+//! Opening a [`Store`] in PostgreSQL, and its fence and data keys on either back end.
+
+use std::path::Path;
+use std::sync::{Arc, PoisonError};
+
+use crate::db::Db;
+use crate::error::{PostgresError, Result, StoreError};
+use crate::migration::{schema_version, upgrade_schema};
+use crate::postgres::{Lease, Replica};
+use crate::schema::SCHEMA_VERSION;
+use crate::store::Store;
+
+impl Store {
+    /// Creates the store in PostgreSQL, or opens the one that is there, as its writer. Open one store per lease.
+    ///
+    /// `path` is what [`Store::path`] returns: where the embedded database would be. Only a backup writes there, temporarily.
+    ///
+    /// # Errors
+    /// [`StoreError::NewerSchema`]; [`StoreError::Database`], also for a store that was migrated away or only in part.
+    pub fn create_postgres(lease: &Lease, path: &Path) -> Result<Self> {
+        let db = Db::postgres(lease.databases.clone(), path);
+        db.refuse_if_moved()?;
+        upgrade_schema(&db)?;
+        let store = Self::on(db)?;
+        store.remove_interrupted_backup();
+        store.sweep_pieces()?;
+        Ok(store)
+    }
+
+    /// Opens an existing store in PostgreSQL as its writer.
+    ///
+    /// # Errors
+    /// As [`Store::create_postgres`], also if there is none.
+    pub fn open_postgres(lease: &Lease, path: &Path) -> Result<Self> {
+        if schema_version(&Db::postgres(lease.databases.clone(), path))? == 0 {
+            return Err(PostgresError::Empty { schema: lease.databases.main.schema().to_owned() }.into());
+        }
+        Self::create_postgres(lease, path)
+    }
+
+    /// Opens the store read-only. It follows the writer by itself: new logs and leaves are seen at once, and [`Catalog::on_change`](crate::catalog::Catalog::on_change) and
+    /// [`Sightings::sightings_changed_since`](crate::sightings::Sightings::sightings_changed_since) report the writer's commits. Every call that writes fails, also [`Cursors::claim_numbers`](crate::cursors::Cursors::claim_numbers) with new uuids.
+    ///
+    /// # Errors
+    /// As [`Store::open_postgres`], also if the writer runs an older version.
+    pub fn open_replica(replica: &Replica, path: &Path) -> Result<Self> {
+        let databases = replica.databases();
+        let schema = databases.main.schema().to_owned();
+        let db = Db::postgres(databases, path);
+        db.refuse_if_moved()?;
+        match schema_version(&db)? {
+            SCHEMA_VERSION => {}
+            0 => return Err(PostgresError::Empty { schema }.into()),
+            found if found > SCHEMA_VERSION => return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION }),
+            found => {
+                let detail = format!("it still has schema version {found}\nhint: upgrade and start the writer first");
+                return Err(StoreError::Database { detail });
+            }
+        }
+        let store = Self::on(db)?;
+        let (db, sightings) = (Arc::downgrade(&store.db), Arc::clone(&store.sightings.sighting_changes));
+        replica.on_change(move |changes| {
+            let mut recent = sightings.lock().unwrap_or_else(PoisonError::into_inner);
+            match &changes.sighted {
+                Some(events) => events.iter().for_each(|event| recent.record(*event)),
+                None => recent.record_all(),
+            }
+            drop(recent);
+            if let Some(db) = db.upgrade().filter(|_| changes.objects) {
+                db.notify_change();
+            }
+        });
+        Ok(store)
+    }
+}

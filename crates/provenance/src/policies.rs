@@ -1,0 +1,121 @@
+//! Policy bundles, who approved which plan, and the local access log.
+
+use std::sync::Arc;
+
+use cresset_protocol::ids::{PlanDigest, PolicyDigest};
+
+use crate::db::{Db, next_number};
+use crate::error::{Result, StoreError};
+use crate::schema::{Cf, Key, last_number};
+
+/// Policy bundles, approvals of plans and the access log.
+pub struct Policies {
+    pub(crate) db: Arc<Db>,
+}
+
+impl Policies {
+    /// The approvals of a plan as the caller encoded them, ascending by user.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<Vec<u8>>> {
+        let rows = self.db.scan(Cf::Approval, plan.as_bytes(), None);
+        rows.map(|row| row.map(|(_, approval)| approval.into_vec())).collect()
+    }
+
+    /// Keeps what one user said of a plan, and forgets the approvals that `is_over` names.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn put_approval(
+        &self,
+        plan: &PlanDigest,
+        user: u32,
+        approval: &[u8],
+        is_over: impl Fn(&[u8]) -> bool,
+    ) -> Result<()> {
+        let mut batch = self.db.batch();
+        for row in self.db.scan(Cf::Approval, &[], None) {
+            let (key, value) = row?;
+            if is_over(&value) {
+                batch.delete(Cf::Approval, key);
+            }
+        }
+        batch.put(Cf::Approval, Key::bytes(plan.as_bytes()).then(&user.to_be_bytes()), approval);
+        batch.commit()
+    }
+
+    /// Keeps a policy bundle, also in the place of a damaged one.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn put_policy(&self, digest: &PolicyDigest, bundle: &[u8]) -> Result<()> {
+        if self.policy(digest)?.as_deref() == Some(bundle) {
+            return Ok(());
+        }
+        let mut batch = self.db.batch();
+        batch.put(Cf::Policy, digest, bundle);
+        batch.commit()
+    }
+
+    /// A policy bundle.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn policy(&self, digest: &PolicyDigest) -> Result<Option<Vec<u8>>> {
+        self.db.get(Cf::Policy, digest)
+    }
+
+    /// All policy bundles, by digest.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn policies(&self) -> Result<Vec<(PolicyDigest, Vec<u8>)>> {
+        let rows = self.db.scan(Cf::Policy, &[], None);
+        rows.map(|row| {
+            let (key, value) = row?;
+            let digest = PolicyDigest::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "policy" })?;
+            Ok((digest, value.into_vec()))
+        })
+        .collect()
+    }
+
+    /// Appends to the local access log. Not synced: it must not slow reading down.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn put_access(&self, entry: &[u8]) -> Result<()> {
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.batch();
+        let number = next_number(&self.db, &mut batch, "access")?;
+        batch.put(Cf::Access, Key::number(number), entry);
+        batch.commit_unsynced()
+    }
+
+    /// Entries of the local access log from a number on, at most `limit`.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn accesses(&self, from: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>> {
+        let start = Key::number(from);
+        let rows = self.db.scan(Cf::Access, &[], Some(start.as_ref())).take(limit);
+        rows.map(|row| row.map(|(key, value)| (last_number(&key).unwrap_or_default(), value.into_vec()))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_user_speaks_once_and_what_is_over_makes_room() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = crate::test_backend::open(dir.path());
+        let [old, new] = [PlanDigest([1; 32]), PlanDigest([2; 32])];
+        store.policies.put_approval(&old, 1, b"old", |_| false).unwrap();
+        store.policies.put_approval(&new, 2, b"second", |_| false).unwrap();
+        store.policies.put_approval(&new, 1, b"first", |approval| approval == b"old").unwrap();
+        assert_eq!(store.policies.approvals(&new).unwrap(), [b"first".to_vec(), b"second".to_vec()]);
+        assert!(store.policies.approvals(&old).unwrap().is_empty());
+    }
+}

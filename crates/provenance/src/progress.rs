@@ -1,0 +1,26 @@
+//! Progress lines for long steps of a migration or repair.
+
+use std::time::{Duration, Instant};
+
+const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
+
+/// Logs how far a long step has come.
+pub(crate) struct Progress {
+    step: &'static str,
+    rows: u64,
+    logged: Instant,
+}
+
+impl Progress {
+    pub(crate) fn new(step: &'static str) -> Self {
+        Self { step, rows: 0, logged: Instant::now() }
+    }
+
+    pub(crate) fn step(&mut self) {
+        self.rows += 1;
+        if self.logged.elapsed() >= PROGRESS_PERIOD {
+            tracing::info!(rows = self.rows, "database: {}", self.step);
+            self.logged = Instant::now();
+        }
+    }
+}

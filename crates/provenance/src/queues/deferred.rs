@@ -1,0 +1,75 @@
+//! Leaves whose objects this version cannot read. They wait outside the inbox, which is scanned every second, until the next start.
+//!
+//! The marks are rows of the cursor family, so that the schema stays the same.
+
+use cresset_protocol::ids::{LeafIndex, LogId};
+
+use crate::error::Result;
+use crate::logs::inbox::{Awaits, InboxEntry};
+use crate::queues::Queues;
+use crate::schema::{Cf, Key};
+
+const PREFIX: &[u8] = b"deferred/";
+
+/// How a deferred envelope comes again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retry {
+    /// Its leaf is put back into the inbox.
+    Inbox,
+    /// Its sender keeps it, and delivers it again.
+    Delivery,
+}
+
+impl Queues {
+    /// Takes a leaf out of the inbox and marks it as deferred. Not synced: losing this only means one more try.
+    ///
+    /// # Errors
+    /// [`crate::StoreError::UnknownLog`] or the database's.
+    pub fn defer(&self, log: &LogId, index: LeafIndex, retry: Retry) -> Result<()> {
+        let leaf = Key::leaf(self.logs.number(log)?, index);
+        let mut batch = self.db.batch();
+        batch.put(Cf::Cursor, Key::bytes(PREFIX).then(leaf.as_ref()), [u8::from(retry == Retry::Inbox)]);
+        batch.delete(Cf::Inbox, &leaf);
+        batch.commit_unsynced()
+    }
+
+    /// Counts deferred leaves, up to `limit`.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn deferred_count(&self, limit: usize) -> Result<u64> {
+        self.db.scan(Cf::Cursor, PREFIX, None).take(limit).map(|row| row.map(|_| 1u64)).sum()
+    }
+
+    /// Removes up to `limit` marks, and puts their leaves back into the inbox unless a sender delivers them again. Gives how many.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn resume_deferred(&self, limit: usize) -> Result<usize> {
+        let (mut batch, mut count) = (self.db.batch(), 0);
+        for row in self.db.scan(Cf::Cursor, PREFIX, None).take(limit) {
+            let (key, is_for_inbox) = row?;
+            if let Some(leaf) = key.strip_prefix(PREFIX).filter(|_| *is_for_inbox == [1]) {
+                batch.put_row(Cf::Inbox, leaf, &InboxEntry::new(Awaits::Envelope));
+            }
+            batch.delete(Cf::Cursor, &key);
+            count += 1;
+        }
+        if count > 0 {
+            batch.commit_unsynced()?;
+        }
+        Ok(count)
+    }
+
+    /// Forgets that a mirrored leaf's envelope was opened and refused, and puts the leaf back into the inbox.
+    ///
+    /// # Errors
+    /// [`crate::StoreError::UnknownLog`] or the database's.
+    pub fn reopen_refused(&self, log: &LogId, index: LeafIndex) -> Result<()> {
+        let leaf = Key::leaf(self.logs.number(log)?, index);
+        let mut batch = self.db.batch();
+        batch.delete(Cf::Opening, &leaf);
+        batch.put_row(Cf::Inbox, &leaf, &InboxEntry::new(Awaits::Envelope));
+        batch.commit_unsynced()
+    }
+}

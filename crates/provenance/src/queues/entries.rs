@@ -1,0 +1,274 @@
+//! What waits for a time or for a person: an entry for lists and, where something is to be done with it, its document, encrypted
+//! at rest under a data key of its own.
+
+use std::io::Write;
+
+use zeroize::Zeroizing;
+
+use crate::db::{Batch, Counter, Held, Row};
+use crate::erasure::{Context, DataKeyId};
+use crate::error::{Result, StoreError};
+use crate::objects::{NewPayload, PayloadReader, PayloadWriter, put_status};
+use crate::queues::Queues;
+use crate::record::{Item, ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
+use crate::schema::{Cf, Key, last_number};
+
+/// What a person decided about another hub's object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ruling {
+    /// It is served from now on.
+    Admit,
+    /// It is destroyed.
+    Drop,
+}
+
+/// Something with its document.
+#[derive(Debug)]
+pub struct NewEntry {
+    /// What lists show, encoded by the caller.
+    pub entry: Vec<u8>,
+    /// The document: from the clear, or from [`Queues::document_writer`] for this queue.
+    pub document: NewPayload,
+}
+
+impl Queue {
+    pub(crate) const ALL: [Self; 3] = [Self::Review, Self::Hold, Self::Contribution];
+
+    /// Deletes an entry with its document.
+    pub(crate) fn delete(self, batch: &mut Batch<'_>, number: QueueNumber) -> Result<()> {
+        batch.delete(self.family(), Key::number(number.0));
+        batch.let_go(Cf::Document, self.document_key(number))
+    }
+
+    pub(crate) const fn family(self) -> Cf {
+        match self {
+            Self::Review => Cf::Review,
+            Self::Hold => Cf::Hold,
+            Self::Contribution => Cf::Contribution,
+        }
+    }
+
+    fn document_key(self, number: QueueNumber) -> Key {
+        Key::bytes(&[self as u8]).then_number(number.0)
+    }
+
+    pub(crate) fn context(self) -> Context {
+        Context::new(&[b"document", &[self as u8]])
+    }
+}
+
+impl Queues {
+    /// Puts things in a queue: data keys first, then everything else in one synced batch.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] without data keys, the database's.
+    pub fn enqueue(&self, queue: Queue, new: Vec<NewEntry>) -> Result<Vec<QueueNumber>> {
+        let (mut keys, mut encrypted) = (Vec::with_capacity(new.len()), Vec::with_capacity(new.len()));
+        for NewEntry { entry, document } in new {
+            let (key, document) = self.objects.encrypted(&queue.context(), document)?;
+            keys.push(key);
+            encrypted.push((entry, document));
+        }
+        let keys = self.keys.data_keys()?.keep(&keys)?;
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.batch();
+        let (mut counter, mut numbers) = (Counter::default(), Vec::new());
+        for ((entry, document), key) in encrypted.into_iter().zip(keys) {
+            let number = QueueNumber(counter.next(&mut batch, queue.family().name())?);
+            self.put_entry(&mut batch, queue, number, &entry)?;
+            put_document(&mut batch, &queue.document_key(number), key, &document)?;
+            numbers.push(number);
+        }
+        batch.commit()?;
+        Ok(numbers)
+    }
+
+    /// Puts down an entry without a document.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn enqueue_note(&self, queue: Queue, entry: &[u8]) -> Result<QueueNumber> {
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.batch();
+        let number = QueueNumber(Counter::default().next(&mut batch, queue.family().name())?);
+        self.put_entry(&mut batch, queue, number, entry)?;
+        batch.commit()?;
+        Ok(number)
+    }
+
+    /// What lies in a queue, oldest first, at most `limit`. Entries that were encrypted under a lost key are left out.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn list(&self, queue: Queue, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
+        let open = |(key, value): Row| {
+            let number = QueueNumber(last_number(&key).unwrap_or_default());
+            Ok(self.keys.open_row(queue.family(), &key, value.into_vec())?.map(|entry| (number, entry)))
+        };
+        let rows = self.db.scan(queue.family(), &[], None);
+        rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
+    }
+
+    /// How much lies in a queue, counted up to `limit`.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn count(&self, queue: Queue, limit: usize) -> Result<usize> {
+        let rows = self.db.scan(queue.family(), &[], None);
+        rows.take(limit).try_fold(0, |count, row| row.map(|_| count + 1))
+    }
+
+    /// One entry.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn entry(&self, queue: Queue, number: QueueNumber) -> Result<Option<Vec<u8>>> {
+        self.keys.get_private(queue.family(), Key::number(number.0))
+    }
+
+    fn put_entry(&self, batch: &mut Batch<'_>, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
+        let key = Key::number(number.0);
+        batch.put(queue.family(), &key, self.keys.seal_row(queue.family(), &key, entry)?);
+        Ok(())
+    }
+
+    /// Replaces an entry; its document stays.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn replace_entry(&self, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
+        let mut batch = self.db.batch();
+        self.put_entry(&mut batch, queue, number, entry)?;
+        batch.commit()
+    }
+
+    /// The whole document of an entry, if it has one; [`Queues::read_document`] opens it piece by piece.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] if its key is lost.
+    pub fn document(&self, queue: Queue, number: QueueNumber) -> Result<Option<Zeroizing<Vec<u8>>>> {
+        self.read_document(queue, number)?.map(PayloadReader::into_whole).transpose()
+    }
+
+    /// Opens the document of an entry, if it has one, for reading piece by piece.
+    ///
+    /// # Errors
+    /// As [`Queues::document`].
+    pub fn read_document(&self, queue: Queue, number: QueueNumber) -> Result<Option<PayloadReader>> {
+        let document = self.stored_document(&queue.document_key(number))?;
+        let reader = document.map(|(key, held)| self.objects.open_held(key, &queue.context(), held)).transpose();
+        self.keys.note_read(Item::Document(queue, number), &reader);
+        reader
+    }
+
+    /// Replaces an entry and destroys its document: nothing more is to be done with it.
+    ///
+    /// # Errors
+    /// I/O errors; the call can be repeated.
+    pub fn close_entry(&self, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
+        if let Some(key) = self.document_data_key(queue, number)? {
+            self.keys.data_keys()?.destroy(&[key])?;
+        }
+        let mut batch = self.db.batch();
+        self.put_entry(&mut batch, queue, number, entry)?;
+        batch.let_go(Cf::Document, queue.document_key(number))?;
+        batch.commit()
+    }
+
+    /// Takes things off a queue and destroys their documents.
+    ///
+    /// # Errors
+    /// I/O errors; the call can be repeated.
+    pub fn remove(&self, queue: Queue, numbers: &[QueueNumber]) -> Result<()> {
+        let mut keys = Vec::new();
+        let mut batch = self.db.batch();
+        for number in numbers {
+            keys.extend(self.document_data_key(queue, *number)?);
+            queue.delete(&mut batch, *number)?;
+        }
+        if !keys.is_empty() {
+            self.keys.data_keys()?.destroy(&keys)?;
+        }
+        batch.commit()
+    }
+
+    /// The data key of a document, if it opens it. In a database out of a backup a row may name one that is gone, or that belongs to
+    /// something else by now: that one must not be destroyed.
+    fn document_data_key(&self, queue: Queue, number: QueueNumber) -> Result<Option<DataKeyId>> {
+        let Some((key, held)) = self.stored_document(&queue.document_key(number))? else { return Ok(None) };
+        Ok(self.objects.is_own_key(key, &queue.context(), held)?.then_some(key))
+    }
+
+    /// A document's data key and where its ciphertext is.
+    fn stored_document(&self, at: &Key) -> Result<Option<(DataKeyId, Held)>> {
+        let Some(mut row) = self.db.get(Cf::Document, at)? else { return Ok(None) };
+        let key = row.first_chunk().copied().map(u64::from_be_bytes);
+        let key = DataKeyId(key.ok_or(StoreError::Inconsistent { what: "document" })?);
+        let held = match self.db.named_pieces(Cf::Document, at)? {
+            Some(pieces) => Held::Pieces(pieces),
+            None => Held::Whole(row.split_off(DATA_KEY_BYTES)),
+        };
+        Ok(Some((key, held)))
+    }
+
+    /// Carries out what a person decided about a held object, and queues what its owner is told.
+    ///
+    /// # Errors
+    /// [`StoreError::UnknownLog`], I/O errors; the call can be repeated.
+    pub fn rule_on(&self, number: QueueNumber, object: &ObjectRef, ruling: Ruling, statement: &[u8]) -> Result<()> {
+        if ruling == Ruling::Drop {
+            self.objects.destroy_object(object, ObjectStatus::Dropped)?;
+        }
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.batch();
+        if ruling == Ruling::Admit {
+            self.admit(&mut batch, object)?;
+        }
+        let told = Counter::default().next(&mut batch, "statement")?;
+        batch.put(Cf::Statement, Key::number(told), statement);
+        batch.delete(Cf::Review, Key::number(number.0));
+        batch.commit()
+    }
+
+    fn admit(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
+        let key = self.logs.object_key(object)?;
+        let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
+        let record = record.ok_or(StoreError::Inconsistent { what: "review" })?;
+        put_status(batch, &key, record, ObjectStatus::Admitted)
+    }
+
+    /// Begins to take the document of an entry, which belongs to nothing until [`Queues::enqueue`] brings it.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] without data keys.
+    pub fn document_writer(&self, queue: Queue) -> Result<PayloadWriter> {
+        self.objects.writer_for(queue.context())
+    }
+
+    /// The same for a document that is in memory, in parts that follow each other: it is not copied there.
+    ///
+    /// # Errors
+    /// As [`Queues::document_writer`], and the disk's.
+    pub fn new_document(&self, queue: Queue, parts: &[&[u8]]) -> Result<NewPayload> {
+        let mut writer = self.document_writer(queue)?;
+        parts.iter().try_for_each(|part| writer.write_all(part)).map_err(StoreError::of_stream)?;
+        writer.finish()
+    }
+}
+
+/// Length of a data key's number in front of a document.
+const DATA_KEY_BYTES: usize = 8;
+
+/// The data key's number, and behind it the ciphertext unless that lies in pieces.
+fn put_document(batch: &mut Batch<'_>, at: &Key, key: DataKeyId, document: &Held) -> Result<()> {
+    let mut row = key.0.to_be_bytes().to_vec();
+    match document {
+        Held::Whole(ciphertext) => row.extend_from_slice(ciphertext),
+        Held::Pieces(_) => batch.hold(Cf::Document, at, document)?,
+    }
+    batch.put(Cf::Document, at, row);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,120 @@
+//! Names and records of what is stored, shared by all parts of the store.
+
+use cresset_protocol::ids::{
+    HeaderDigest, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
+};
+use minicbor::{Decode, Encode};
+
+use crate::erasure::DataKeyId;
+use crate::schema::Key;
+
+/// Where a view of an object comes from: it names the object in this store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(map)]
+pub struct ObjectRef {
+    /// The object.
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// Its version.
+    #[n(1)]
+    pub version: ObjectVersion,
+    /// Log of the PUBLISH leaf.
+    #[n(2)]
+    pub log: LogId,
+    /// Index of the PUBLISH leaf.
+    #[n(3)]
+    pub index: LeafIndex,
+}
+
+/// Status of an object at this hub.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(index_only)]
+pub enum ObjectStatus {
+    /// Published here.
+    #[n(0)]
+    Own,
+    /// Passed the ingress policy.
+    #[n(1)]
+    Admitted,
+    /// Held for review.
+    #[n(2)]
+    Held,
+    /// Withdrawn by its owner; not served, destroyed under national rules.
+    #[n(3)]
+    Withdrawn,
+    /// A person looked at it and decided against it; destroyed.
+    #[n(4)]
+    Dropped,
+}
+
+/// What the store says of an object without opening its payload.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ObjectRecord {
+    /// Its name here.
+    #[n(0)]
+    pub object: ObjectRef,
+    /// The hub that published it.
+    #[n(1)]
+    pub origin: HubId,
+    /// Its status.
+    #[n(2)]
+    pub standing: ObjectStatus,
+    /// When it was stored.
+    #[n(3)]
+    pub stored: UnixSeconds,
+    /// Root of its attribute tree.
+    #[n(4)]
+    pub object_root: ObjectRoot,
+    /// Header of the envelope it came in.
+    #[n(5)]
+    pub header: Option<HeaderDigest>,
+    /// Format, for example `misp`.
+    #[n(6)]
+    pub format: String,
+    /// Title for lists. Stored encrypted; empty in records that come from the catalog.
+    #[n(7)]
+    pub title: String,
+    /// Canonical bytes of the strictest marking of the view.
+    #[cbor(n(8), with = "minicbor::bytes")]
+    pub marking: Vec<u8>,
+    /// Units disclosed to this hub.
+    #[n(9)]
+    pub units: u64,
+    /// The payload's data key; set by the store.
+    #[n(10)]
+    pub data_key: Option<DataKeyId>,
+    /// Values for [`Store::search`](crate::Store::search), stored encrypted; set by the store.
+    #[n(11)]
+    pub observables: Vec<String>,
+    /// End of retention, if the publisher set one.
+    #[n(12)]
+    pub retain_until: Option<UnixSeconds>,
+}
+
+/// A queue of entries that wait for a time or for a person.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Queue {
+    /// Somebody has to decide about it.
+    Review,
+    /// It goes out when its time comes, unless somebody takes it back.
+    Hold,
+    /// Somebody behind this hub works on it, or has handed it in.
+    Contribution,
+}
+
+/// Number of a delivery, of a statement, or of an entry in a [`Queue`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QueueNumber(pub u64);
+
+/// Something that is encrypted under a data key of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Item {
+    Object(ObjectRef),
+    Document(Queue, QueueNumber),
+}
+
+/// Key of [`Cf::ObjectByTime`].
+pub(crate) fn time_key(key: &Key, record: &ObjectRecord) -> Key {
+    Key::number(record.stored.0).then(key.as_ref())
+}

@@ -1,0 +1,80 @@
+//! Pieces that belong to nothing, and values that lack some of theirs.
+
+use std::collections::BTreeSet;
+
+use crate::db::{Pieces, PiecesId, decode_row, owner};
+use crate::error::Result;
+use crate::own_log::{Intake, PreparedLeaf};
+use crate::schema::{Cf, prefix_end};
+use crate::store::Store;
+
+impl Store {
+    /// Deletes the pieces that no row names: a crash came before they were taken in, or took what named them. Nobody else may use the
+    /// store yet.
+    pub(crate) fn sweep_pieces(&self) -> Result<()> {
+        let mut stored = self.pieces_from(&[])?;
+        if stored.is_none() {
+            return Ok(());
+        }
+        let named = self.all_named_pieces()?;
+        let mut batch = self.db.batch();
+        while let Some(id) = stored {
+            if !named.contains(&id) {
+                batch.delete_pieces(&id);
+            }
+            stored = match prefix_end(id.as_ref()) {
+                Some(next) => self.pieces_from(&next)?,
+                None => None,
+            };
+        }
+        batch.commit_unsynced()
+    }
+
+    /// The first name from a key on. Its row without content comes first, so that no piece is read.
+    fn pieces_from(&self, from: &[u8]) -> Result<Option<PiecesId>> {
+        let row = self.db.scan(Cf::Piece, &[], Some(from)).next().transpose()?;
+        Ok(row.and_then(|(key, _)| PiecesId::of_key(&key)))
+    }
+
+    fn all_named_pieces(&self) -> Result<BTreeSet<PiecesId>> {
+        let mut named = BTreeSet::new();
+        for row in self.db.scan(Cf::Large, &[], None) {
+            named.insert(decode_row::<Pieces>(Cf::Large, &row?.1)?.id);
+        }
+        for row in self.db.scan(Cf::Intake, &[], None) {
+            let intake: Intake = decode_row(Cf::Intake, &row?.1)?;
+            named.extend(intake.leaves.iter().flat_map(PreparedLeaf::pieces).map(|pieces| pieces.id));
+        }
+        Ok(named)
+    }
+
+    /// After damage: a value that lacks a piece is dropped as a whole, so that it is missed and comes back like any other. Says whether
+    /// leaves in the durable queue lack some: nothing brings these back.
+    pub(crate) fn drop_torn(&self) -> Result<bool> {
+        let mut batch = self.db.batch();
+        for row in self.db.scan(Cf::Large, &[], None) {
+            let (key, value) = row?;
+            match (owner(&key), decode_row::<Pieces>(Cf::Large, &value)) {
+                (Some(_), Ok(pieces)) if self.is_whole(&pieces) => {}
+                (Some((cf, key)), Ok(_)) => batch.let_go(cf, key)?,
+                // The next start deletes what it may have named.
+                _ => batch.delete(Cf::Large, key),
+            }
+        }
+        batch.commit()?;
+        let mut queue_is_torn = false;
+        for row in self.db.scan(Cf::Intake, &[], None) {
+            let intake = decode_row::<Intake>(Cf::Intake, &row?.1);
+            let is_whole = |intake: Intake| {
+                intake.leaves.iter().flat_map(PreparedLeaf::pieces).all(|pieces| self.is_whole(pieces))
+            };
+            queue_is_torn |= !intake.is_ok_and(is_whole);
+        }
+        Ok(queue_is_torn)
+    }
+
+    fn is_whole(&self, pieces: &Pieces) -> bool {
+        let is_there = |number| pieces.piece(&self.db, number).is_ok_and(|piece| piece.is_some());
+        u32::try_from(pieces.count()).is_ok_and(|count| (0..count).all(is_there))
+    }
+}

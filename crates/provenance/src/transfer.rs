@@ -1,0 +1,239 @@
+//! Moves a store with its data keys and fences between RocksDB and PostgreSQL.
+//!
+//! Everything is copied, then read back and compared. Only then is the source marked as moved and the target as usable, so that at no
+//! time both can sign. The source's data keys are deleted, because no erasure would reach them. An interrupted migration is run again.
+//!
+//! [`Files`](crate::postgres::Files) are not touched: the caller copies them first.
+
+mod side;
+
+use std::path::Path;
+
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use thiserror::Error;
+
+use crate::db::Move;
+use crate::erasure::KEK;
+use crate::error::StoreError;
+use crate::postgres::Lease;
+use crate::postgres::Snapshot;
+use crate::schema::Cf;
+use side::{Part, Side};
+
+/// Rows are written, and progress is reported, in steps of this size.
+const STEP_BYTES: usize = 2 << 20;
+
+/// The directories of an embedded store.
+#[derive(Clone, Copy, Debug)]
+pub struct Embedded<'a> {
+    /// The database, `db/`.
+    pub database: &'a Path,
+    /// The data keys, `erase/`.
+    pub data_keys: &'a Path,
+    /// The fences, `fence/`.
+    pub fences: &'a Path,
+}
+
+/// The two passes over the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// Writing the target.
+    Copying,
+    /// Comparing it with the source.
+    Verifying,
+}
+
+/// How far a pass has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// The pass.
+    pub phase: Phase,
+    /// The column family, `data keys` or `fences`.
+    pub part: &'static str,
+    /// Done in this pass.
+    pub done: Totals,
+}
+
+/// An amount of data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Rows, data keys and fences.
+    pub rows: u64,
+    /// Bytes of their keys and values.
+    pub bytes: u64,
+}
+
+/// Why a migration did not finish.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum MigrateError {
+    /// The source is empty, or is itself an unfinished copy.
+    #[error("the source holds no complete store\nhint: check the direction of the migration")]
+    NoSource,
+    /// The source was moved before, and is out of date.
+    #[error("this store has already been migrated\nhint: configure the back end that it was moved to")]
+    AlreadyMoved,
+    /// The target holds a store or data keys.
+    #[error("the target already holds a hub\nhint: nothing was changed; migrate into an empty schema or directory")]
+    TargetInUse,
+    /// The source was restored from a backup and has not run since.
+    #[deprecated(since = "0.3.0", note = "a restored store can be migrated")]
+    #[error("the hub has not run since it was restored\nhint: start it once, stop it, and migrate then")]
+    JustRestored,
+    /// The copy is not equal to the source.
+    #[error("the copy of `{part}` differs from the source\nhint: the source is still usable; check the target's disk")]
+    Differs {
+        /// Where.
+        part: &'static str,
+    },
+    /// Reading or writing failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Moves an embedded store, which no process may have open, into PostgreSQL. Returns how much was verified.
+///
+/// # Errors
+/// [`MigrateError`]; nothing is lost, and the call can be repeated.
+pub fn to_postgres(
+    source: &Embedded<'_>,
+    target: &Lease,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Totals, MigrateError> {
+    if !source.database.join("CURRENT").is_file() {
+        return Err(MigrateError::NoSource);
+    }
+    run(&Side::embedded(source)?, &Side::postgres(target, source.database), progress)
+}
+
+/// Moves a store from PostgreSQL into directories that are empty or hold a store that was moved away. Returns how much was verified.
+///
+/// # Errors
+/// As [`to_postgres`].
+pub fn to_embedded(
+    source: &Lease,
+    target: &Embedded<'_>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Totals, MigrateError> {
+    let (lease, source) = (source, Side::postgres(source, target.database));
+    if source.is_empty()? {
+        return Err(MigrateError::NoSource);
+    }
+    let totals = run(&source, &Side::embedded(target)?, progress)?;
+    // No writer will run there again to do it.
+    if let Err(error) = lease.scrub() {
+        tracing::warn!(%error, "deleted data keys are still in PostgreSQL's files; drop the schema");
+    }
+    Ok(totals)
+}
+
+/// Prepares PostgreSQL for a backup that is restored into `directories` and then moved there by [`to_postgres`].
+///
+/// Data keys that have survived in a key database are moved to the directories. The restore prefers them to those of the backup, because
+/// they know what was erased since.
+///
+/// # Errors
+/// [`MigrateError::TargetInUse`] if PostgreSQL holds a store; nothing is changed then.
+pub fn prepare_restore(target: &Lease, directories: &Embedded<'_>) -> Result<(), MigrateError> {
+    let side = Side::postgres(target, directories.database);
+    if side.db.move_state()?.is_some() {
+        return Ok(());
+    }
+    if !side.has_none_of(Cf::ALL.iter().copied().map(Part::Family).chain([Part::Fences]))? {
+        return Err(MigrateError::TargetInUse);
+    }
+    let Some((_, kek)) = side.rows(Part::Kek)?.next().transpose()? else { return Ok(()) };
+    if std::fs::read(directories.data_keys.join(KEK)).is_ok_and(|other| other != kek) {
+        return Err(MigrateError::TargetInUse);
+    }
+    let snapshot = Snapshot::begin(&target.databases).map_err(StoreError::from)?;
+    snapshot.write_data_keys(directories.data_keys)?;
+    snapshot.end().map_err(StoreError::from)?;
+    Ok(side.delete_data_keys()?)
+}
+
+/// Deletes the fences that a hub left on this disk when it moved to PostgreSQL. They are outdated, and would hide a restore.
+///
+/// # Errors
+/// I/O errors.
+pub fn delete_outdated_fences(directories: &Embedded<'_>) -> Result<(), StoreError> {
+    side::delete_fences(directories.fences)
+}
+
+fn run(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<Totals, MigrateError> {
+    let totals = match (source.db.move_state()?, target.db.move_state()?) {
+        // Interrupted after the comparison.
+        (Some(Move::Left(id)), Some(Move::Arriving(arriving))) if id == arriving => Totals::default(),
+        (Some(Move::Left(_)), _) => return Err(MigrateError::AlreadyMoved),
+        (Some(Move::Arriving(_)), _) => return Err(MigrateError::NoSource),
+        (None, _) if source.is_empty()? => return Err(MigrateError::NoSource),
+        (None, None) if !target.is_empty()? => return Err(MigrateError::TargetInUse),
+        // It may be the only copy of another hub, whose migration was interrupted after the comparison.
+        (None, Some(_)) if target.is_other_hub_than(source)? => return Err(MigrateError::TargetInUse),
+        (None, _) => {
+            source.check_keys()?;
+            let mut id = [0; 16];
+            SystemRandom::new().fill(&mut id).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
+            target.db.set_move_state(Some(Move::Arriving(id)))?;
+            target.clear()?;
+            copy(source, target, progress)?;
+            let totals = verify(source, target, progress)?;
+            if source.is_restored()? {
+                target.mark_restored()?;
+            }
+            source.db.set_move_state(Some(Move::Left(id)))?;
+            totals
+        }
+    };
+    source.delete_data_keys()?;
+    target.db.set_move_state(None)?;
+    Ok(totals)
+}
+
+fn copy(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<(), StoreError> {
+    let mut done = Totals::default();
+    for part in Part::all() {
+        let mut rows = source.rows(part)?.peekable();
+        while rows.peek().is_some() {
+            let (mut step, end) = (Vec::new(), done.bytes + STEP_BYTES as u64);
+            while done.bytes < end
+                && let Some(row) = rows.next().transpose()?
+            {
+                done.add(&row);
+                step.push(row);
+            }
+            target.write(part, &step)?;
+            progress(Progress { phase: Phase::Copying, part: part.name(), done });
+        }
+    }
+    target.db.flush()
+}
+
+fn verify(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<Totals, MigrateError> {
+    let (mut done, mut reported) = (Totals::default(), 0);
+    for part in Part::all() {
+        let (mut originals, mut copies) = (source.rows(part)?, target.rows(part)?);
+        loop {
+            let original = originals.next().transpose()?;
+            if original != copies.next().transpose()? {
+                return Err(MigrateError::Differs { part: part.name() });
+            }
+            original.iter().for_each(|row| done.add(row));
+            if done.bytes - reported >= STEP_BYTES as u64 || (original.is_none() && done.bytes > reported) {
+                progress(Progress { phase: Phase::Verifying, part: part.name(), done });
+                reported = done.bytes;
+            }
+            if original.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(done)
+}
+
+impl Totals {
+    fn add(&mut self, (key, value): &(Vec<u8>, Vec<u8>)) {
+        self.rows += 1;
+        self.bytes += (key.len() + value.len()) as u64;
+    }
+}
