@@ -7,6 +7,7 @@ use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::post;
 use cresset_alerts::Alerts;
+use cresset_api::console::{Link, LinkRequest};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
@@ -19,7 +20,7 @@ use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};
 use crate::operations::Operations;
-use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
+use crate::signin::{self, Provider, SignIn};
 use crate::{alerts, inbox, objects, operate, participation, release, server, situation};
 
 /// How often ended sessions are removed.

@@ -34,4 +34,3 @@ pub mod ui;
 pub use app::Console;
 pub use config::{ConsoleConfig, SignOnConfig};
 pub use error::OpenError;
-pub use signin::{Link, LinkRequest};

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
 use cresset_gateway::accounts::{
     AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
 };
 use cresset_hub::text::{clean, time};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;

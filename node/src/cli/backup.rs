@@ -4,6 +4,8 @@ use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::disk::{BackupAnswer, BackupRequest};
 use cresset_gateway::accounts::learn_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
 use cresset_hub::state::backend::Backend;
@@ -18,14 +20,12 @@ use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{Embedded, MigrateError, delete_outdated_fences, prepare_restore};
 use cresset_provenance::{Store, StoreOptions};
 
-use super::client::{Client, ClientError, Query};
 use super::exit_code::ExitCode;
 use super::migrate::{self, Target};
 use super::output::{Output, disk};
 use super::{CommandError, Outcome, block_on, init};
 use crate::config::Config;
 use crate::control::disk::backup::{answer, back_up, restore_warnings};
-use crate::control::disk::{BackupAnswer, BackupRequest};
 use crate::storage::{self, StorageError, files};
 
 #[derive(Debug, Args)]

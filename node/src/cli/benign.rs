@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
+use cresset_api::client::{Client, ClientError, Query};
 use cresset_hub::benign::{Entry, EntryKind};
 use cresset_hub::duration;
 use cresset_hub::review::quality::list_files;
 use cresset_hub::text::{clean, time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
-use super::client::{Client, ClientError, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::benign::{BenignAnswer, BenignOrder, Change};
 
 const ROUTE: &str = "/v1/benign";
 

@@ -1,15 +1,15 @@
 //! `cresset blocklist`: the sources of the block lists, and decisions on their growth.
 
 use clap::{Args, Subcommand};
+use cresset_api::blocklist::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
+use cresset_api::client::{Client, Query};
 use cresset_feeds::{BlockListStatus, GrowthOrder};
 use cresset_hub::text::time;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on};
-use crate::control::blocklist::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BlocklistCommand {

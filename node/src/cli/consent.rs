@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::consent::ConsentAnswer;
 use cresset_hub::text::time;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::consent::ConsentAnswer;
 
 #[derive(Debug, Args)]
 pub(crate) struct RosterConsentArguments {

@@ -1,10 +1,10 @@
 //! `cresset console`: the way into the web console.
 
 use clap::Subcommand;
-use cresset_console::{Link, LinkRequest};
+use cresset_api::client::{Client, Query};
+use cresset_api::console::{Link, LinkRequest};
 use cresset_hub::text::{clean, time};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::{CommandError, Outcome, block_on};

@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use serde::Deserialize;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
 
 #[derive(Debug, Args)]
 pub(crate) struct ContactsArguments {

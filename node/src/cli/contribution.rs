@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::contributions::ContributionAnswer;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_misp::contributions::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, contributions, publish};
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::contributions::ContributionAnswer;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContributionCommand {

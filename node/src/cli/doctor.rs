@@ -11,17 +11,17 @@ mod token;
 
 use std::path::Path;
 
+use cresset_api::client::{Client, Query};
+use cresset_api::status::StatusAnswer;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use serde::Serialize;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{Outcome, block_on};
 use crate::config::Config;
-use crate::control::status::StatusAnswer;
 
 /// How one check ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use cresset_api::client::ClientError;
 use cresset_cli::FileKind;
 use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;
@@ -25,7 +26,6 @@ use cresset_token::isolated::ServeError;
 use cresset_token::{KeyStoreError, PinError};
 use thiserror::Error;
 
-use super::client::ClientError;
 use super::exit_code::ExitCode;
 use super::policy::case_file::CaseFileError;
 use crate::config::ConfigError;
@@ -254,7 +254,7 @@ impl CommandError {
             }
             Self::NoCommand => ExitCode::Usage,
             Self::WrongFile { .. } => ExitCode::Integrity,
-            Self::Client(error) => error.exit_code(),
+            Self::Client(error) => client_exit_code(error),
             Self::Enrol(error) => enrol_exit_code(error),
             Self::KeyStore(error)
             | Self::DataDir(DataDirError::KeyStore(error))
@@ -385,5 +385,28 @@ fn enrol_exit_code(error: &EnrolError) -> ExitCode {
         | EnrolError::DataDir(_)
         | EnrolError::Randomness(_) => ExitCode::Failure,
         _ => ExitCode::Integrity,
+    }
+}
+
+fn client_exit_code(error: &ClientError) -> ExitCode {
+    match error {
+        ClientError::Unreachable { .. } | ClientError::Silent | ClientError::Http(_) | ClientError::Cut => {
+            ExitCode::Unreachable
+        }
+        ClientError::Request(_) => ExitCode::Usage,
+        ClientError::Answer(_) => ExitCode::Failure,
+        ClientError::Refused(answer) => exit_code_of(&answer.code),
+    }
+}
+
+/// The exit code for an error code of the control API.
+fn exit_code_of(code: &str) -> ExitCode {
+    match code {
+        "not-found" => ExitCode::NotFound,
+        "busy" | "disk-full" | "standby" => ExitCode::Busy,
+        "integrity" => ExitCode::Integrity,
+        "token" => ExitCode::Token,
+        "unreachable" => ExitCode::Unreachable,
+        _ => ExitCode::Failure,
     }
 }

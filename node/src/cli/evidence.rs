@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::log::{EvidenceAnswer, EvidenceItem};
 use data_encoding::BASE64;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, views};
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::log::{EvidenceAnswer, EvidenceItem};
 
 #[derive(Debug, Args)]
 pub(crate) struct EvidenceArguments {

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::export::{ExportAnswer, ExportRequest};
 use cresset_cli::period;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, views};
 use super::{CommandError, Outcome, block_on};
-use crate::control::export::{ExportAnswer, ExportRequest};
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArguments {

@@ -1,14 +1,14 @@
 //! `cresset gate open`.
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::orders::GateAnswer;
+use cresset_api::recovery::GateRequest;
 use cresset_hub::text::{clean, time};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::{CommandError, Outcome, block_on};
-use crate::control::orders::GateAnswer;
-use crate::control::recovery::GateRequest;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GateCommand {

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::recovery::{GenerationAnswer, GenerationReason, GenerationRequest};
 use data_encoding::HEXLOWER;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::recovery::{GenerationAnswer, GenerationReason, GenerationRequest};
 
 #[derive(Debug, Args)]
 pub(crate) struct NextGenerationArguments {

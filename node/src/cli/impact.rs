@@ -1,17 +1,17 @@
 //! `cresset impact`.
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::impact::ImpactAnswer;
 use cresset_hub::text::time;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on};
-use crate::control::impact::ImpactAnswer;
 
 /// Releases that text shows; `--json` has all.
 const RELEASES_SHOWN: usize = 20;

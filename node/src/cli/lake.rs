@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use cresset_api::client::{Client, Query};
+use cresset_api::lake::LakeList;
 use cresset_hub::text::clean;
 use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::table::Table;
 use super::output::{Output, views};
 use super::{CommandError, Outcome, block_on};
-use crate::control::lake::LakeList;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LakeCommand {

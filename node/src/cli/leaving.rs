@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::leaving::{Hold, LeavingAnswer, LeavingRequest};
 use cresset_hub::text::clean;
 use data_encoding::HEXLOWER;
 
-use super::client::{Client, ClientError, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::leaving::{Hold, LeavingAnswer, LeavingRequest};
 
 /// How often the daemon is asked how far it is.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);

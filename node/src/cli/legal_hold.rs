@@ -1,14 +1,14 @@
 //! `cresset legal-hold`.
 
 use clap::Subcommand;
+use cresset_api::client::{Client, Query};
+use cresset_api::legal_holds::{LegalHoldOrder, LegalHoldsAnswer};
 use cresset_hub::text::time;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on};
-use crate::control::legal_holds::{LegalHoldOrder, LegalHoldsAnswer};
 
 const ROUTE: &str = "/v1/legal-holds";
 

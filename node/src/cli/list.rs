@@ -3,15 +3,15 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 use cresset_hub::text::{clean, time};
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::impact::moment;
 use super::output::Output;
 use super::{CommandError, Outcome, block_on};
-use crate::control::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 
 /// How long one request of `--follow` waits for a change. A hub that stops lets it finish.
 const FOLLOW_WAIT_S: u64 = 2;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query, percent_encode};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::text::{clean, span, time};
 use cresset_misp::connector::{
     ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
 };
 
-use super::client::{Client, Query, percent_encode};
 use super::exit_code::ExitCode;
 use super::output::table::Table;
 use super::output::{Output, publish};

@@ -5,7 +5,6 @@ mod alert;
 mod backup;
 mod benign;
 mod blocklist;
-mod client;
 mod config;
 mod consent;
 mod console;
@@ -59,10 +58,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode as ProcessExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use cresset_api::client::Client;
 
 use self::account::AccountCommand;
 use self::backup::{BackupArguments, RestoreArguments};
-use self::client::Client;
 use self::config::ConfigCommand;
 use self::contacts::ContactsArguments;
 use self::contribution::ContributionCommand;

@@ -1,15 +1,15 @@
 //! `cresset notify`: the mail and webhook channels of the configuration.
 
 use clap::Subcommand;
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::notify::ChannelList;
 use cresset_hub::text::clean;
 use cresset_notify::ChannelStatus;
 
-use super::client::{Client, Query, percent_encode};
 use super::exit_code::ExitCode;
 use super::output::table::Table;
 use super::output::{Output, views};
 use super::{Outcome, block_on};
-use crate::control::notify::ChannelList;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NotifyCommand {

@@ -1,14 +1,14 @@
 //! `cresset peer`, `cresset release` and `cresset orders`.
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
 use cresset_hub::text::{clean, time};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, block_on};
-use crate::control::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PeerCommand {

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::plans::PlanAnswer;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
-use super::client::{Client, Query};
 use super::documents::{Documents, FileOptions};
 use super::exit_code::ExitCode;
 use super::output::{Output, plans};
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::plans::PlanAnswer;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PlanCommand {

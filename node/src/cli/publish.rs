@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::holds::{HoldsAnswer, UndoRequest};
 use cresset_hub::duration;
 use cresset_hub::publish::response::{HoldAnswer, PublishAnswer};
 use cresset_policy::Source;
@@ -11,13 +13,11 @@ use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-use super::client::{Client, ClientError, Query};
 use super::documents::{Documents, FileOptions};
 use super::exit_code::ExitCode;
 use super::output::publish::FileOutcome;
 use super::output::{self, Output};
 use super::{CommandError, Outcome, block_on, files, policy};
-use crate::control::holds::{HoldsAnswer, UndoRequest};
 
 /// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;

@@ -3,18 +3,18 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::convert::Conversion;
+use cresset_api::log::LogAnswer;
+use cresset_api::objects::ObjectAnswer;
+use cresset_api::status::{PeersAnswer, StatusAnswer};
 use cresset_hub::text::clean;
 
-use super::client::{Client, Query, percent_encode};
 use super::exit_code::ExitCode;
 use super::fsck::FsckArguments;
 use super::output::{Output, views};
 use super::static_log::{self, ExportTilesArguments, ProveArguments};
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::convert::Conversion;
-use crate::control::log::LogAnswer;
-use crate::control::objects::ObjectAnswer;
-use crate::control::status::{PeersAnswer, StatusAnswer};
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArguments {

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::review::{
+    AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer, ReviewOrder,
+};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, review};
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::review::{
-    AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer, ReviewOrder,
-};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReviewCommand {

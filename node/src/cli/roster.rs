@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::roster::RosterAnswer;
 
-use super::client::{Client, Query};
 use super::consent::RosterConsentArguments;
 use super::exit_code::ExitCode;
 use super::output::{Output, views};
 use super::{Outcome, block_on, files};
-use crate::control::roster::RosterAnswer;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RosterCommand {

@@ -3,17 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder};
+use cresset_api::search::{SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
 use cresset_hub::catalog::unreadable;
 use cresset_hub::detection;
 use cresset_provenance::unreadable::Unreadable;
 use serde::Serialize;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, search};
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::listing::{Explanation, ListingAnswer, ListingOrder};
-use crate::control::search::{SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 16 << 20;

@@ -1,10 +1,10 @@
 //! `cresset siem`: the streams of indicators to search engines and syslog servers.
 
 use clap::Subcommand;
+use cresset_api::client::{Client, Query};
 use cresset_hub::text::{clean, time};
 use cresset_siem::{StreamList, StreamStatus};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::{Outcome, block_on};

@@ -4,12 +4,12 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::log::{ProofAnswer, TilesAnswer, TilesRequest};
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, disk};
 use super::{CommandError, Outcome, block_on, files};
-use crate::control::log::{ProofAnswer, TilesAnswer, TilesRequest};
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportTilesArguments {

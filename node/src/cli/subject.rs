@@ -3,15 +3,15 @@
 use std::io::{self, BufRead};
 
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::orders::OrderRecord;
 use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, subject as text};
 use super::{CommandError, Outcome, block_on};
-use crate::control::orders::OrderRecord;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SubjectCommand {

@@ -1,10 +1,10 @@
 //! `cresset taxii`: collections of other servers that this hub polls.
 
 use clap::Subcommand;
+use cresset_api::client::{Client, Query, percent_encode};
 use cresset_hub::text::{clean, span, time};
 use cresset_taxii::client::{PollState, SourceList, SourceStatus};
 
-use super::client::{Client, Query, percent_encode};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::{Outcome, block_on};

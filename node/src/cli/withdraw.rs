@@ -2,14 +2,14 @@
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::orders::OrderRecord;
+use cresset_api::withdrawals::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
 use cresset_hub::withdrawal::CLASSES;
 
-use super::client::{Client, Query};
 use super::exit_code::ExitCode;
 use super::output::{Output, withdrawals};
 use super::{CommandError, Outcome, block_on};
-use crate::control::orders::OrderRecord;
-use crate::control::withdrawals::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
 
 #[derive(Debug, Args)]
 pub(crate) struct WithdrawArguments {

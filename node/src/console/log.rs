@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_api::log::ProofQuery;
 use cresset_console::operations::{AccessEntry, Leaf, LogSummary, Logs};
 use cresset_hub::access::Access;
 use cresset_hub::error::ServiceError;
@@ -9,7 +10,7 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::Confirmations;
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, UnixSeconds};
 
-use crate::control::log::{self as control, ProofQuery};
+use crate::control::log as control;
 
 pub(super) struct LogReader {
     pub(super) access: Arc<Access>,

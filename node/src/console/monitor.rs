@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_api::status::PeerAnswer;
 use cresset_console::operations::{Check, Connection, Contact, Member, Monitor, Verdict};
 use cresset_feeds::BlockLists;
 use cresset_gateway::{Direction, TargetStatus};
@@ -14,7 +15,7 @@ use super::documents::block_on;
 use super::health;
 use crate::control::contacts::Contacts;
 use crate::control::disk::Disk;
-use crate::control::status::{PeerAnswer, Status};
+use crate::control::status::Status;
 
 pub(super) struct NodeMonitor {
     pub(super) lifecycle: Arc<Lifecycle>,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cresset_api::plans::PlanQuery;
+use cresset_api::review::AnswerRequest;
 use cresset_console::operations::{
     Approval, Draft, HubPlan, Plan, PlannedObject, Queue, Released, ReleasedObject, Releases, Source, Terms,
     WaitingKind, user_number,
@@ -26,8 +28,7 @@ use super::plans::PlanIndex;
 use super::policy::outcomes;
 use super::queue::Queues;
 use crate::control::pending::{Input, Origin, PendingPlan};
-use crate::control::plans::{PlanQuery, Plans};
-use crate::control::review::AnswerRequest;
+use crate::control::plans::Plans;
 
 /// Objects of one plan: a person reads it.
 const OBJECTS_MAX: usize = 1_000;

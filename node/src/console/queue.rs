@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cresset_api::holds::UndoRequest;
+use cresset_api::review::ReviewOrder;
 use cresset_console::operations::{Case, Decision, Question, Queue, Terms, Waiting, WaitingKind};
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
@@ -16,9 +18,9 @@ use cresset_provenance::queues::QueueNumber;
 use super::documents::{CLOSED_TITLE, Documents, Unpublished, absent, caller, user_name};
 use super::plans::PlanIndex;
 use crate::control::contributions::Submissions;
-use crate::control::holds::{Holds, UndoRequest};
+use crate::control::holds::Holds;
 use crate::control::pending::PendingPlan;
-use crate::control::review::{ReviewOrder, Reviews};
+use crate::control::review::Reviews;
 
 pub(super) struct Queues {
     pub(super) documents: Documents,

@@ -5,6 +5,7 @@ mod provider;
 mod roles;
 
 use axum::http::StatusCode;
+use cresset_api::policy::AdoptRequest;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::Right::{Cleared, Publishes};
 use cresset_gateway::submissions::NewSubmission;
@@ -14,7 +15,6 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::json;
 
 use self::browser::{Bench, OPERATOR};
-use crate::control::policy::AdoptRequest;
 
 const FOUR_EYES: &str = r#"@id("four-eyes") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
     permit (principal is Hub, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;

@@ -9,32 +9,17 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_alerts::{
-    AlertDetail, AlertEntry, AlertError, Alerts, Author, ClearForm, EarlyWarningDraft, Escalation, FORM_BYTES_MAX,
-    Filter, MessageEntry, Sent, form_from_json,
+    AlertDetail, AlertEntry, AlertError, Alerts, Author, ClearForm, EarlyWarningDraft, FORM_BYTES_MAX, Filter, Sent,
+    form_from_json,
 };
+use cresset_api::alerts::{AlertList, MessageList};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::http::{Asked, Refusal, asked, read};
-
-/// `GET /v1/alerts`
-#[derive(Serialize, Deserialize)]
-pub(crate) struct AlertList {
-    /// Newest first.
-    pub(crate) alerts: Vec<AlertEntry>,
-    /// All that were not acknowledged in time, whatever the filter.
-    pub(crate) escalations: Vec<Escalation>,
-}
-
-/// `GET /v1/messages`
-#[derive(Serialize, Deserialize)]
-pub(crate) struct MessageList {
-    pub(crate) messages: Vec<MessageEntry>,
-}
 
 type Service = State<Arc<Alerts>>;
 type Reply<T> = Result<Json<T>, Failure>;

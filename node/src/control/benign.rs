@@ -6,46 +6,22 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
+use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_hub::benign::{Benign, Entry, Terms};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::task::block_in_place;
 
 use super::http::{Answer, Asked, Uploads, asked, read, read_json};
-use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::orders::{Orders, reason_of};
 use super::socket::Caller;
 
 /// Ten thousand values of ordinary length.
 const ORDER_BYTES_MAX: usize = 4 << 20;
 /// Values that the record of an order names.
 const RECORDED_VALUES_MAX: usize = 20;
-
-/// `POST /v1/benign`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct BenignOrder {
-    pub(crate) order: Change,
-    /// Values in any spelling; to remove a list, its name.
-    pub(crate) values: Vec<String>,
-    /// Why; it is recorded.
-    pub(crate) reason: String,
-    /// Seconds until the entries expire.
-    #[serde(default)]
-    pub(crate) expires_in_s: Option<u64>,
-}
-
-/// What an order does with its values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Change {
-    /// Guards them.
-    Add,
-    /// Lets them be listed although they are guarded.
-    Allow,
-    /// Removes their entries.
-    Remove,
-}
 
 /// The query of `POST /v1/benign/lists`, whose body is a MISP warning list.
 #[derive(Debug, Deserialize)]
@@ -54,18 +30,6 @@ struct ImportQuery {
     reason: String,
     #[serde(default)]
     expires_in_s: Option<u64>,
-}
-
-/// The entries that are in force, or those that an order changed.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct BenignAnswer {
-    pub(crate) entries: Vec<Entry>,
-    /// The names of the lists of `[publish] warninglists`; only in the answer to `GET`.
-    #[serde(default)]
-    pub(crate) configured_lists: Vec<String>,
-    /// What the operator should know about the change.
-    #[serde(default)]
-    pub(crate) warnings: Vec<String>,
 }
 
 /// What these routes need.

@@ -6,6 +6,9 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::consent::{ConsentAnswer, ConsentQuery, LoggedConsent};
+use cresset_api::log::ProofQuery;
+use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -24,46 +27,10 @@ use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendAnswer, NewLeaf, Store};
 use data_encoding::HEXLOWER;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Asked, asked, read};
-use super::log::{Logs, ProofQuery};
-use super::orders::{GateWord, OrderRecord};
+use super::log::Logs;
 use super::socket::Caller;
-
-/// `POST /v1/roster/consent?digest=` with the unsigned body of the version.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ConsentQuery {
-    /// Digest of the version, as the operator heard it over a second channel.
-    pub(crate) digest: String,
-}
-
-/// What is agreed to, and by whom.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ConsentAnswer {
-    /// The version that may follow.
-    pub(crate) version: u64,
-    /// Its digest.
-    pub(crate) digest: String,
-    /// Unix users who have agreed, in order.
-    pub(crate) users: Vec<u32>,
-    /// Until when a second one has to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) until: Option<u64>,
-    /// What the hub logged, once two have.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) logged: Option<LoggedConsent>,
-}
-
-/// The hub's agreement.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LoggedConsent {
-    /// Index of the leaf that says so.
-    pub(crate) index: u64,
-    /// The proof for the officers, in hexadecimal.
-    pub(crate) consent: String,
-}
 
 /// The one route.
 /// What these routes need.

@@ -6,7 +6,8 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_console::{Console, Link};
+use cresset_api::console::Link;
+use cresset_console::Console;
 use cresset_hub::error::ServiceError;
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};

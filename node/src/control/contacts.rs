@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -19,86 +20,8 @@ use cresset_protocol::suite::Suite;
 use cresset_provenance::Store;
 use cresset_provenance::contacts::StoredContacts;
 use data_encoding::HEXLOWER;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Asked, asked, read};
-
-/// A person or desk, in answers, requests and the file that `cresset contacts state` reads.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ContactEntry {
-    /// Role id, for example `duty-officer`.
-    pub(crate) role: String,
-    /// Name of the person or desk.
-    pub(crate) name: String,
-    /// International numbers.
-    #[serde(default)]
-    pub(crate) phones: Vec<String>,
-    /// Addresses.
-    #[serde(default)]
-    pub(crate) emails: Vec<String>,
-    /// For example `24/7`.
-    pub(crate) hours: String,
-    /// ISO 639, lower-case.
-    #[serde(default)]
-    pub(crate) languages: Vec<String>,
-}
-
-/// `GET /v1/contacts`
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct ContactsAnswer {
-    /// This hub and all others of which contacts are held.
-    pub(crate) hubs: Vec<HubContacts>,
-    /// Hubs to which this one's newest contacts are still to be sent.
-    pub(crate) waiting: usize,
-}
-
-/// Contacts of one hub.
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct HubContacts {
-    /// Two letters.
-    pub(crate) country: String,
-    /// DNS name.
-    pub(crate) domain: String,
-    /// POSIX seconds at which the hub last said that they are right.
-    pub(crate) confirmed: u64,
-    /// The contacts.
-    pub(crate) contacts: Vec<ContactEntry>,
-}
-
-/// `POST /v1/contacts`
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) enum ContactsOrder {
-    /// Put these in the place of all that this hub stated before.
-    State {
-        /// All of them.
-        contacts: Vec<ContactEntry>,
-    },
-    /// They are still right.
-    Renew,
-    /// Destroy them here and at every hub.
-    Erase,
-}
-
-/// `GET /v1/contacts/copy?to=`
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CopyQuery {
-    /// Name of an associate.
-    pub(crate) to: String,
-}
-
-/// All contacts, encrypted to an associate.
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct CopyAnswer {
-    /// Its name.
-    pub(crate) to: String,
-    /// Hubs in it.
-    pub(crate) hubs: usize,
-    /// The file, hexadecimal.
-    pub(crate) file: String,
-}
 
 /// What these routes need.
 #[derive(Clone)]
@@ -215,18 +138,4 @@ const STATE: &str = "`cresset contacts state FILE`";
 
 fn parse_card(held: &StoredContacts) -> Result<ContactCard, ServiceError> {
     ContactCard::from_bytes(&held.card).map_err(|error| ServiceError::integrity(error.to_string()))
-}
-
-impl From<Contact> for ContactEntry {
-    fn from(contact: Contact) -> Self {
-        let Contact { role, name, phones, emails, hours, languages } = contact;
-        Self { role, name, phones, emails, hours, languages }
-    }
-}
-
-impl From<ContactEntry> for Contact {
-    fn from(entry: ContactEntry) -> Self {
-        let ContactEntry { role, name, phones, emails, hours, languages } = entry;
-        Self { role, name, phones, emails, hours, languages }
-    }
 }

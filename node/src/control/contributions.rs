@@ -7,62 +7,27 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::contributions::{ContributedUnit, ContributionAnswer, ReplacedObject};
+use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::catalog::ownership::{Owner, Replaced};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
+use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::publish::{Publisher, read_one};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use super::objects::label;
-use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::orders::{Orders, reason_of};
 use super::review::cases::value;
 use super::socket::Caller;
-
-/// `GET /v1/contributions/{id}`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ContributionAnswer {
-    /// What it is.
-    pub(crate) summary: ContributionSummary,
-    /// Its units, marked as they would be for a release.
-    pub(crate) units: Vec<ContributedUnit>,
-    /// The document.
-    pub(crate) native: String,
-    /// The stored objects and STIX objects that it would replace.
-    #[serde(default)]
-    pub(crate) replaces: Vec<ReplacedObject>,
-}
-
-/// Something stored of which a contribution has a new version.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ReplacedObject {
-    /// Its STIX id, or the UUID of a whole object.
-    pub(crate) id: String,
-    /// UUID of the stored object that has it.
-    pub(crate) object: String,
-    /// Its owner, in words.
-    pub(crate) owner: String,
-    /// Whether that is somebody other than the contributor, so that the contribution cannot be published.
-    pub(crate) foreign: bool,
-}
-
-/// A unit with what an analyst recognises it by.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ContributedUnit {
-    /// Which.
-    pub(crate) unit: UnitLabel,
-    /// Its value.
-    pub(crate) value: String,
-}
 
 /// What these routes need.
 #[derive(Clone)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::convert::Conversion;
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
 use cresset_interop::convert::{MispEvent, StixObjects, to_misp, to_stix};
@@ -14,19 +15,9 @@ use cresset_interop::misp::server::{Organisation, Portions, ServedEvent, Shelf};
 use cresset_interop::{Formats, Loss, RebuildError};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::view::VerifiedView;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::http::Answer;
-
-/// `GET /v1/objects/{uuid}/as/{format}`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Conversion {
-    /// A STIX bundle or a MISP event, with the labels that apply to each part.
-    pub(crate) native: Value,
-    /// What it lacks.
-    pub(crate) losses: Vec<String>,
-}
 
 pub(super) fn routes(catalog: Arc<Catalog>) -> Router {
     Router::new().route("/v1/objects/{uuid}/as/{format}", get(object)).with_state(catalog)

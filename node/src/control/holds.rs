@@ -6,35 +6,18 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::holds::{HoldsAnswer, UndoRequest};
+use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::report::hold_answer;
 use cresset_hub::publish::response::HoldAnswer;
 use cresset_hub::publish::{Publisher, hold};
 use cresset_provenance::queues::QueueNumber;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::orders::{Orders, reason_of};
 use super::socket::Caller;
-
-/// `GET /v1/holds`: publishes in their hold window.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct HoldsAnswer {
-    /// Oldest first.
-    pub(crate) holds: Vec<HoldAnswer>,
-}
-
-/// `POST /v1/holds/undo`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct UndoRequest {
-    /// Which.
-    pub(crate) id: u64,
-    /// Why; recorded.
-    #[serde(default)]
-    pub(crate) reason: String,
-}
 
 /// What these routes need.
 #[derive(Clone)]

@@ -8,9 +8,9 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use cresset_api::error::ErrorAnswer;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Documents taken in at a time: each may be as large as the object limit, and all of it is in memory.
@@ -19,24 +19,9 @@ const UPLOADS_CONCURRENT_MAX: usize = 4;
 /// Largest body of a request that carries no document.
 pub(super) const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// The code with which a standby refuses every request.
-pub(crate) const STANDBY: &str = "standby";
-
 pub(super) type Answer<T> = Result<Json<T>, Refusal>;
 
 pub(super) type Asked<T> = Result<Query<T>, QueryRejection>;
-
-/// Any refusal: what failed, and what to do.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ErrorAnswer {
-    /// Stable code, for scripts (`busy`, `not-found`, `refused`...).
-    pub(crate) code: String,
-    /// For people.
-    pub(crate) error: String,
-    /// What to do next.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub(crate) hint: Option<String>,
-}
 
 /// Limits how many documents are in memory at once.
 #[derive(Clone)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::impact::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
 use cresset_policy::release::ReleaseAudit;
@@ -15,76 +16,9 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::roster::LogEntry;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_provenance::{Store, StoreError};
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Asked, asked};
 use super::status::COUNTED_MAX;
-
-/// `GET /v1/impact?hub=&since=`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ImpactQuery {
-    /// Country, domain or hexadecimal id.
-    pub(crate) hub: String,
-    /// POSIX seconds.
-    #[serde(default)]
-    pub(crate) since: u64,
-}
-
-/// What this hub released to another.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ImpactAnswer {
-    /// Two letters.
-    pub(crate) country: String,
-    /// DNS name.
-    pub(crate) domain: String,
-    /// POSIX seconds.
-    pub(crate) since: u64,
-    /// By marking and whose personal data it may be, the strictest first.
-    pub(crate) classes: Vec<ImpactClass>,
-    /// Each release, oldest first.
-    pub(crate) releases: Vec<ImpactRelease>,
-    /// Private leaves and whole generations that cannot be read here: what they may have given out is unknown.
-    pub(crate) unreadable: u64,
-    /// Deliveries that still wait for the hub: it does not have them yet.
-    pub(crate) waiting: u64,
-}
-
-/// Units of one marking and personal-data class.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ImpactClass {
-    /// Effective TLP.
-    pub(crate) tlp: String,
-    /// Whose identifiers they may be: `victim`, `bystander`, `unknown`, or `none` for anybody who needs protection.
-    pub(crate) personal: String,
-    /// Units.
-    pub(crate) units: u64,
-    /// Releases that hold some of them.
-    pub(crate) releases: u64,
-}
-
-/// One version of an object that the hub was given.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ImpactRelease {
-    /// Hyphenated UUID.
-    pub(crate) uuid: String,
-    /// Version.
-    pub(crate) version: u64,
-    /// POSIX seconds.
-    pub(crate) at: u64,
-    /// Origin of the log that holds the decision.
-    pub(crate) origin: String,
-    /// Leaf of the decision.
-    pub(crate) index: u64,
-    /// Units that the hub got.
-    pub(crate) units: u64,
-    /// The same by TLP.
-    pub(crate) markings: BTreeMap<String, u64>,
-    /// Strictest TLP among them.
-    pub(crate) tlp: String,
-    /// Strictest personal-data class among them.
-    pub(crate) personal: String,
-}
 
 /// What these routes need.
 #[derive(Clone)]

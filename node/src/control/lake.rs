@@ -6,18 +6,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::lake::LakeList;
 use cresset_hub::error::ServiceError;
-use cresset_lake::{ExportRequest, LakeStatus, Lakes, Summary};
-use serde::{Deserialize, Serialize};
+use cresset_lake::{ExportRequest, Lakes, Summary};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
-
-/// The lakes in the configuration.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LakeList {
-    /// In the order of the configuration.
-    pub(crate) lakes: Vec<LakeStatus>,
-}
 
 pub(super) fn routes(state: Arc<Lakes>) -> Router {
     Router::new().route("/v1/lake", get(list)).route("/v1/lake/export", post(export)).with_state(state)

@@ -6,38 +6,16 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::legal_holds::{LegalHoldAnswer, LegalHoldOrder, LegalHoldsAnswer};
+use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::Withdrawals;
-use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::orders::{Orders, reason_of};
 use super::socket::Caller;
 use super::withdrawals::parse_uuid;
-
-/// `POST /v1/legal-holds`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) enum LegalHoldOrder {
-    Add { object: String, ground: String },
-    Release { object: String, reason: String },
-}
-
-/// The holds in force.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LegalHoldsAnswer {
-    pub(crate) holds: Vec<LegalHoldAnswer>,
-}
-
-/// One of them.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LegalHoldAnswer {
-    pub(crate) object: String,
-    pub(crate) ground: String,
-    /// POSIX seconds.
-    pub(crate) since: u64,
-}
 
 /// What these routes need.
 #[derive(Clone)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
@@ -17,13 +18,10 @@ use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_provenance::objects::ObjectRecord;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::http::{Answer, Asked, asked};
 
-/// Objects on a page, unless the request says otherwise, and at most.
-pub(crate) const LIMIT: usize = 50;
-pub(crate) const LIMIT_MAX: usize = 1_000;
 /// Longest wait for a change.
 const WAIT_S_MAX: u64 = 300;
 /// Rows of the change feed that are read at a time.
@@ -46,55 +44,6 @@ struct ListQuery {
     after: Option<String>,
     /// With `after`: wait this long for the first of them.
     wait_s: Option<u64>,
-}
-
-/// A page of objects.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ListResponse {
-    /// Newest first; with `after`, oldest first.
-    pub(crate) objects: Vec<ListedObject>,
-    /// The cursor of the next page in the same direction; `None` on the last.
-    pub(crate) next: Option<String>,
-    /// As `after`, this lists what happens after this response.
-    pub(crate) latest: String,
-}
-
-/// What happened to an object. Only `after` lists removals.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum ObjectChange {
-    Stored,
-    Withdrawn,
-    Erased,
-}
-
-/// The current version of an object. The fields that `cresset show` also has mean the same.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ListedObject {
-    pub(crate) change: ObjectChange,
-    /// As `after`, this lists what happened after this change.
-    pub(crate) cursor: String,
-    pub(crate) uuid: String,
-    pub(crate) version: u64,
-    /// Whether this hub published it.
-    pub(crate) own: bool,
-    /// Country and domain of the hub that published it; empty if the roster no longer has that hub.
-    pub(crate) country: String,
-    pub(crate) domain: String,
-    /// The strictest label among its units; empty once it is erased.
-    pub(crate) tlp: String,
-    /// Short name of its media type.
-    pub(crate) format: String,
-    pub(crate) media_type: String,
-    /// POSIX seconds.
-    pub(crate) stored_at: u64,
-    pub(crate) units: u64,
-    /// Shortened; `None` if the object is removed or cannot be read.
-    pub(crate) title: Option<String>,
-    /// Name of the organisation that created it.
-    pub(crate) source: String,
-    /// Tags on the object as a whole.
-    pub(crate) tags: Vec<String>,
 }
 
 /// Lists objects for the operator, to whom no reading policy applies.
@@ -337,18 +286,6 @@ impl Filter {
                 None => record.format != MESSAGE_MEDIA_TYPE,
             }
     }
-}
-
-/// Reads labels such as `amber,TLP:RED`.
-pub(crate) fn parse_tlps(text: &str) -> Result<Vec<Tlp>, String> {
-    let parse = |word: &str| {
-        // In a query string that nobody encoded, `+` arrives as a space.
-        let name = word.trim().to_uppercase().replace(' ', "+");
-        let name = name.strip_prefix("TLP:").unwrap_or(&name).replace("WHITE", "CLEAR");
-        let found = Tlp::ALL.into_iter().find(|tlp| tlp.label().strip_prefix("TLP:") == Some(&name));
-        found.ok_or_else(|| format!("invalid TLP `{word}`: expected clear, green, amber, amber+strict or red"))
-    };
-    text.split(',').map(parse).collect()
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder, ReportVerdict};
+use cresset_api::search::SearchOrder;
 use cresset_feeds::{BlockLists, Standing};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AccountId, ObjectHandle, Principal, Reader};
@@ -20,67 +22,12 @@ use cresset_policy::{Client, ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::Schema;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, read_json};
-use super::search::{ORDER_BYTES_MAX, Search, SearchOrder};
+use super::search::{ORDER_BYTES_MAX, Search};
 
 /// Reports of one value that are shown for one object.
 const REPORTS_PER_OBJECT_MAX: usize = 20;
-
-/// `POST /v1/search/explain`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ListingOrder {
-    /// The values, in any spelling.
-    pub(crate) values: Vec<String>,
-    /// At most this many objects for each.
-    #[serde(default)]
-    pub(crate) limit: Option<usize>,
-    /// Name or id of the account whose lists are meant; by default a system of the hub's own organisation.
-    #[serde(default)]
-    pub(crate) account: Option<String>,
-    /// The `min_score` that the lists are requested with.
-    #[serde(default)]
-    pub(crate) min_score: u8,
-}
-
-/// The answer to a [`ListingOrder`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ListingAnswer {
-    /// For each value, in the order of the question.
-    pub(crate) explanations: Vec<Explanation>,
-}
-
-/// Whether one value is listed, and why.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Explanation {
-    /// As it was asked for.
-    pub(crate) value: String,
-    /// Whether any report puts the value, or a network with it, into the lists.
-    pub(crate) listed: bool,
-    /// Why the guard keeps it out, whoever reports it.
-    pub(crate) guard: Option<String>,
-    /// Each indicator that has the value, or a part of it such as an address in a network.
-    pub(crate) reports: Vec<ReportVerdict>,
-}
-
-/// What the lists do with one value of one indicator.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ReportVerdict {
-    /// The UUID of its object.
-    pub(crate) object: String,
-    /// The country of the hub that published it.
-    pub(crate) country: String,
-    /// The value in canonical form.
-    pub(crate) value: String,
-    /// Whether this report puts it into the lists.
-    pub(crate) listed: bool,
-    /// Its score, unless policy withholds it.
-    pub(crate) score: Option<u8>,
-    /// Why.
-    pub(crate) reason: String,
-}
 
 /// What this route needs.
 #[derive(Clone)]

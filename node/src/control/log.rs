@@ -7,6 +7,10 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::log::{
+    Anchoring, EvidenceAnswer, EvidenceItem, LeafAnswer, LogAnswer, LogQuery, ProofAnswer, ProofQuery, TilesAnswer,
+    TilesRequest,
+};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::Confirmations;
@@ -22,7 +26,6 @@ use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::log::proof_file::ProofFile;
 use cresset_provenance::Store;
 use data_encoding::BASE64;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
 
@@ -30,132 +33,6 @@ use super::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
 const LOG_LEAVES_MAX: u64 = 1_000;
 
 const LOG_LEAVES: u64 = 20;
-
-/// How firmly a leaf is anchored.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Anchoring {
-    /// `pending`, `signed` or `confirmed`; `held` if the log signed two histories and this leaf is in one of them only.
-    pub(crate) level: String,
-    /// Other Member States whose logs name a head that includes it.
-    pub(crate) confirmed_by: Vec<String>,
-    /// Other Member States with an active hub.
-    pub(crate) of: usize,
-}
-
-/// `GET /v1/log?origin=&from=&limit=`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct LogQuery {
-    /// Country, domain or origin of the log; this hub's own if absent.
-    #[serde(default)]
-    pub(crate) origin: Option<String>,
-    /// First index; the tail if absent.
-    #[serde(default)]
-    pub(crate) from: Option<u64>,
-    /// At most this many.
-    #[serde(default)]
-    pub(crate) limit: Option<u64>,
-}
-
-/// A stretch of one log.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LogAnswer {
-    /// Origin line.
-    pub(crate) origin: String,
-    /// Hexadecimal log id.
-    pub(crate) log_id: String,
-    /// Size held.
-    pub(crate) size: u64,
-    /// Hexadecimal root of that size.
-    pub(crate) root: String,
-    /// The newest note.
-    pub(crate) note: Option<String>,
-    /// The leaves asked for.
-    pub(crate) leaves: Vec<LeafAnswer>,
-}
-
-/// One leaf.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LeafAnswer {
-    /// Index.
-    pub(crate) index: u64,
-    /// `PUBLISH`, `PRIVATE`...
-    pub(crate) kind: String,
-    /// POSIX seconds by the origin's clock.
-    pub(crate) time: u64,
-    /// Whether it went on the URGENT lane.
-    pub(crate) urgent: bool,
-    /// Hexadecimal leaf hash.
-    pub(crate) leaf_hash: String,
-    /// What this hub knows of its opening, for people; never a payload.
-    pub(crate) summary: Option<String>,
-}
-
-/// `GET /v1/evidence`: logs that signed two histories.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct EvidenceAnswer {
-    /// By log and size.
-    pub(crate) evidence: Vec<EvidenceItem>,
-}
-
-/// Proof against one log.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct EvidenceItem {
-    /// Origin of the log.
-    pub(crate) origin: String,
-    /// Hexadecimal log id.
-    pub(crate) log_id: String,
-    /// Both histories have so many leaves in common; absent if nobody has shown it.
-    pub(crate) common: Option<u64>,
-    /// Sizes of the two checkpoints, the smaller first.
-    pub(crate) sizes: [u64; 2],
-    /// The evidence file in base64, for `cresset-audit evidence verify`.
-    pub(crate) file: String,
-}
-
-/// `POST /v1/tiles` writes a log as static files into a directory on the hub's machine.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TilesRequest {
-    /// Absolute path. An earlier export there is continued.
-    pub(crate) directory: String,
-    /// Country, domain or origin of the log; this hub's own if absent.
-    #[serde(default)]
-    pub(crate) origin: Option<String>,
-}
-
-/// What was written.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct TilesAnswer {
-    /// The directory.
-    pub(crate) directory: String,
-    /// Origin of the log.
-    pub(crate) origin: String,
-    /// Leaves under the exported checkpoint.
-    pub(crate) size: u64,
-    /// Files written now.
-    pub(crate) written: u64,
-    /// Files that were there.
-    pub(crate) kept: u64,
-}
-
-/// `GET /v1/proof?index=&origin=`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ProofQuery {
-    /// Index of the leaf.
-    pub(crate) index: u64,
-    /// Country, domain or origin of the log; this hub's own if absent.
-    #[serde(default)]
-    pub(crate) origin: Option<String>,
-}
-
-/// A proof file.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ProofAnswer {
-    /// Its text (C2SP tlog-proof).
-    pub(crate) proof: String,
-}
 
 /// What these routes need.
 #[derive(Clone)]

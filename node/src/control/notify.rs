@@ -5,17 +5,10 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::notify::ChannelList;
 use cresset_notify::{ChannelStatus, Notifier};
-use serde::{Deserialize, Serialize};
 
 use super::http::Answer;
-
-/// `GET /v1/notify`
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ChannelList {
-    /// In the order of the configuration.
-    pub(crate) channels: Vec<ChannelStatus>,
-}
 
 pub(super) fn routes(state: Option<Arc<Notifier>>) -> Router {
     let routes = Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test));

@@ -6,81 +6,23 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::objects::{ObjectAnswer, ObjectQuery, ObjectSummary};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::membership::Membership;
-use cresset_hub::publish::response::{LeafPosition, UnitLabel};
-use cresset_interop::Formats;
+use cresset_hub::publish::response::UnitLabel;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::Store;
 use cresset_provenance::objects::ObjectRecord;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Asked, asked};
-use super::log::{Anchoring, Logs};
+use super::log::Logs;
 
 /// Longest wait for an object, in seconds.
 const WAIT_S_MAX: u64 = 300;
-
-/// One stored object, own or received.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ObjectSummary {
-    /// Hyphenated UUID.
-    pub(crate) uuid: String,
-    /// Version.
-    pub(crate) version: u64,
-    /// Origin of the log that owns it.
-    pub(crate) origin: String,
-    /// Country of the owner.
-    pub(crate) country: String,
-    /// Units that this hub holds.
-    pub(crate) units: usize,
-    /// Strictest TLP among them.
-    pub(crate) tlp: String,
-    /// Media type.
-    pub(crate) media_type: String,
-    /// When it was stored, POSIX seconds.
-    pub(crate) stored_at: u64,
-    /// Its PUBLISH leaf.
-    pub(crate) leaf: LeafPosition,
-}
-
-/// `GET /v1/objects/{uuid}?wait_s=&version=`.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ObjectQuery {
-    /// Wait this long for it to come from another hub.
-    #[serde(default)]
-    pub(crate) wait_s: Option<u64>,
-    /// This version or a newer one.
-    #[serde(default)]
-    pub(crate) version: Option<u64>,
-}
-
-/// The newest version of an object that this hub holds.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ObjectAnswer {
-    /// Summary.
-    pub(crate) summary: ObjectSummary,
-    /// Each unit held, with its marking.
-    pub(crate) units: Vec<UnitLabel>,
-    /// The native document rebuilt from what this hub holds.
-    pub(crate) native: serde_json::Value,
-    /// Anchoring level of its leaf.
-    pub(crate) anchoring: Anchoring,
-    /// Proof that the leaf is in the owner's log, verified just now.
-    pub(crate) included: bool,
-}
-
-impl ObjectAnswer {
-    /// The rule file or signed file that the document wraps; empty if it is withheld.
-    pub(crate) fn file(&self) -> Option<Vec<u8>> {
-        Formats::default().get(&self.summary.media_type).ok()?.file_in(&self.native)
-    }
-}
 
 /// What these routes need.
 #[derive(Clone)]

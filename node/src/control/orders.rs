@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::orders::{BlockedHub, BrakeAnswer, BrakeOrder, GateAnswer, GateWord, OrderRecord, OrdersAnswer};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Block, Membership, Snapshot};
@@ -15,98 +16,9 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::Store;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use super::socket::Caller;
-
-/// What followed from it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GateAnswer {
-    /// Whether the gate is open now.
-    pub(crate) open: bool,
-    /// Unix users who said so, with their reasons.
-    pub(crate) words: Vec<GateWord>,
-    /// POSIX seconds until which a second user can say the same; absent once the gate is open.
-    pub(crate) until: Option<u64>,
-}
-
-/// One person's word.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GateWord {
-    /// Unix user id at the control socket.
-    pub(crate) uid: u32,
-    /// Why.
-    pub(crate) reason: String,
-    /// POSIX seconds.
-    pub(crate) at: u64,
-}
-
-/// `POST /v1/brake`: counts at once, and until it is taken back.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) enum BrakeOrder {
-    /// Have nothing to do with a hub.
-    Block {
-        /// Country, domain or hexadecimal id.
-        hub: String,
-        /// Why; recorded.
-        reason: String,
-    },
-    /// Deal with it again.
-    Unblock {
-        /// Country, domain or hexadecimal id.
-        hub: String,
-        /// Why; recorded.
-        reason: String,
-    },
-    /// Release nothing.
-    Stop {
-        /// Why; recorded.
-        reason: String,
-    },
-    /// Release again.
-    Start {
-        /// Why; recorded.
-        reason: String,
-    },
-}
-
-/// What is stopped now.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct BrakeAnswer {
-    /// Blocked hubs.
-    pub(crate) blocked: Vec<BlockedHub>,
-    /// Who stopped releases, if somebody did.
-    pub(crate) stopped: Option<GateWord>,
-}
-
-/// A hub that this one has nothing to do with.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct BlockedHub {
-    /// Two letters.
-    pub(crate) country: String,
-    /// DNS name.
-    pub(crate) domain: String,
-    /// By whose order.
-    pub(crate) by: GateWord,
-}
-
-/// `GET /v1/orders`: what people ordered at the control socket that only people may decide.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct OrdersAnswer {
-    /// Oldest first.
-    pub(crate) orders: Vec<OrderRecord>,
-}
-
-/// One order, as it is kept.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct OrderRecord {
-    /// In words: `block EE ee.hub.example`.
-    pub(crate) order: String,
-    /// By whom, when and why.
-    pub(crate) by: GateWord,
-}
 
 /// What these routes need.
 #[derive(Clone)]

@@ -6,6 +6,8 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::plans::{PlanAnswer, PlanQuery};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::SignInMethod;
@@ -14,54 +16,16 @@ use cresset_hub::policy::Policy;
 use cresset_hub::publish::approvals::{PlanApproval, approvers, read_approval, until};
 use cresset_hub::publish::intake::{self, Options};
 use cresset_hub::publish::report::drawn_answer;
-use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{self, ApprovedPlan, PublishError, Publisher};
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{PLAN_FILE_BYTES_MAX, PlanFile};
 use cresset_protocol::codec;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::Store;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Asked, Uploads, asked, read};
-use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::orders::{Orders, reason_of};
 use super::socket::Caller;
-
-/// `POST /v1/plans?plan_bytes=` with a plan file as body, and the document behind it if there is one, says what it would release and
-/// how it stands; `POST /v1/plans/approve?plan_bytes=&reason=` approves the two.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PlanAnswer {
-    /// Hexadecimal digest of the file.
-    pub(crate) digest: String,
-    /// POSIX seconds at which it was made.
-    pub(crate) made: u64,
-    /// POSIX seconds until which it can be approved and executed.
-    pub(crate) until: u64,
-    /// Roster that it was made under.
-    pub(crate) roster_version: u64,
-    /// What each hub would get.
-    pub(crate) objects: Vec<PublishedObject>,
-    /// Who has approved it.
-    pub(crate) approved_by: Vec<GateWord>,
-    /// Whether the document came with it and would go out exactly so now.
-    #[serde(default)]
-    pub(crate) fits: bool,
-    /// Why it cannot be executed any more; without the document, as far as that shows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) outdated: Option<String>,
-}
-
-/// Query of both.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct PlanQuery {
-    /// So many octets of the body are the plan, the others the document; all of it is the plan, if absent.
-    #[serde(default)]
-    pub(crate) plan_bytes: Option<u64>,
-    /// Why; recorded.
-    #[serde(default)]
-    pub(crate) reason: String,
-}
 
 /// What these routes need.
 #[derive(Clone)]

@@ -6,6 +6,8 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::orders::{GateAnswer, GateWord};
+use cresset_api::recovery::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{Lifecycle, succession};
 use cresset_hub::log::LocalLog;
@@ -15,58 +17,9 @@ use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::log::manifest::{EndReason, LogManifest};
 use cresset_provenance::Store;
 use data_encoding::HEXLOWER;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use super::orders::{GateAnswer, GateWord};
 use super::socket::Caller;
-
-/// `POST /v1/gate`: one person's word that the log may be signed although too few hubs confirm its newest head.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct GateRequest {
-    /// Why; recorded.
-    pub(crate) reason: String,
-}
-
-/// `POST /v1/generation` makes the request for the next generation of the own log.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct GenerationRequest {
-    /// Why the current one ends.
-    pub(crate) reason: GenerationReason,
-}
-
-/// Why a generation ends.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, clap::ValueEnum)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum GenerationReason {
-    /// Leaves are lost everywhere.
-    Lost,
-    /// The log forked.
-    Forked,
-    /// One of its keys was compromised.
-    KeyCompromise,
-    /// As planned.
-    Planned,
-}
-
-/// The request, for the officers.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GenerationAnswer {
-    /// Origin of the new log.
-    pub(crate) origin: String,
-    /// Its hexadecimal id.
-    pub(crate) log_id: String,
-    /// Origin of the log that it continues.
-    pub(crate) continues: String,
-    /// Size at which that one ends.
-    pub(crate) size: u64,
-    /// Leaves of it that do not count any more; publishes among them are made again.
-    pub(crate) dropped: u64,
-    /// The request file in hexadecimal.
-    pub(crate) request: String,
-}
 
 /// What these routes need.
 #[derive(Clone)]

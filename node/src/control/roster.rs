@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::roster::{RosterAnswer, SuspendedHub};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Block, Membership};
@@ -13,40 +14,9 @@ use cresset_policy::PolicyBundle;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::suspension::SignedSuspension;
-use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Uploads, read};
-use super::policy::{ImportedPolicy, Policies};
-
-/// `POST /v1/roster` with a signed roster file or an officer's suspension as body: puts it in force.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RosterAnswer {
-    /// Version now in force.
-    pub(crate) version: u64,
-    /// Active hubs.
-    pub(crate) hubs: usize,
-    /// Hubs that officers have suspended since.
-    #[serde(default)]
-    pub(crate) suspended: Vec<SuspendedHub>,
-    /// The policy bundle that was imported.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) policy: Option<ImportedPolicy>,
-}
-
-/// A hub under one officer's suspension.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct SuspendedHub {
-    /// Two letters.
-    pub(crate) country: String,
-    /// DNS name.
-    pub(crate) domain: String,
-    /// Role of the officer.
-    pub(crate) officer: String,
-    /// Why.
-    pub(crate) reason: String,
-    /// POSIX seconds at which it ends.
-    pub(crate) until: u64,
-}
+use super::policy::Policies;
 
 /// What these routes need.
 #[derive(Clone)]

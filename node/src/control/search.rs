@@ -7,108 +7,24 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::search::{
+    FoundObject, FoundUnit, SearchAnswer, SearchOrder, SearchQuery, SearchResponse, SoughtValue, VALUES_MAX,
+};
 use cresset_hub::catalog::{Catalog, Query, Term, title};
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::response::UnitLabel;
 use cresset_interop::observable::{Observable, Sought, mentioned_in, of_typed_value, values_in};
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectRecord;
-use serde::{Deserialize, Serialize};
 
 use super::disk::Disk;
 use super::http::{Answer, Asked, asked, read_json};
-use super::log::{Anchoring, Logs};
-use super::objects::{ObjectSummary, Objects, label};
+use super::log::Logs;
+use super::objects::{Objects, label};
 
 /// A thousand long URLs.
 pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
-
-/// `GET /v1/search?q=&limit=`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SearchQuery {
-    /// The value, in any spelling.
-    pub(crate) q: String,
-    /// At most this many objects.
-    #[serde(default)]
-    pub(crate) limit: Option<usize>,
-}
-
-/// `POST /v1/search`: many values at once.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SearchOrder {
-    /// The values, in any spelling.
-    pub(crate) values: Vec<String>,
-    /// At most this many objects for each.
-    #[serde(default)]
-    pub(crate) limit: Option<usize>,
-}
-
-/// What was found.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct SearchAnswer {
-    /// For each value, in the order of the question.
-    pub(crate) values: Vec<SoughtValue>,
-    /// Whether objects are still being indexed after an upgrade, so that searches are slow.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) indexing: bool,
-}
-
-/// One value, and the objects that brought it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct SoughtValue {
-    /// As it was asked for.
-    pub(crate) value: String,
-    /// What it was read as, in words.
-    pub(crate) kind: String,
-    /// The newest first.
-    pub(crate) objects: Vec<FoundObject>,
-    /// The country of each hub that published one of these objects: two hubs of one country count twice.
-    #[serde(default)]
-    pub(crate) reported_by: Vec<String>,
-    /// Whether there may be others.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) more: bool,
-}
-
-/// An object with units that hold the value.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct FoundObject {
-    /// Which one, whose, and since when it is here.
-    pub(crate) summary: ObjectSummary,
-    /// The hub that published it: a hub can have several logs.
-    #[serde(skip)]
-    pub(crate) hub: Option<HubId>,
-    /// Its title.
-    pub(crate) title: String,
-    /// How firmly its leaf is anchored.
-    pub(crate) anchoring: Anchoring,
-    /// The units; of a crowd the first ones.
-    pub(crate) units: Vec<FoundUnit>,
-}
-
-/// A unit that holds the value.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct FoundUnit {
-    /// The unit.
-    pub(crate) unit: UnitLabel,
-    /// What it says: an address in the network that was asked for, for example.
-    pub(crate) value: String,
-}
-
-/// A result with what could not be searched.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct SearchResponse {
-    /// What was found.
-    #[serde(flatten)]
-    pub(crate) found: SearchAnswer,
-    /// Stored objects that cannot be read; any of them may hold a value.
-    #[serde(default)]
-    pub(crate) unreadable_objects: u64,
-}
 
 /// What these routes need.
 #[derive(Clone)]
@@ -138,8 +54,6 @@ fn search(control: &Search, order: SearchOrder) -> Answer<SearchResponse> {
     Ok(Json(SearchResponse { found, unreadable_objects: control.disk.unreadable().objects }))
 }
 
-/// Values of one question.
-pub(crate) const VALUES_MAX: usize = 1_000;
 /// Objects for each, unless the question says otherwise, and at most.
 const OBJECTS: usize = 50;
 const OBJECTS_MAX: usize = 1_000;

@@ -5,14 +5,13 @@ pub(crate) mod figures;
 pub(crate) mod targets;
 pub(crate) mod upgrade;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_gateway::TargetStatus;
+use cresset_api::status::{PeerAnswer, PeersAnswer, StatusAnswer};
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::Ingest;
@@ -32,7 +31,6 @@ use cresset_protocol::membership::roster::{CustodyDemand, PqCustody};
 use cresset_provenance::Store;
 use cresset_provenance::desk::Desk;
 use cresset_provenance::postgres::Lease;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::blocklist::GrowthWatch;
@@ -46,133 +44,6 @@ use super::withdrawals::Recalls;
 
 /// Rows counted for status; beyond it the figure is a floor.
 pub(super) const COUNTED_MAX: usize = 10_000;
-
-/// `GET /v1/peers`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PeersAnswer {
-    /// Every other hub of the roster.
-    pub(crate) peers: Vec<PeerAnswer>,
-}
-
-/// One other hub.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PeerAnswer {
-    /// Two letters.
-    pub(crate) country: String,
-    /// DNS name.
-    pub(crate) domain: String,
-    /// Hexadecimal hub id.
-    pub(crate) hub: String,
-    /// `active`, `suspended`, `removed`, `left`, or `blocked` by this hub's operators.
-    pub(crate) standing: String,
-    /// `connected`, `limited`, `away`.
-    pub(crate) connection: String,
-    /// Size of this hub's mirror of its log.
-    pub(crate) mirrored: u64,
-    /// Leaves known to exist and not yet held.
-    pub(crate) lag: u64,
-    /// Last checkpoint time seen, POSIX seconds.
-    pub(crate) head_time: Option<u64>,
-    /// `growing`, `stale`, `closed` once its hub has left, or `frozen at N` after a fork.
-    pub(crate) log: String,
-    /// Where its post-quantum keys live.
-    pub(crate) pq: String,
-    /// Highest wire version that it and this hub both speak; absent if they have not met since the start.
-    #[serde(default)]
-    pub(crate) wire_version: Option<u16>,
-}
-
-/// Wire versions of the roster, this program and the other hubs.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct WireVersions {
-    /// What the roster demands of every hub.
-    pub(crate) in_force: u16,
-    /// Highest that this program speaks.
-    pub(crate) supported: u16,
-    /// Domains of the hubs that are not known to speak `supported`.
-    pub(crate) not_ready: Vec<String>,
-}
-
-/// `GET /v1/status`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct StatusAnswer {
-    /// Country and domain of this hub.
-    pub(crate) hub: String,
-    /// Consortium name and hexadecimal id.
-    pub(crate) consortium: String,
-    /// Hexadecimal consortium id.
-    pub(crate) consortium_id: String,
-    /// Roster version in force.
-    pub(crate) roster_version: u64,
-    /// POSIX seconds at which it expires.
-    pub(crate) roster_expires: u64,
-    /// Wire versions.
-    #[serde(default)]
-    pub(crate) wire_version: WireVersions,
-    /// Objects of other hubs that this version cannot read; they wait for an upgrade.
-    #[serde(default)]
-    pub(crate) deferred: u64,
-    /// Origin of the own log.
-    pub(crate) origin: String,
-    /// Leaves in the own log.
-    pub(crate) size: u64,
-    /// Size of the last signed head.
-    pub(crate) signed_size: u64,
-    /// `open`, or why publishes wait.
-    pub(crate) gate: String,
-    /// Leaves of the own log whose private openings are in a backup.
-    pub(crate) backed_up: u64,
-    /// Connected peers.
-    pub(crate) peers: usize,
-    /// Objects stored.
-    pub(crate) objects: u64,
-    /// Those that cannot be read, because their data key or their content is lost.
-    #[serde(default)]
-    pub(crate) unreadable_objects: u64,
-    /// Likewise drafts, publishes on hold and documents in review.
-    #[serde(default)]
-    pub(crate) unreadable_documents: u64,
-    /// Leaves of others not yet held.
-    pub(crate) lag: u64,
-    /// Envelopes not yet fetched.
-    pub(crate) envelopes_missing: u64,
-    /// Direct deliveries waiting for their recipient.
-    pub(crate) outbox: u64,
-    /// Objects or units waiting for a human.
-    pub(crate) review: u64,
-    /// Those that wait longer than they should.
-    #[serde(default)]
-    pub(crate) review_overdue: u64,
-    /// Publishes on hold.
-    #[serde(default)]
-    pub(crate) holds: u64,
-    /// Events of the national side that an operator has to publish or refuse.
-    #[serde(default)]
-    pub(crate) contributions: u64,
-    /// Objects of others that were not taken as they came since the start, by code.
-    #[serde(default)]
-    pub(crate) not_taken: BTreeMap<String, u64>,
-    /// `token` or `software`.
-    pub(crate) pq: String,
-    /// Sharing groups that this hub is in, by name.
-    pub(crate) groups: Vec<String>,
-    /// Those of them that refuse hubs whose post-quantum keys live in software.
-    #[serde(default)]
-    pub(crate) groups_refusing_software_keys: Vec<String>,
-    /// Outside systems that it delivers to.
-    #[serde(default)]
-    pub(crate) targets: Vec<TargetStatus>,
-    /// Things that need attention, for people.
-    pub(crate) warnings: Vec<String>,
-    /// `works`, or what is wrong with it and what to do.
-    #[serde(default)]
-    pub(crate) disk: String,
-    /// The primary and this writer's epoch, if the hub is on PostgreSQL.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) database: Option<String>,
-    /// POSIX seconds since start.
-    pub(crate) uptime_s: u64,
-}
 
 /// What these routes need.
 #[derive(Clone)]

@@ -6,13 +6,14 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Recipient, Subjects};
 
 use super::http::{Answer, read_json};
-use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::orders::{Orders, reason_of};
 use super::pending::PendingPlans;
 use super::socket::Caller;
 use crate::gateways::Gateways;

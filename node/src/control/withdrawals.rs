@@ -1,7 +1,5 @@
 //! Withdrawals: ordering one, the receipts, and confirming a destruction.
 
-mod answer;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,6 +7,11 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::withdrawals::{
+    AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS,
+    WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer,
+};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
@@ -17,48 +20,16 @@ use cresset_misp::MispGateway;
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::task::block_in_place;
 
-pub(crate) use self::answer::{
-    CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS, WithdrawAnswer, WithdrawalsAnswer,
-};
 use super::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
-use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::orders::{Orders, reason_of};
 use super::socket::Caller;
 
 /// Withdrawals of each kind in a list, unless more are asked for.
 const LISTED: usize = 50;
 const LISTED_MAX: usize = 10_000;
-
-/// `POST /v1/withdraw`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct WithdrawRequest {
-    pub(crate) object: String,
-    pub(crate) class: String,
-    pub(crate) reason: String,
-    /// Destroy this hub's copy at once.
-    #[serde(default)]
-    pub(crate) now: bool,
-}
-
-/// `POST /v1/withdrawals/confirm`: one object, or all of one hub.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ConfirmRequest {
-    pub(crate) object: Option<String>,
-    pub(crate) from: Option<String>,
-    pub(crate) reason: Option<String>,
-}
-
-/// `POST /v1/withdrawals/allow`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AllowRequest {
-    pub(crate) object: String,
-    pub(crate) reason: String,
-}
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

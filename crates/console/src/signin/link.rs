@@ -2,36 +2,15 @@
 
 use std::sync::Arc;
 
+use cresset_api::console::{Link, LinkRequest};
 use cresset_gateway::accounts::{Account, AccountIndex};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
-use serde::{Deserialize, Serialize};
 
 use crate::frame::{Purpose, Role, Site};
 
 /// Accounts that an error lists.
 const LISTED_MAX: usize = 20;
-
-/// Whom a link is for.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct LinkRequest {
-    /// Id or name of an account; may be absent if only one can sign in.
-    pub account: Option<String>,
-}
-
-/// A link that signs somebody in.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Link {
-    /// It works once.
-    pub url: String,
-    /// Id of the account.
-    pub account: String,
-    /// Name of the person.
-    pub name: String,
-    /// When it stops working, in POSIX seconds.
-    pub expires: u64,
-}
 
 /// It blocks.
 pub(crate) fn issue(site: &Site, url: &str, request: &LinkRequest) -> Result<Link, ServiceError> {

@@ -7,6 +7,5 @@ mod routes;
 mod tests;
 
 pub(crate) use link::issue as issue_link;
-pub use link::{Link, LinkRequest};
 pub(crate) use oidc::Provider;
 pub(crate) use routes::{SignIn, routes, sign_out};

@@ -6,13 +6,14 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use cresset_alerts::Alerts;
+use cresset_api::console::LinkRequest;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_protocol::ids::UnixSeconds;
 
 use super::routes::local_path;
 use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig, LinkRequest};
+use crate::{Console, ConsoleConfig};
 
 fn console(hub: &TestGateway) -> (Console, Router) {
     let config = ConsoleConfig { listen: Some(([127, 0, 0, 1], 1).into()), ..ConsoleConfig::default() };

@@ -6,16 +6,17 @@ mod text;
 use cresset_alerts::{
     AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, MessageKind, SensorForm, UpdateForm,
 };
+use cresset_api::client::{Client, Query, percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub(crate) use self::arguments::AlertCommand;
 use self::arguments::{Details, EarlyWarningArguments, MessageArguments, SendArguments, UpdateArguments};
-use super::client::{Client, Query, percent_encode};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::{CommandError, Outcome, block_on, files};
+
+pub(crate) use self::arguments::AlertCommand;
 
 const ALERTS: &str = "/v1/alerts";
 const MESSAGES: &str = "/v1/messages";

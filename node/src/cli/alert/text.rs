@@ -4,11 +4,11 @@ use cresset_alerts::{
     Alert, AlertDetail, AlertEntry, DutyContact, EarlyWarningDraft, Escalation, HubName, MessageEntry, MessageKind,
     Receipt, Sent,
 };
+use cresset_api::alerts::{AlertList, MessageList};
 use cresset_hub::text::{clean, span, time};
 
 use crate::cli::output::COLUMNS;
 use crate::cli::output::table::{Table, wrap};
-use crate::control::alerts::{AlertList, MessageList};
 
 const BANNER: &str = "*** EXERCISE ***\n";
 

@@ -1,11 +1,11 @@
 //! Whether indicators reach the block lists.
 
+use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
+use cresset_api::client::{Client, Query};
 use cresset_feeds::BlockListStatus;
 
 use super::Finding;
 use crate::cli::block_on;
-use crate::cli::client::{Client, Query};
-use crate::control::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
 
 const CHECK: &str = "blocklist";
 

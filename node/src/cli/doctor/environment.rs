@@ -4,6 +4,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::error::STANDBY;
+use cresset_api::status::{PeersAnswer, StatusAnswer};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
@@ -14,13 +17,10 @@ use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::Unreadable;
 
 use super::Finding;
-use crate::cli::client::{Client, ClientError, Query};
 use crate::cli::output::bytes;
 use crate::cli::{CommandError, block_on};
 use crate::config::Config;
 use crate::control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, STORE_WORKS};
-use crate::control::http::STANDBY;
-use crate::control::status::{PeersAnswer, StatusAnswer};
 
 pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {
     match answer {

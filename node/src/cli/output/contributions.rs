@@ -1,10 +1,10 @@
 //! What waits for an operator, in words.
 
+use cresset_api::contributions::ContributionAnswer;
 use cresset_hub::text::{clean, time};
 use cresset_misp::contributions::{ContributionList, ContributionSummary};
 
 use super::table::Table;
-use crate::control::contributions::ContributionAnswer;
 
 /// Replaced objects that are named.
 const REPLACED_MAX: usize = 20;

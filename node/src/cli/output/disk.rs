@@ -1,11 +1,11 @@
 //! Answers about the disk in words.
 
+use cresset_api::disk::{BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
+use cresset_api::log::TilesAnswer;
 use cresset_hub::text::clean;
 
 use super::bytes;
 use super::table::Table;
-use crate::control::disk::{BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
-use crate::control::log::TilesAnswer;
 
 /// A look through the store, or a repair of it.
 pub(crate) fn fsck(answer: &FsckAnswer) -> String {

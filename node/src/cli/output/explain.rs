@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use cresset_api::explain::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
 use cresset_hub::text::{clean, time};
 use serde_json::Value;
 
 use super::publish::{alike, ranges, short_tlp};
 use super::table::Table;
-use crate::control::explain::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
 
 /// Each answer with its rule and the inputs that decided.
 pub(crate) fn reasons(answer: &ExplainAnswer) -> String {

@@ -1,10 +1,10 @@
 //! Publishes on hold, in words.
 
+use cresset_api::holds::HoldsAnswer;
 use cresset_hub::publish::response::{HeldObject, HoldAnswer};
 use cresset_hub::text::{clean, span, time};
 
 use super::table::Table;
-use crate::control::holds::HoldsAnswer;
 
 /// Everything on hold.
 pub(crate) fn holds(answer: &HoldsAnswer) -> String {

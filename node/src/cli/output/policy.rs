@@ -1,10 +1,10 @@
 //! The policy in force in words.
 
+use cresset_api::policy::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
 use cresset_hub::text::{clean, time};
 use cresset_policy::Layer;
 
 use super::table::Table;
-use crate::control::policy::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
 
 /// What is in force.
 pub(crate) fn in_force(answer: &PolicyAnswer) -> String {
@@ -65,8 +65,8 @@ fn name(bundle: &BundleName) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::orders::GateWord;
-    use crate::control::policy::{BundleTitle, PolicyChange};
+    use cresset_api::orders::GateWord;
+    use cresset_api::policy::{BundleTitle, PolicyChange};
 
     #[test]
     fn a_history_names_who_changed_what() {

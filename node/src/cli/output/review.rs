@@ -1,10 +1,10 @@
 //! The review queue in words.
 
+use cresset_api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 use cresset_hub::text::{clean, span, time};
 
 use super::publish;
 use super::table::Table;
-use crate::control::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 
 /// Everything that waits for a person.
 pub(crate) fn list(answer: &ReviewAnswer) -> String {

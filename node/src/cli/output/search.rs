@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use cresset_api::listing::Explanation;
+use cresset_api::search::{FoundObject, SearchAnswer, SoughtValue};
 use cresset_hub::text::{clean, time};
 
 use super::publish::short_tlp;
 use super::table::Table;
 use super::views::anchoring;
-use crate::control::listing::Explanation;
-use crate::control::search::{FoundObject, SearchAnswer, SoughtValue};
 
 /// The whole answer.
 pub(crate) fn text(answer: &SearchAnswer) -> String {
@@ -82,9 +82,9 @@ fn overview(values: &[SoughtValue]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::log::Anchoring;
-    use crate::control::objects::ObjectSummary;
-    use crate::control::search::FoundUnit;
+    use cresset_api::log::Anchoring;
+    use cresset_api::objects::ObjectSummary;
+    use cresset_api::search::FoundUnit;
     use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 
     fn value(objects: Vec<FoundObject>) -> SoughtValue {

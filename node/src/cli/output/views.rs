@@ -1,15 +1,15 @@
 //! The other answers of the hub in words.
 
+use cresset_api::export::ExportAnswer;
+use cresset_api::log::{Anchoring, EvidenceAnswer, LogAnswer};
+use cresset_api::objects::ObjectAnswer;
+use cresset_api::roster::RosterAnswer;
+use cresset_api::status::{PeersAnswer, StatusAnswer, WireVersions};
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::{clean, span, time};
 
 use super::publish::leaf;
 use super::table::Table;
-use crate::control::export::ExportAnswer;
-use crate::control::log::{Anchoring, EvidenceAnswer, LogAnswer};
-use crate::control::objects::ObjectAnswer;
-use crate::control::roster::RosterAnswer;
-use crate::control::status::{PeersAnswer, StatusAnswer, WireVersions};
 
 /// One object: where it stands, its units, its native form.
 pub(crate) fn object(answer: &ObjectAnswer) -> String {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use cresset_api::withdrawals::{
+    CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
+};
 use cresset_hub::text::{clean, time};
 
 use super::table::Table;
-use crate::control::withdrawals::{
-    CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
-};
 
 /// What `cresset withdraw` has done.
 pub(crate) fn withdrawn(answer: &WithdrawAnswer) -> String {

@@ -2,16 +2,16 @@
 
 use std::io::{self, Write};
 
+use cresset_api::client::{Client, Query};
+use cresset_api::policy::PolicyAnswer;
 use cresset_hub::text::clean;
 use cresset_policy::check::{Checked, Finding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, Source};
 
-use crate::cli::client::{Client, Query};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::policy::arguments::PolicyCheckArguments;
 use crate::cli::{CommandError, Outcome, block_on};
-use crate::control::policy::PolicyAnswer;
 
 pub(crate) fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;

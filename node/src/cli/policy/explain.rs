@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::ValueEnum;
+use cresset_api::client::{Client, Query};
+use cresset_api::explain::ExplainAnswer;
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::cli::client::{Client, Query};
 use crate::cli::documents::Documents;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, explain};
 use crate::cli::policy::arguments::PolicyExplainArguments;
 use crate::cli::{CommandError, Outcome, block_on};
-use crate::control::explain::ExplainAnswer;
 
 pub(super) fn explain(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
     output.print(&ask(client, "/v1/explain", arguments)?, explain::reasons);

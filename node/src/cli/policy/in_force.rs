@@ -1,15 +1,15 @@
 //! `cresset policy adopt`, `show`, `history` and `rollback`.
 
+use cresset_api::client::{Client, Query};
+use cresset_api::policy::{AdoptRequest, BundleText, HistoryAnswer, PolicyAnswer, RollbackRequest};
 use cresset_policy::{Layer, Source};
 use serde::Serialize;
 
 use super::check;
-use crate::cli::client::{Client, Query};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, policy};
 use crate::cli::policy::arguments::{AdoptArguments, PolicyShowArguments, RollbackArguments};
 use crate::cli::{CommandError, Outcome, block_on};
-use crate::control::policy::{AdoptRequest, BundleText, HistoryAnswer, PolicyAnswer, RollbackRequest};
 
 pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;

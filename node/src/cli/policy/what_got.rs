@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use cresset_api::client::Client;
+use cresset_api::impact::ImpactAnswer;
 use cresset_hub::text::time;
 
 use super::check::counted;
-use crate::cli::client::Client;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::output::table::Table;
 use crate::cli::policy::arguments::WhatGotArguments;
 use crate::cli::{Outcome, impact};
-use crate::control::impact::ImpactAnswer;
 
 pub(super) fn run(client: &Client, arguments: &WhatGotArguments, output: Output) -> Outcome {
     let answer = impact::ask(client, &arguments.hub, arguments.since)?;

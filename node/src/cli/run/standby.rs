@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, Router};
+use cresset_api::error::{ErrorAnswer, STANDBY};
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
 use cresset_provenance::postgres::Postgres;
@@ -15,7 +16,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::CommandError;
-use crate::control::http::{ErrorAnswer, STANDBY};
 use crate::monitoring::Role;
 use crate::service::notify::notify;
 use crate::storage::{self, StorageError, files};

@@ -1,13 +1,13 @@
 //! The alert role, who counts as a second person, and what an approver is told.
 
+use cresset_api::plans::PlanQuery;
+use cresset_api::policy::RollbackRequest;
 use cresset_gateway::accounts::{AccountAdmin, AccountRequest};
 use cresset_hub::config::SecondPerson;
 use cresset_hub::publish::response::PlanOut;
 use data_encoding::BASE64;
 
 use super::*;
-use crate::control::plans::PlanQuery;
-use crate::control::policy::RollbackRequest;
 
 const UNCOUNTED: &str = "only people who signed in by OIDC or certificate";
 

@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
+use cresset_api::disk::BackupAnswer;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_hub::suppression::copy_to_backups;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::backup::{Backup, BackupManifest, Restored, other_key_copies};
 use cresset_provenance::{Store, StoreError};
-
-use crate::control::disk::BackupAnswer;
 
 /// Folders of small files beside the database: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];

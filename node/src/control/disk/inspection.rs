@@ -1,5 +1,6 @@
 //! What a look through the store needs to know of the roster, and its report in wire types; with and without a daemon.
 
+use cresset_api::disk::{FsckAnswer, FsckFinding, RepairAnswer};
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::own_envelopes;
 use cresset_protocol::ids::LogId;
@@ -8,8 +9,6 @@ use cresset_provenance::fsck::{Finding, Fsck, FsckReport, Progress, Remedy, Repa
 use cresset_provenance::logs::StoredHead;
 use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
-
-use crate::control::disk::{FsckAnswer, FsckFinding, RepairAnswer};
 
 /// Whose keys sign what.
 #[derive(Clone, Copy)]

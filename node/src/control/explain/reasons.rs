@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_api::explain::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Snapshot;
 use cresset_hub::order::PublishOrder;
@@ -21,7 +22,7 @@ use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
-use super::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits, Explainer};
+use super::Explainer;
 use crate::control::objects::label;
 
 impl Explainer {

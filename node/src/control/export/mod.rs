@@ -10,6 +10,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::export::{ExportAnswer, ExportRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{Lifecycle, audit_bundle};
 use cresset_protocol::codec;
@@ -21,51 +22,10 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::export::{
     BackupSelection, BundleScope, Destination, LogSelection, OpeningSelection, RecordSelection,
 };
-use serde::{Deserialize, Serialize};
 
 use self::counterparts::Counterparts;
 use self::readme::Readme;
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
-
-/// `POST /v1/export` writes an audit bundle on the hub's machine.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ExportRequest {
-    /// Absolute path of a directory, or with `archive` a file, that does not exist yet.
-    pub(crate) directory: String,
-    /// Generation of the own log whose private records are exported; the current one if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) generation: Option<u32>,
-    /// Write one tar file with a README.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) archive: bool,
-    /// Leave out private records before this Unix time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) since: Option<u64>,
-    /// Leave out private records after this Unix time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) until: Option<u64>,
-    /// Leave out private records that concern none of these hubs.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) hubs: Vec<String>,
-}
-
-/// What was exported.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ExportAnswer {
-    /// The directory or archive.
-    pub(crate) directory: String,
-    /// Files written.
-    pub(crate) files: u64,
-    /// Leaves, own and mirrored.
-    pub(crate) leaves: u64,
-    /// Whether the hub signed the bundle.
-    #[serde(default)]
-    pub(crate) signed: bool,
-    /// What the bundle lacks, and why.
-    #[serde(default)]
-    pub(crate) warnings: Vec<String>,
-}
 
 /// What these routes need.
 #[derive(Clone)]

@@ -1,5 +1,6 @@
 //! Answering the questions of a review case.
 
+use cresset_api::review::{AnswerRequest, AnsweredCase};
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::intake::Options;
@@ -11,7 +12,7 @@ use cresset_policy::Overrides;
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::marking::IdentifierRole;
 
-use super::{AnswerRequest, AnsweredCase, Reviews};
+use super::Reviews;
 use crate::control::orders::reason_of;
 use crate::control::socket::Caller;
 

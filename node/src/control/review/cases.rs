@@ -1,5 +1,7 @@
 //! Listing review cases, and releasing or dropping them.
 
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::review::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{contradiction, format_error, refusal};
@@ -17,9 +19,9 @@ use cresset_provenance::desk::{Desk, Ruling};
 use cresset_provenance::objects::ObjectStanding;
 use cresset_provenance::queues::QueueNumber;
 
-use super::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder, Reviews};
+use super::Reviews;
 use crate::control::objects::label;
-use crate::control::orders::{GateWord, OrderRecord, reason_of};
+use crate::control::orders::reason_of;
 use crate::control::socket::Caller;
 
 /// What a person needs to decide on a case.

@@ -1,8 +1,9 @@
 //! What `status` reports about wire versions and upgrades.
 
+use cresset_api::status::WireVersions;
 use cresset_network::transport::SUPPORTED_VERSIONS;
 
-use super::{COUNTED_MAX, Status, WireVersions};
+use super::{COUNTED_MAX, Status};
 
 impl Status {
     pub(crate) fn wire_versions(&self) -> WireVersions {

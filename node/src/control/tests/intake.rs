@@ -1,5 +1,8 @@
 //! Ordinary files at a whole node: normalisation, the operator's overrides, and what is said of a file that releases nothing.
 
+use cresset_api::objects::ObjectQuery;
+use cresset_api::plans::PlanQuery;
+use cresset_api::review::AnswerRequest;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishedObject;
@@ -12,9 +15,6 @@ use data_encoding::BASE64;
 use serde_json::{Value, json};
 
 use crate::control::Control;
-use crate::control::objects::ObjectQuery;
-use crate::control::plans::PlanQuery;
-use crate::control::review::AnswerRequest;
 use crate::control::socket::Caller;
 use crate::startup::fixture::TestNode;
 

@@ -1,5 +1,10 @@
 //! Plans, holds and the review queue with a whole node: real files, log and policy, and two people at the control socket.
 
+use cresset_api::holds::UndoRequest;
+use cresset_api::orders::BrakeOrder;
+use cresset_api::plans::{PlanAnswer, PlanQuery};
+use cresset_api::policy::{AdoptRequest, RollbackRequest};
+use cresset_api::review::{AnswerRequest, ReviewOrder};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::{Lane, PublishQuery};
@@ -16,11 +21,6 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStan
 use data_encoding::BASE64;
 
 use crate::control::Control;
-use crate::control::holds::UndoRequest;
-use crate::control::orders::BrakeOrder;
-use crate::control::plans::{PlanAnswer, PlanQuery};
-use crate::control::policy::{AdoptRequest, RollbackRequest};
-use crate::control::review::{AnswerRequest, ReviewOrder};
 use crate::control::socket::Caller;
 use crate::startup::fixture::TestNode;
 

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use cresset_api::search::{SearchAnswer, SearchOrder};
 use cresset_hub::publish::request::PublishQuery;
 use serde_json::json;
 
 use crate::control::Control;
-use crate::control::search::{SearchAnswer, SearchOrder};
 use crate::control::socket::Caller;
 use crate::startup::fixture::TestNode;
 

@@ -1,5 +1,7 @@
 //! A later version that fewer hubs may have: what the own hub serves, and what the others are told.
 
+use cresset_api::objects::ObjectQuery;
+use cresset_api::orders::BrakeOrder;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_policy::ReleaseAudit;
@@ -7,8 +9,6 @@ use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 
 use crate::control::Control;
-use crate::control::objects::ObjectQuery;
-use crate::control::orders::BrakeOrder;
 use crate::control::tests::intake::{ALICE, EVENT, event, options, publish};
 use crate::startup::fixture::TestNode;
 

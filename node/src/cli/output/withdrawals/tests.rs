@@ -1,5 +1,7 @@
 //! What the publisher is told about hubs that are sent no withdrawal.
 
+use cresset_api::orders::BrakeOrder;
+use cresset_api::withdrawals::WithdrawRequest;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::Exclusion;
 use cresset_protocol::membership::chain::RosterFile;
@@ -7,9 +9,7 @@ use cresset_protocol::membership::roster::HubStatus;
 use serde_json::json;
 
 use super::{list, one, withdrawn};
-use crate::control::orders::BrakeOrder;
 use crate::control::socket::Caller;
-use crate::control::withdrawals::WithdrawRequest;
 use crate::startup::fixture::TestNode;
 
 const OPERATOR: Caller = Caller { uid: Some(1_001) };

@@ -1,11 +1,11 @@
 //! Explanations with a whole node, under policies that come and go.
 
+use cresset_api::policy::{AdoptRequest, RollbackRequest};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
 
 use super::*;
 use crate::control::Control;
-use crate::control::policy::{AdoptRequest, RollbackRequest};
 use crate::control::socket::Caller;
 use crate::startup::fixture::TestNode;
 

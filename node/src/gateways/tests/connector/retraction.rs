@@ -1,9 +1,9 @@
 //! What a server was given and may not have any more.
 
+use cresset_api::policy::AdoptRequest;
 use cresset_hub::withdrawal::{Class, Order};
 
 use super::*;
-use crate::control::policy::AdoptRequest;
 
 /// An event with an attribute for each label, saved when the event was saved first.
 fn labelled(saved: u64, tag: &str, labels: &[&str]) -> Value {

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use cresset_api::policy::AdoptRequest;
+
 use super::*;
-use crate::control::policy::AdoptRequest;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hidden_value_is_like_one_that_is_nowhere() {

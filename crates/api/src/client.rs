@@ -11,8 +11,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::net::UnixStream;
 
-use super::exit_code::ExitCode;
-use crate::control::http::ErrorAnswer;
+use crate::error::ErrorAnswer;
 
 /// Largest answer; an object comes back whole.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -21,31 +20,26 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Talks to one daemon, one connection per call.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub struct Client {
     socket: PathBuf,
 }
 
 /// A query string under construction.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Query(String);
+pub struct Query(String);
 
 impl Client {
-    pub(crate) fn new(socket: &Path) -> Self {
+    pub fn new(socket: &Path) -> Self {
         Self { socket: socket.to_owned() }
     }
 
     /// `GET`.
-    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str, query: Query) -> Result<T, ClientError> {
+    pub async fn get<T: DeserializeOwned>(&self, path: &str, query: Query) -> Result<T, ClientError> {
         self.call(Method::GET, format!("{path}{}", query.0), Bytes::new()).await
     }
 
     /// `POST`.
-    pub(crate) async fn post<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: Query,
-        body: Vec<u8>,
-    ) -> Result<T, ClientError> {
+    pub async fn post<T: DeserializeOwned>(&self, path: &str, query: Query, body: Vec<u8>) -> Result<T, ClientError> {
         self.call(Method::POST, format!("{path}{}", query.0), Bytes::from(body)).await
     }
 
@@ -73,7 +67,7 @@ impl Client {
 
 impl Query {
     /// Adds a parameter if there is a value.
-    pub(crate) fn with(mut self, name: &str, value: Option<impl ToString>) -> Self {
+    pub fn with(mut self, name: &str, value: Option<impl ToString>) -> Self {
         if let Some(value) = value {
             self.0.push(if self.0.is_empty() { '?' } else { '&' });
             self.0.push_str(name);
@@ -85,7 +79,7 @@ impl Query {
 }
 
 /// RFC 3986 section 2.3: everything but the unreserved characters.
-pub(crate) fn percent_encode(text: &str) -> String {
+pub fn percent_encode(text: &str) -> String {
     let unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     text.bytes()
         .map(|byte| if unreserved(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
@@ -94,7 +88,7 @@ pub(crate) fn percent_encode(text: &str) -> String {
 
 /// Why there is no answer.
 #[derive(Debug, Error)]
-pub(crate) enum ClientError {
+pub enum ClientError {
     /// Nobody listens.
     #[error("the daemon does not answer at `{}`", socket.display())]
     Unreachable {
@@ -124,18 +118,8 @@ pub(crate) enum ClientError {
 }
 
 impl ClientError {
-    /// The exit code.
-    pub(crate) fn exit_code(&self) -> ExitCode {
-        match self {
-            Self::Unreachable { .. } | Self::Silent | Self::Http(_) | Self::Cut => ExitCode::Unreachable,
-            Self::Request(_) => ExitCode::Usage,
-            Self::Answer(_) => ExitCode::Failure,
-            Self::Refused(answer) => exit_code_of(&answer.code),
-        }
-    }
-
     /// What to do next.
-    pub(crate) fn hint(&self) -> Option<String> {
+    pub fn hint(&self) -> Option<String> {
         match self {
             Self::Unreachable { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
                 Some("this user may not use the control socket; ask to be added to the group `cresset`".into())
@@ -147,18 +131,6 @@ impl ClientError {
             Self::Refused(answer) => answer.hint.clone(),
             Self::Request(_) | Self::Answer(_) => None,
         }
-    }
-}
-
-/// The exit code for an error code of the control API.
-fn exit_code_of(code: &str) -> ExitCode {
-    match code {
-        "not-found" => ExitCode::NotFound,
-        "busy" | "disk-full" | "standby" => ExitCode::Busy,
-        "integrity" => ExitCode::Integrity,
-        "token" => ExitCode::Token,
-        "unreachable" => ExitCode::Unreachable,
-        _ => ExitCode::Failure,
     }
 }
 

@@ -1,0 +1,39 @@
+//! The control API's requests, responses and states (`protocol-spec/11-control-api.md`), and a client for it.
+//!
+//! The crate is internal to the node: its Rust API may change in any release. The JSON may not.
+
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod alerts;
+pub mod benign;
+pub mod blocklist;
+pub mod client;
+pub mod consent;
+pub mod console;
+pub mod contacts;
+pub mod contributions;
+pub mod convert;
+pub mod disk;
+pub mod error;
+pub mod explain;
+pub mod export;
+pub mod holds;
+pub mod impact;
+pub mod lake;
+pub mod leaving;
+pub mod legal_holds;
+pub mod list;
+pub mod listing;
+pub mod log;
+pub mod notify;
+pub mod objects;
+pub mod orders;
+pub mod plans;
+pub mod policy;
+pub mod recovery;
+pub mod renewal;
+pub mod review;
+pub mod roster;
+pub mod search;
+pub mod status;
+pub mod withdrawals;

@@ -1,0 +1,129 @@
+//! Reading logs: leaves, proofs, static tiles and fork evidence.
+
+use serde::{Deserialize, Serialize};
+
+/// How firmly a leaf is anchored.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Anchoring {
+    /// `pending`, `signed` or `confirmed`; `held` if the log signed two histories and this leaf is in one of them only.
+    pub level: String,
+    /// Other Member States whose logs name a head that includes it.
+    pub confirmed_by: Vec<String>,
+    /// Other Member States with an active hub.
+    pub of: usize,
+}
+
+/// `GET /v1/log?origin=&from=&limit=`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LogQuery {
+    /// Country, domain or origin of the log; this hub's own if absent.
+    #[serde(default)]
+    pub origin: Option<String>,
+    /// First index; the tail if absent.
+    #[serde(default)]
+    pub from: Option<u64>,
+    /// At most this many.
+    #[serde(default)]
+    pub limit: Option<u64>,
+}
+
+/// A stretch of one log.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LogAnswer {
+    /// Origin line.
+    pub origin: String,
+    /// Hexadecimal log id.
+    pub log_id: String,
+    /// Size held.
+    pub size: u64,
+    /// Hexadecimal root of that size.
+    pub root: String,
+    /// The newest note.
+    pub note: Option<String>,
+    /// The leaves asked for.
+    pub leaves: Vec<LeafAnswer>,
+}
+
+/// One leaf.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LeafAnswer {
+    /// Index.
+    pub index: u64,
+    /// `PUBLISH`, `PRIVATE`...
+    pub kind: String,
+    /// POSIX seconds by the origin's clock.
+    pub time: u64,
+    /// Whether it went on the URGENT lane.
+    pub urgent: bool,
+    /// Hexadecimal leaf hash.
+    pub leaf_hash: String,
+    /// What this hub knows of its opening, for people; never a payload.
+    pub summary: Option<String>,
+}
+
+/// `GET /v1/evidence`: logs that signed two histories.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EvidenceAnswer {
+    /// By log and size.
+    pub evidence: Vec<EvidenceItem>,
+}
+
+/// Proof against one log.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EvidenceItem {
+    /// Origin of the log.
+    pub origin: String,
+    /// Hexadecimal log id.
+    pub log_id: String,
+    /// Both histories have so many leaves in common; absent if nobody has shown it.
+    pub common: Option<u64>,
+    /// Sizes of the two checkpoints, the smaller first.
+    pub sizes: [u64; 2],
+    /// The evidence file in base64, for `cresset-audit evidence verify`.
+    pub file: String,
+}
+
+/// `POST /v1/tiles` writes a log as static files into a directory on the hub's machine.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TilesRequest {
+    /// Absolute path. An earlier export there is continued.
+    pub directory: String,
+    /// Country, domain or origin of the log; this hub's own if absent.
+    #[serde(default)]
+    pub origin: Option<String>,
+}
+
+/// What was written.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TilesAnswer {
+    /// The directory.
+    pub directory: String,
+    /// Origin of the log.
+    pub origin: String,
+    /// Leaves under the exported checkpoint.
+    pub size: u64,
+    /// Files written now.
+    pub written: u64,
+    /// Files that were there.
+    pub kept: u64,
+}
+
+/// `GET /v1/proof?index=&origin=`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProofQuery {
+    /// Index of the leaf.
+    pub index: u64,
+    /// Country, domain or origin of the log; this hub's own if absent.
+    #[serde(default)]
+    pub origin: Option<String>,
+}
+
+/// A proof file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProofAnswer {
+    /// Its text (C2SP tlog-proof).
+    pub proof: String,
+}

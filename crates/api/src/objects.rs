@@ -1,0 +1,64 @@
+//! Reading one stored object with its proof.
+
+use cresset_hub::publish::response::{LeafPosition, UnitLabel};
+use cresset_interop::Formats;
+use serde::{Deserialize, Serialize};
+
+use crate::log::Anchoring;
+
+/// One stored object, own or received.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ObjectSummary {
+    /// Hyphenated UUID.
+    pub uuid: String,
+    /// Version.
+    pub version: u64,
+    /// Origin of the log that owns it.
+    pub origin: String,
+    /// Country of the owner.
+    pub country: String,
+    /// Units that this hub holds.
+    pub units: usize,
+    /// Strictest TLP among them.
+    pub tlp: String,
+    /// Media type.
+    pub media_type: String,
+    /// When it was stored, POSIX seconds.
+    pub stored_at: u64,
+    /// Its PUBLISH leaf.
+    pub leaf: LeafPosition,
+}
+
+/// `GET /v1/objects/{uuid}?wait_s=&version=`.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ObjectQuery {
+    /// Wait this long for it to come from another hub.
+    #[serde(default)]
+    pub wait_s: Option<u64>,
+    /// This version or a newer one.
+    #[serde(default)]
+    pub version: Option<u64>,
+}
+
+/// The newest version of an object that this hub holds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ObjectAnswer {
+    /// Summary.
+    pub summary: ObjectSummary,
+    /// Each unit held, with its marking.
+    pub units: Vec<UnitLabel>,
+    /// The native document rebuilt from what this hub holds.
+    pub native: serde_json::Value,
+    /// Anchoring level of its leaf.
+    pub anchoring: Anchoring,
+    /// Proof that the leaf is in the owner's log, verified just now.
+    pub included: bool,
+}
+
+impl ObjectAnswer {
+    /// The rule file or signed file that the document wraps; empty if it is withheld.
+    pub fn file(&self) -> Option<Vec<u8>> {
+        Formats::default().get(&self.summary.media_type).ok()?.file_in(&self.native)
+    }
+}

@@ -1,0 +1,133 @@
+//! The status of this hub and its peers.
+
+use std::collections::BTreeMap;
+
+use cresset_gateway::TargetStatus;
+use serde::{Deserialize, Serialize};
+
+/// `GET /v1/peers`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PeersAnswer {
+    /// Every other hub of the roster.
+    pub peers: Vec<PeerAnswer>,
+}
+
+/// One other hub.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PeerAnswer {
+    /// Two letters.
+    pub country: String,
+    /// DNS name.
+    pub domain: String,
+    /// Hexadecimal hub id.
+    pub hub: String,
+    /// `active`, `suspended`, `removed`, `left`, or `blocked` by this hub's operators.
+    pub standing: String,
+    /// `connected`, `limited`, `away`.
+    pub connection: String,
+    /// Size of this hub's mirror of its log.
+    pub mirrored: u64,
+    /// Leaves known to exist and not yet held.
+    pub lag: u64,
+    /// Last checkpoint time seen, POSIX seconds.
+    pub head_time: Option<u64>,
+    /// `growing`, `stale`, `closed` once its hub has left, or `frozen at N` after a fork.
+    pub log: String,
+    /// Where its post-quantum keys live.
+    pub pq: String,
+    /// Highest wire version that it and this hub both speak; absent if they have not met since the start.
+    #[serde(default)]
+    pub wire_version: Option<u16>,
+}
+
+/// Wire versions of the roster, this program and the other hubs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct WireVersions {
+    /// What the roster demands of every hub.
+    pub in_force: u16,
+    /// Highest that this program speaks.
+    pub supported: u16,
+    /// Domains of the hubs that are not known to speak `supported`.
+    pub not_ready: Vec<String>,
+}
+
+/// `GET /v1/status`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StatusAnswer {
+    /// Country and domain of this hub.
+    pub hub: String,
+    /// Consortium name and hexadecimal id.
+    pub consortium: String,
+    /// Hexadecimal consortium id.
+    pub consortium_id: String,
+    /// Roster version in force.
+    pub roster_version: u64,
+    /// POSIX seconds at which it expires.
+    pub roster_expires: u64,
+    /// Wire versions.
+    #[serde(default)]
+    pub wire_version: WireVersions,
+    /// Objects of other hubs that this version cannot read; they wait for an upgrade.
+    #[serde(default)]
+    pub deferred: u64,
+    /// Origin of the own log.
+    pub origin: String,
+    /// Leaves in the own log.
+    pub size: u64,
+    /// Size of the last signed head.
+    pub signed_size: u64,
+    /// `open`, or why publishes wait.
+    pub gate: String,
+    /// Leaves of the own log whose private openings are in a backup.
+    pub backed_up: u64,
+    /// Connected peers.
+    pub peers: usize,
+    /// Objects stored.
+    pub objects: u64,
+    /// Those that cannot be read, because their data key or their content is lost.
+    #[serde(default)]
+    pub unreadable_objects: u64,
+    /// Likewise drafts, publishes on hold and documents in review.
+    #[serde(default)]
+    pub unreadable_documents: u64,
+    /// Leaves of others not yet held.
+    pub lag: u64,
+    /// Envelopes not yet fetched.
+    pub envelopes_missing: u64,
+    /// Direct deliveries waiting for their recipient.
+    pub outbox: u64,
+    /// Objects or units waiting for a human.
+    pub review: u64,
+    /// Those that wait longer than they should.
+    #[serde(default)]
+    pub review_overdue: u64,
+    /// Publishes on hold.
+    #[serde(default)]
+    pub holds: u64,
+    /// Events of the national side that an operator has to publish or refuse.
+    #[serde(default)]
+    pub contributions: u64,
+    /// Objects of others that were not taken as they came since the start, by code.
+    #[serde(default)]
+    pub not_taken: BTreeMap<String, u64>,
+    /// `token` or `software`.
+    pub pq: String,
+    /// Sharing groups that this hub is in, by name.
+    pub groups: Vec<String>,
+    /// Those of them that refuse hubs whose post-quantum keys live in software.
+    #[serde(default)]
+    pub groups_refusing_software_keys: Vec<String>,
+    /// Outside systems that it delivers to.
+    #[serde(default)]
+    pub targets: Vec<TargetStatus>,
+    /// Things that need attention, for people.
+    pub warnings: Vec<String>,
+    /// `works`, or what is wrong with it and what to do.
+    #[serde(default)]
+    pub disk: String,
+    /// The primary and this writer's epoch, if the hub is on PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<String>,
+    /// POSIX seconds since start.
+    pub uptime_s: u64,
+}
