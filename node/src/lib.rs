@@ -17,12 +17,12 @@ pub use cresset_network::transport;
 
 mod config;
 mod console;
-mod control;
 mod gateways;
 mod key_stores;
 mod metrics;
 mod monitoring;
 mod replica;
+mod routes;
 mod service;
 mod startup;
 mod storage;

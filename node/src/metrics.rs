@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use cresset_control::status::figures::Figures;
 use cresset_gateway::TargetStatus;
 use cresset_hub::sync::evidence::LogStanding;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -12,8 +13,6 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-
-use crate::control::status::figures::Figures;
 
 /// Every one is always there, so that an alert can rely on it.
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];

@@ -5,6 +5,8 @@ pub(crate) mod fixture;
 
 use std::sync::Arc;
 
+use cresset_console::operations::pending::PendingPlans;
+use cresset_control::Control;
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::Storage;
 use cresset_gateway::submissions::SubmissionQueue;
@@ -18,7 +20,6 @@ use cresset_token::KeyStore;
 use thiserror::Error;
 
 use crate::config::{Config, ConfigError};
-use crate::control::Control;
 
 /// A running node.
 pub(crate) struct Node {
@@ -28,6 +29,8 @@ pub(crate) struct Node {
     pub(crate) contributions: Arc<Contributions>,
     /// What they submit in other formats than MISP's.
     pub(crate) submissions: Arc<SubmissionQueue>,
+    /// The plans that were made in the console.
+    pub(crate) pending: Arc<PendingPlans>,
     /// The services of the hub.
     pub(crate) services: Services,
 }
@@ -69,12 +72,12 @@ impl Node {
         drafts.attach(&contributions);
         let submissions = Arc::new(SubmissionQueue::new(&services));
         let control = Control::new(&services, &contributions, &submissions);
-        Self { control, contributions, submissions, services }
+        Self { control, contributions, submissions, pending: Arc::default(), services }
     }
 
     /// Stops every task and waits until the database is closed.
     pub(crate) async fn stop(self) {
-        drop((self.control, self.contributions, self.submissions));
+        drop((self.control, self.contributions, self.submissions, self.pending));
         self.services.stop().await;
     }
 }

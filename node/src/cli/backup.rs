@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::disk::{BackupAnswer, BackupRequest};
+use cresset_control::disk::backup::{answer, back_up, restore_warnings};
 use cresset_gateway::accounts::learn_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
 use cresset_hub::state::backend::Backend;
@@ -25,7 +26,6 @@ use super::migrate::{self, Target};
 use super::output::{Output, disk};
 use super::{CommandError, Outcome, block_on, init};
 use crate::config::Config;
-use crate::control::disk::backup::{answer, back_up, restore_warnings};
 use crate::storage::{self, StorageError, files};
 
 #[derive(Debug, Args)]

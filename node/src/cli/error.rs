@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cresset_api::client::ClientError;
 use cresset_cli::FileKind;
+use cresset_control::socket::SocketError;
 use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;
 use cresset_gateway::oidc::OidcError;
@@ -29,7 +30,6 @@ use thiserror::Error;
 use super::exit_code::ExitCode;
 use super::policy::case_file::CaseFileError;
 use crate::config::ConfigError;
-use crate::control::socket::SocketError;
 use crate::startup::StartError;
 use crate::storage::StorageError;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::disk::{FsckAnswer, FsckState};
+use cresset_control::disk::inspection::{Scope, answer, repair_answer};
 use cresset_crypto::Verifier;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, wrapping_key};
@@ -20,7 +21,6 @@ use super::exit_code::ExitCode;
 use super::output::{Output, disk};
 use super::{CommandError, Outcome, block_on};
 use crate::config::Config;
-use crate::control::disk::inspection::{Scope, answer, repair_answer};
 use crate::{key_stores, storage};
 
 /// How often the daemon is asked how far it is.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
 use cresset_hub::lifecycle::recover::{self, Openings, Recovered};
@@ -27,10 +28,8 @@ use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, files};
 use crate::config::Config;
-use crate::control::socket;
-use crate::key_stores;
 use crate::startup::{Node, StartError};
-use crate::storage;
+use crate::{key_stores, storage};
 
 const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 /// Work under way at the end gets this long.

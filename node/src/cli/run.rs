@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use cresset_control::socket::{self, Caller};
+use cresset_control::status::conditions::HubConditions;
 use cresset_crypto::Verifier;
 use cresset_gateway::Gateway;
 use cresset_gateway::accounts::Accounts;
@@ -34,8 +36,6 @@ use self::standby::Occasion;
 use super::exit_code::ExitCode;
 use super::{CommandError, Outcome, signer};
 use crate::config::Config;
-use crate::control::socket::{self, Caller};
-use crate::control::status::conditions::HubConditions;
 use crate::gateways::Gateways;
 use crate::key_stores::KeyStores;
 use crate::monitoring::{self, Role};
@@ -222,7 +222,7 @@ async fn live(
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
 
-    let control_api = node.control.router(&gateways).into_make_service_with_connect_info::<Caller>();
+    let control_api = crate::routes::router(&node, &gateways).into_make_service_with_connect_info::<Caller>();
     let control_api = axum::serve(control, control_api).with_graceful_shutdown(stop.clone().cancelled_owned());
     servers.spawn(control_api.into_future());
     let https_handle = axum_server::Handle::new();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_console::operations::{WaitingKind, user_number};
+use cresset_control::socket::Caller;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::{Access, AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_hub::catalog::title;
@@ -12,8 +13,6 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use tokio::runtime::Handle;
-
-use crate::control::socket::Caller;
 
 /// Stands for a title that would go into the reading log.
 pub(super) const CLOSED_TITLE: &str = "Opens on request";

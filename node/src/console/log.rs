@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use cresset_api::log::ProofQuery;
 use cresset_console::operations::{AccessEntry, Leaf, LogSummary, Logs};
+use cresset_control::log as control;
 use cresset_hub::access::Access;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::Confirmations;
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, UnixSeconds};
-
-use crate::control::log as control;
 
 pub(super) struct LogReader {
     pub(super) access: Arc<Access>,

@@ -39,7 +39,7 @@ pub(crate) fn operations(node: &Node, gateways: &Gateways) -> Operations {
     };
     let plans = PlanIndex {
         documents: documents.clone(),
-        pending: control.pending.clone(),
+        pending: node.pending.clone(),
         withdrawals: services.withdrawals.clone(),
     };
     let queues = Arc::new(Queues {

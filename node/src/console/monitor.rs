@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use cresset_api::status::PeerAnswer;
 use cresset_console::operations::{Check, Connection, Contact, Member, Monitor, Verdict};
+use cresset_control::contacts::Contacts;
+use cresset_control::disk::Disk;
+use cresset_control::status::Status;
 use cresset_feeds::BlockLists;
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::error::ServiceError;
@@ -13,9 +16,6 @@ use cresset_protocol::ids::UnixSeconds;
 
 use super::documents::block_on;
 use super::health;
-use crate::control::contacts::Contacts;
-use crate::control::disk::Disk;
-use crate::control::status::Status;
 
 pub(super) struct NodeMonitor {
     pub(super) lifecycle: Arc<Lifecycle>,

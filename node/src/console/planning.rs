@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use cresset_api::plans::PlanQuery;
 use cresset_api::review::AnswerRequest;
+use cresset_console::operations::pending::{Input, Origin, PendingPlan};
 use cresset_console::operations::{
     Approval, Draft, HubPlan, Plan, PlannedObject, Queue, Released, ReleasedObject, Releases, Source, Terms,
     WaitingKind, user_number,
 };
+use cresset_control::plans::Plans;
 use cresset_hub::access::{Reader, Visibility};
 use cresset_hub::config::SecondPerson;
 use cresset_hub::error::ServiceError;
@@ -27,8 +29,6 @@ use super::documents::{Documents, absent, block_on, caller, user, user_name};
 use super::plans::PlanIndex;
 use super::policy::outcomes;
 use super::queue::Queues;
-use crate::control::pending::{Input, Origin, PendingPlan};
-use crate::control::plans::Plans;
 
 /// Objects of one plan: a person reads it.
 const OBJECTS_MAX: usize = 1_000;

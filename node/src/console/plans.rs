@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_console::operations::pending::{Origin, PendingPlan, PendingPlans};
 use cresset_console::operations::{Waiting, WaitingKind};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
@@ -9,7 +10,6 @@ use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::documents::{Documents, Unpublished, user_name};
-use crate::control::pending::{Origin, PendingPlan, PendingPlans};
 
 #[derive(Clone)]
 pub(super) struct PlanIndex {

@@ -4,7 +4,11 @@ use std::sync::Arc;
 
 use cresset_api::holds::UndoRequest;
 use cresset_api::review::ReviewOrder;
+use cresset_console::operations::pending::PendingPlan;
 use cresset_console::operations::{Case, Decision, Question, Queue, Terms, Waiting, WaitingKind};
+use cresset_control::contributions::Submissions;
+use cresset_control::holds::Holds;
+use cresset_control::review::Reviews;
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
@@ -17,10 +21,6 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::documents::{CLOSED_TITLE, Documents, Unpublished, absent, caller, user_name};
 use super::plans::PlanIndex;
-use crate::control::contributions::Submissions;
-use crate::control::holds::Holds;
-use crate::control::pending::PendingPlan;
-use crate::control::review::Reviews;
 
 pub(super) struct Queues {
     pub(super) documents: Documents,

@@ -253,7 +253,7 @@ async fn a_plan_is_forgotten_when_it_expires_or_a_data_subject_is_erased() {
     let erased = operator.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
     let kept = operator.submit("/release", &[("text", &event(2, "green", &[""]))]).await;
     let needle = Needle::new("host1-0.example.org").unwrap();
-    bench.hub.node.control.pending.search(&needle, &mut |_| Ok(true)).unwrap();
+    bench.hub.node.pending.search(&needle, &mut |_| Ok(true)).unwrap();
     assert_eq!([operator.get(&erased).await.status, operator.get(&kept).await.status], [404, 200]);
     bench.hub.pass(8 * 3_600);
     assert_eq!(operator.get(&kept).await.status, StatusCode::NOT_FOUND);

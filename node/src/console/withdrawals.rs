@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_api::withdrawals::{CopyStatus, HubReceipt, UNSEEN_CHANNELS, WithdrawRequest};
 use cresset_console::operations::{CopyState, OwnWithdrawal, Receipt, ReceivedWithdrawal, WithdrawalList, Withdrawals};
+use cresset_control::withdrawals::Recalls;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
@@ -11,7 +12,6 @@ use cresset_hub::withdrawal::{self, Class, Recall, class_name};
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 
 use super::documents::{caller, user, user_name};
-use crate::control::withdrawals::Recalls;
 
 pub(super) struct WithdrawalRegister {
     pub(super) accounts: Arc<Accounts>,

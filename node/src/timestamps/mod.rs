@@ -3,20 +3,21 @@
 //! Nothing waits for the authority. While it is away the hub retries, and the auditor later sees a gap.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use cresset_control::export::timestamps::paths;
+use cresset_control::status::targets::TimestampStatus;
 use cresset_gateway::connector::{self, Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::outbound::{OutboundError, Remote};
 use cresset_gateway::{Direction, Gateway, HubInfo, TargetStatus, outbound_section};
 use cresset_hub::log::LocalLog;
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
-use cresset_provenance::export::UnfinishedBundle;
 use cresset_provenance::{Store, StoreError};
-use cresset_timestamp::{DIRECTORY, RESPONSE_BYTES_MAX, TimestampError, Token};
+use cresset_timestamp::{RESPONSE_BYTES_MAX, TimestampError, Token};
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use thiserror::Error;
@@ -48,15 +49,6 @@ impl TimestampConfig {
         let egress = self.egress();
         Ok(Authority { remote: Remote::for_signed_responses(&self.url, &egress)?, every: self.every.max(1) })
     }
-}
-
-/// What the metrics show.
-#[derive(Debug, Default)]
-pub(crate) struct TimestampStatus {
-    /// The authority's time in the newest token; 0 for none.
-    pub(crate) last: AtomicU64,
-    /// Whether the last request failed.
-    pub(crate) failing: AtomicBool,
 }
 
 /// A client of one time-stamp authority.
@@ -143,26 +135,6 @@ impl Authority {
         log.store.set_cursor(&name, &response.body)?;
         Ok(Some(token.time.0))
     }
-}
-
-/// Adds the tokens over the bundle's leaves.
-pub(crate) fn export(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreError> {
-    let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
-    for (log, size) in logs {
-        for path in paths(store, &log, size)? {
-            if let Some(response) = store.cursor(&path)? {
-                bundle.add_unlisted(&path, &response)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-/// The bundle paths of a log's tokens up to a size, ascending. Each is stored as the cursor of that name.
-fn paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
-    let prefix = format!("{DIRECTORY}/{log}/");
-    let paths = store.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));
-    Ok(paths.filter(|path| cresset_timestamp::parse_path(path).is_some_and(|(_, stamped)| stamped <= size)).collect())
 }
 
 fn newest_time(store: &Store, log: &LogId) -> Option<u64> {

@@ -4,6 +4,8 @@
 //! as absent. They do not check roles: the pages do.
 
 mod log;
+#[allow(missing_docs)]
+pub mod pending;
 mod policy;
 mod queue;
 mod release;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::STANDBY;
 use cresset_api::status::{PeersAnswer, StatusAnswer};
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, STORE_WORKS};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
@@ -20,7 +21,6 @@ use super::Finding;
 use crate::cli::output::bytes;
 use crate::cli::{CommandError, block_on};
 use crate::config::Config;
-use crate::control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, STORE_WORKS};
 
 pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {
     match answer {

@@ -9,6 +9,7 @@ use axum_server::tls::TlsInfo;
 use cresset_api::console::LinkRequest;
 use cresset_console::operations::user_number;
 use cresset_console::{Console, ConsoleConfig};
+use cresset_control::socket::Caller;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts};
 use cresset_gateway::config::GatewayConfig;
@@ -19,7 +20,6 @@ use cresset_network::transport::spki_digest;
 use tower::ServiceExt;
 
 use crate::console::operations;
-use crate::control::socket::Caller;
 use crate::gateways::Gateways;
 use crate::startup::fixture::TestNode;
 

@@ -17,6 +17,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
+use cresset_control::socket::Caller;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::outbound::fixture::TestServer;
@@ -38,7 +39,6 @@ use cresset_test_support::misp::{self, Role};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use crate::control::socket::Caller;
 use crate::gateways::Gateways;
 use crate::startup::fixture::TestNode;
 

@@ -33,6 +33,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::response::Parts as ResponseParts;
 use axum::http::{Request, StatusCode};
+use cresset_control::socket::Caller as Operator;
 use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::{
     AccountAdmin, AccountKind, AccountList, AccountOrganisation, AccountRequest, Accounts,
@@ -44,7 +45,6 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 use utoipa::openapi::OpenApi;
 
-use crate::control::socket::Caller as Operator;
 use crate::gateways::Gateways;
 use crate::startup::fixture::TestNode;
 

@@ -2,6 +2,7 @@
 
 use cresset_api::orders::BrakeOrder;
 use cresset_api::withdrawals::WithdrawRequest;
+use cresset_control::socket::Caller;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::Exclusion;
 use cresset_protocol::membership::chain::RosterFile;
@@ -9,7 +10,6 @@ use cresset_protocol::membership::roster::HubStatus;
 use serde_json::json;
 
 use super::{list, one, withdrawn};
-use crate::control::socket::Caller;
 use crate::startup::fixture::TestNode;
 
 const OPERATOR: Caller = Caller { uid: Some(1_001) };

@@ -2,10 +2,10 @@
 
 use cresset_api::benign::{BenignOrder, Change};
 use cresset_api::listing::{Explanation, ListingOrder};
+use cresset_control::listing::Listing;
 use cresset_hub::benign::EntryKind;
 
 use super::*;
-use crate::control::listing::Listing;
 
 const TEXT: &str = "/feeds/blocklist/text";
 const EVENT: &str = "7b1c2d8e-0d3c-4a3d-9f5e-000000000001";

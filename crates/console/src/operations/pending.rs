@@ -1,0 +1,101 @@
+//! Plans that were made in the console and wait for their confirmation. They are kept in memory, with their documents.
+
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::object::view::VerifiedView;
+use parking_lot::Mutex;
+
+use crate::operations::Terms;
+
+/// One shift, so that a second person can be found.
+const LIFE_S: u64 = 8 * 3_600;
+/// Plans at a time, and the bytes of their documents.
+const PLANS_MAX: usize = 100;
+const BYTES_MAX: usize = 128 << 20;
+
+/// The plans, oldest first.
+#[derive(Default)]
+pub struct PendingPlans(Mutex<Vec<Arc<PendingPlan>>>);
+
+/// A plan with everything that it was made from.
+pub struct PendingPlan {
+    /// The first bytes of its digest, so that it says nothing about other plans.
+    pub id: u64,
+    pub plan: PlanFile,
+    /// The plan as a file.
+    pub file: Vec<u8>,
+    /// The user number of its maker.
+    pub maker: u32,
+    pub input: Input,
+    pub terms: Terms,
+    /// Each object as it was planned, with why nothing of it is released and its warnings.
+    pub objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
+}
+
+/// A document to be planned.
+#[derive(Clone)]
+pub struct Input {
+    pub origin: Origin,
+    pub document: Vec<u8>,
+    /// Its media type, and the options that the console does not offer.
+    pub query: PublishQuery,
+    /// Whether its MISP distribution may be overridden.
+    pub may_widen: bool,
+    /// What of the file is left out.
+    pub notes: Vec<String>,
+    /// What became of each column and line of a list.
+    pub layout: Option<cresset_interop::Layout>,
+}
+
+/// Where a document came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The user with this number uploaded it.
+    Upload(u32),
+    Review(u64),
+    Contribution(u64),
+}
+
+impl PendingPlan {
+    pub fn expires(&self) -> UnixSeconds {
+        UnixSeconds(self.plan.made.0.saturating_add(LIFE_S))
+    }
+}
+
+impl PendingPlans {
+    pub fn add(&self, plan: Arc<PendingPlan>) -> Result<(), ServiceError> {
+        let mut plans = self.0.lock();
+        let bytes: usize = plans.iter().chain([&plan]).map(|plan| plan.input.document.len()).sum();
+        if plans.len() >= PLANS_MAX || bytes > BYTES_MAX {
+            let message = format!("the console keeps at most {PLANS_MAX} plans or {} MiB", BYTES_MAX >> 20);
+            return Err(ServiceError::not_yet(message).hint("release or discard one, or use `cresset publish`"));
+        }
+        plans.push(plan);
+        Ok(())
+    }
+
+    pub fn all(&self) -> Vec<Arc<PendingPlan>> {
+        self.0.lock().clone()
+    }
+
+    /// Returns whether it was there.
+    pub fn remove(&self, id: u64) -> bool {
+        self.0.lock().extract_if(.., |plan| plan.id == id).count() > 0
+    }
+}
+
+impl GatewayData for PendingPlans {
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        for plan in self.all() {
+            if needle.is_in_document(&plan.input.document) && visit(Item::new("plan", plan.id, None))? {
+                self.remove(plan.id);
+            }
+        }
+        Ok(())
+    }
+}

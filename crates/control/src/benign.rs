@@ -1,0 +1,125 @@
+//! Operators' entries and warning lists for the guard against blocking benign values.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_hub::benign::{Benign, Entry, Terms};
+use cresset_hub::error::ServiceError;
+use cresset_interop::warninglist::LIST_BYTES_MAX;
+use serde::Deserialize;
+use tokio::task::block_in_place;
+
+use crate::http::{Answer, Asked, Uploads, asked, read, read_json};
+use crate::orders::{Orders, reason_of};
+use crate::socket::Caller;
+
+/// Ten thousand values of ordinary length.
+const ORDER_BYTES_MAX: usize = 4 << 20;
+/// Values that the record of an order names.
+const RECORDED_VALUES_MAX: usize = 20;
+
+/// The query of `POST /v1/benign/lists`, whose body is a MISP warning list.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ImportQuery {
+    reason: String,
+    #[serde(default)]
+    expires_in_s: Option<u64>,
+}
+
+/// What these routes need.
+#[derive(Clone)]
+pub struct BenignValues {
+    pub(super) benign: Arc<Benign>,
+    pub(super) uploads: Uploads,
+    pub(super) orders: Orders,
+}
+
+pub fn routes(control: BenignValues) -> Router {
+    Router::new()
+        .route("/v1/benign", get(list).post(change))
+        .route("/v1/benign/lists", post(import))
+        .with_state(control)
+}
+
+async fn list(State(control): State<BenignValues>) -> Json<BenignAnswer> {
+    let configured_lists = control.benign.configured_lists().iter().map(|list| list.name.clone()).collect();
+    Json(BenignAnswer { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
+}
+
+async fn change(
+    State(control): State<BenignValues>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<BenignAnswer> {
+    let order: BenignOrder = read_json(body, ORDER_BYTES_MAX).await?;
+    Ok(Json(block_in_place(|| control.change(caller, order))?))
+}
+
+async fn import(
+    State(control): State<BenignValues>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    query: Asked<ImportQuery>,
+    body: Body,
+) -> Answer<BenignAnswer> {
+    let ImportQuery { reason, expires_in_s } = asked(query)?;
+    let _permit = control.uploads.permit()?;
+    let json = read(body, LIST_BYTES_MAX).await?;
+    Ok(Json(block_in_place(|| control.import(caller, json, reason, expires_in_s))?))
+}
+
+impl BenignValues {
+    /// Carries out an order, and records who gave it. It blocks.
+    pub fn change(&self, caller: Caller, order: BenignOrder) -> Result<BenignAnswer, ServiceError> {
+        if order.values.is_empty() {
+            return Err(ServiceError::usage("the order names no value"));
+        }
+        let (uid, terms) = terms(caller, order.reason, order.expires_in_s)?;
+        let (verb, entries) = match order.order {
+            Change::Add => ("mark as benign", self.benign.add(&order.values, false, &terms)?),
+            Change::Allow => ("allow in block lists", self.benign.add(&order.values, true, &terms)?),
+            Change::Remove => ("remove from the guard", self.benign.remove(&order.values)?),
+        };
+        self.record(verb, &entries, uid, terms);
+        Ok(BenignAnswer { entries, ..BenignAnswer::default() })
+    }
+
+    /// Imports a warning list, and records who did. It blocks.
+    pub fn import(
+        &self,
+        caller: Caller,
+        json: Vec<u8>,
+        reason: String,
+        expires_in_s: Option<u64>,
+    ) -> Result<BenignAnswer, ServiceError> {
+        let (uid, terms) = terms(caller, reason, expires_in_s)?;
+        let (entry, list) = self.benign.import(json, &terms)?;
+        let mut answer = BenignAnswer { entries: vec![entry], ..BenignAnswer::default() };
+        if list.unusable > 0 {
+            answer.warnings.push(format!("`{}`: {} of {} entries cannot be used", list.name, list.unusable, list.len));
+        }
+        if self.benign.configured_lists().iter().any(|it| it.name == list.name && it.version > list.version) {
+            answer.warnings.push(format!("`{}`: the newer version in [publish] warninglists applies", list.name));
+        }
+        self.record("import a warning list", &answer.entries, uid, terms);
+        Ok(answer)
+    }
+
+    fn record(&self, verb: &str, entries: &[Entry], uid: u32, terms: Terms) {
+        let named: Vec<&str> = entries.iter().take(RECORDED_VALUES_MAX).map(|entry| entry.value.as_str()).collect();
+        let more = entries.len() - named.len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let by = GateWord { uid, reason: terms.reason, at: self.orders.log.now().0 };
+        self.orders.record(OrderRecord { order: format!("{verb}: {}{more}", named.join(", ")), by });
+    }
+}
+
+fn terms(caller: Caller, reason: String, lifetime_s: Option<u64>) -> Result<(u32, Terms), ServiceError> {
+    let uid = caller.person()?;
+    Ok((uid, Terms { by: format!("user {uid}"), reason: reason_of(reason)?, lifetime_s }))
+}

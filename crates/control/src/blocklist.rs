@@ -1,0 +1,61 @@
+//! The state of the block lists, and decisions on the growth of their sources.
+
+use std::sync::{Arc, Weak};
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, ROUTE, growth_finding};
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_feeds::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
+use parking_lot::Mutex;
+use tokio::task::block_in_place;
+
+use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::orders::{Orders, reason_of};
+use crate::socket::Caller;
+
+/// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
+#[derive(Default)]
+pub struct GrowthWatch(Mutex<Weak<BlockLists>>);
+
+impl GrowthWatch {
+    pub fn register(&self, lists: &Arc<BlockLists>) {
+        *self.0.lock() = Arc::downgrade(lists);
+    }
+
+    pub fn waiting(&self) -> Vec<SourceStatus> {
+        self.0.lock().upgrade().map(|lists| lists.waiting()).unwrap_or_default()
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        self.waiting().iter().map(|source| format!("{}; {GROWTH_REMEDY}", growth_finding(source))).collect()
+    }
+}
+
+pub fn routes(lists: Arc<BlockLists>, orders: Orders) -> Router {
+    Router::new().route(ROUTE, get(status).post(order)).with_state((lists, orders))
+}
+
+async fn status(State((lists, _)): State<(Arc<BlockLists>, Orders)>) -> Answer<BlockListStatus> {
+    Ok(Json(block_in_place(|| lists.status())?))
+}
+
+async fn order(
+    State((lists, orders)): State<(Arc<BlockLists>, Orders)>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<GrowthAnswer> {
+    let request: GrowthRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let (uid, reason) = (caller.person()?, reason_of(request.reason)?);
+    let (source, values) = block_in_place(|| lists.order(&request.source, request.order))?;
+    let order = match request.order {
+        GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("block lists: accept {values} values of {source}"),
+        GrowthOrder::Reject => format!("block lists: reject {values} values of {source}"),
+        GrowthOrder::Limit(Some(limit)) => format!("block lists: let {source} add {limit} values a day"),
+        GrowthOrder::Limit(None) => format!("block lists: use the automatic limit for {source}"),
+    };
+    block_in_place(|| orders.record(OrderRecord { order, by: GateWord { uid, reason, at: orders.log.now().0 } }));
+    Ok(Json(GrowthAnswer { source, values }))
+}

@@ -1,0 +1,145 @@
+//! Consenting to a roster version that no quorum is left to sign.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::consent::{ConsentAnswer, ConsentQuery, LoggedConsent};
+use cresset_api::log::ProofQuery;
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_crypto::Verifier;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::records::LeafMaker;
+use cresset_hub::log::two_person::{Consent as Said, OperatorApproval};
+use cresset_hub::membership::Membership;
+use cresset_protocol::ids::{Binding, HubId, LeafIndex, RosterDigest, RosterVersion};
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::public::{PublicShare, RosterShare};
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::rescue::Consent;
+use cresset_protocol::suite::Suite;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{AppendAnswer, NewLeaf, Store};
+use data_encoding::HEXLOWER;
+
+use crate::http::{Answer, Asked, asked, read};
+use crate::log::Logs;
+use crate::socket::Caller;
+
+/// The one route.
+/// What these routes need.
+#[derive(Clone)]
+pub struct Consents {
+    pub(super) me: HubId,
+    pub(super) store: Arc<Store>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) logs: Logs,
+}
+
+pub fn routes(control: Consents) -> Router {
+    Router::new().route("/v1/roster/consent", post(consent)).with_state(control)
+}
+
+async fn consent(
+    State(control): State<Consents>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    query: Asked<ConsentQuery>,
+    body: Body,
+) -> Answer<ConsentAnswer> {
+    let query = asked(query)?;
+    Ok(Json(control.consent(caller, query, read(body, ROSTER_BYTES_MAX).await?).await?))
+}
+
+impl Consents {
+    /// Logs that this hub lets a version follow, once two operators have said so, and gives the proof for the officers. May be repeated.
+    pub async fn consent(
+        &self,
+        caller: Caller,
+        query: ConsentQuery,
+        body: Vec<u8>,
+    ) -> Result<ConsentAnswer, ServiceError> {
+        let uid = caller.person()?;
+        let (version, successor) = check(self, &query.digest, &body)?;
+        let answer = say(self, uid, version, successor);
+        let by = GateWord { uid, reason: format!("digest {successor}"), at: self.log.now().0 };
+        let order = format!("agree to roster version {version} without the old quorum");
+        let record = serde_json::to_vec(&OrderRecord { order, by });
+        let record = record.map_err(|error| ServiceError::internal(error.to_string()))?;
+        self.store.put_access(&record)?;
+        if answer.until.is_some() {
+            return Ok(answer);
+        }
+        let control = self.clone();
+        let work = move || agree(&control, successor);
+        let index =
+            tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the log stopped"))??;
+        let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
+        let opening = self.store.entry(&self.log.id, index)?.opening;
+        let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
+        let consent = Consent { log: self.log.id, opening, proof };
+        let before = self.membership.snapshot().roster.clone();
+        consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
+            ServiceError::integrity(error.to_string())
+                .hint("the agreement is logged, and its proof does not hold yet: where log keys are about to change, repeat this afterwards")
+        })?;
+        let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
+        Ok(ConsentAnswer { logged: Some(logged), ..answer })
+    }
+}
+
+/// Whether this hub can agree to the version.
+fn check(control: &Consents, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
+    let before = control.membership.snapshot().roster.clone();
+    if !before.is_active(&control.me) {
+        return Err(ServiceError::usage(format!(
+            "this hub is not active in roster version {}: it has no say",
+            before.version()
+        )));
+    }
+    let body_of = control.membership.check_unsigned(body, control.log.now());
+    let version = body_of.map_err(|error| ServiceError::integrity(error.to_string()))?.version;
+    let successor = roster_digest(body);
+    if successor.to_string() != digest {
+        return Err(ServiceError::integrity(format!("the version has digest {successor}, not the one given")).hint(
+            "compare the digest with the new officers over a second channel, and read the changes before you agree",
+        ));
+    }
+    Ok((version, successor))
+}
+
+/// One operator's word. Two count together only if they are about the same version.
+fn say(control: &Consents, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentAnswer {
+    let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: control.log.now() };
+    let (users, until) = match control.log.state.consenting.say(word) {
+        Said::First { until } => (vec![uid], Some(until.0)),
+        Said::Both { first } => (vec![first.uid, uid], None),
+    };
+    ConsentAnswer { version: version.0, digest: successor.to_string(), users, until, logged: None }
+}
+
+fn agree(control: &Consents, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
+    let before = control.membership.snapshot().roster.clone();
+    let share = PublicShare::Roster(RosterShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        version: before.version(),
+        digest: before.digest(),
+        successor: Some(successor),
+    });
+    let maker =
+        LeafMaker { consortium: &control.log.consortium, log: &control.log.id, time: control.log.now(), urgent: false };
+    let leaf = maker.public(&share, Binding([0; 32])).map_err(|error| ServiceError::internal(error.to_string()))?;
+    let key = PublishKey(domain::LOG.digest(&[b"consent", control.log.id.as_bytes(), successor.as_bytes()]));
+    match control.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
+        AppendAnswer::Signed { first, .. } | AppendAnswer::Repeated { first: Some(first) } => Ok(first),
+        AppendAnswer::Refused(error) => Err(ServiceError::from(&*error)),
+        _ => Err(ServiceError::busy()),
+    }
+}

@@ -1,0 +1,141 @@
+//! Duty contacts of this hub and the others.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
+use cresset_crypto::hpke_seal;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::membership::Membership;
+use cresset_hub::sync::{Replicator, contacts};
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::limits::CONTACTS_BYTES_MAX;
+use cresset_protocol::membership::associate::Matter;
+use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, DirectoryCopy};
+use cresset_protocol::suite::Suite;
+use cresset_provenance::Store;
+use cresset_provenance::contacts::StoredContacts;
+use data_encoding::HEXLOWER;
+
+use crate::http::{Answer, Asked, asked, read};
+
+/// What these routes need.
+#[derive(Clone)]
+pub struct Contacts {
+    pub(super) me: HubId,
+    pub(super) store: Arc<Store>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) sync: Arc<Replicator>,
+}
+
+pub fn routes(control: Contacts) -> Router {
+    Router::new().route("/v1/contacts", get(list).post(order)).route("/v1/contacts/copy", get(copy)).with_state(control)
+}
+
+async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
+    Ok(Json(control.contacts()?))
+}
+
+async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
+    let body = read(body, CONTACTS_BYTES_MAX).await?;
+    // The parser's words may repeat what was sent.
+    let order = serde_json::from_slice(&body).map_err(|_| ServiceError::usage("that is no order about contacts"))?;
+    Ok(Json(control.order_contacts(order)?))
+}
+
+async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> Answer<CopyAnswer> {
+    Ok(Json(control.copy_contacts(&asked(query)?.to)?))
+}
+
+/// Contacts that nobody has confirmed for so long are worth a warning.
+const CONFIRM_SECONDS: u64 = 180 * 86_400;
+
+impl Contacts {
+    /// Everybody's contacts, by country.
+    pub fn contacts(&self) -> Result<ContactsAnswer, ServiceError> {
+        let roster = self.membership.snapshot().roster.clone();
+        let mut hubs = Vec::new();
+        for held in self.store.contacts()? {
+            let Some(hub) = roster.hub(&held.hub) else { continue };
+            let card = parse_card(&held)?;
+            if !card.contacts.is_empty() {
+                let (country, domain) = (hub.country.to_string(), hub.domain.clone());
+                let contacts = card.contacts.into_iter().map(ContactEntry::from).collect();
+                hubs.push(HubContacts { country, domain, confirmed: card.confirmed.0, contacts });
+            }
+        }
+        hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
+        Ok(ContactsAnswer { hubs, waiting: contacts::waiting(&self.sync)? })
+    }
+
+    /// States this hub's contacts, confirms or destroys them.
+    pub(crate) fn order_contacts(&self, order: ContactsOrder) -> Result<ContactsAnswer, ServiceError> {
+        let contacts = match order {
+            ContactsOrder::State { contacts } if contacts.is_empty() => {
+                return Err(
+                    ServiceError::usage("there is no contact in it").hint("`cresset contacts erase` destroys them")
+                );
+            }
+            ContactsOrder::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
+            ContactsOrder::Renew => match self.own_card()? {
+                Some(card) if !card.contacts.is_empty() => card.contacts,
+                _ => return Err(ServiceError::not_found_text("this hub has stated no contacts").hint(STATE)),
+            },
+            ContactsOrder::Erase => Vec::new(),
+        };
+        let card = ContactCard { confirmed: self.log.now(), contacts };
+        card.check().map_err(|error| ServiceError::usage(error.to_string()))?;
+        contacts::state(&self.sync, &card.to_bytes())?;
+        self.contacts()
+    }
+
+    /// All contacts for a member without a log, if its role may read them.
+    pub(crate) fn copy_contacts(&self, to: &str) -> Result<CopyAnswer, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let associate = snapshot.associates.iter().find(|associate| associate.name == to);
+        let associate =
+            associate.ok_or_else(|| ServiceError::not_found_text(format!("no associate `{to}` in the roster")))?;
+        if !associate.role.may_read(Matter::Contacts) {
+            let role = associate.role.word();
+            return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")));
+        }
+        let held = self.store.contacts()?;
+        let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
+        let directory = ContactDirectory { cards };
+        let (consortium, from) = (self.log.consortium, self.me);
+        let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, to);
+        let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
+        let sealed = sealed.map_err(|error| ServiceError::internal(error.to_string()))?;
+        let copy = DirectoryCopy { consortium, from, to: to.to_owned(), sealed };
+        Ok(CopyAnswer { to: copy.to.clone(), hubs: directory.cards.len(), file: HEXLOWER.encode(&copy.to_bytes()) })
+    }
+
+    /// What a person should do about this hub's contacts.
+    pub(super) fn contacts_warning(&self, now: UnixSeconds) -> Option<String> {
+        match self.own_card() {
+            Ok(Some(card)) if card.contacts.is_empty() => None,
+            Ok(Some(card)) if now.0.saturating_sub(card.confirmed.0) < CONFIRM_SECONDS => None,
+            Ok(Some(_)) => {
+                Some("nobody has confirmed this hub's contacts for half a year: `cresset contacts`".to_owned())
+            }
+            Ok(None) => Some(format!("the other hubs do not know whom to call here: {STATE}")),
+            Err(error) => Some(format!("contacts cannot be read: {error}")),
+        }
+    }
+
+    fn own_card(&self) -> Result<Option<ContactCard>, ServiceError> {
+        let held = self.store.contacts()?;
+        held.iter().find(|held| held.hub == self.me).map(parse_card).transpose()
+    }
+}
+
+const STATE: &str = "`cresset contacts state FILE`";
+
+fn parse_card(held: &StoredContacts) -> Result<ContactCard, ServiceError> {
+    ContactCard::from_bytes(&held.card).map_err(|error| ServiceError::integrity(error.to_string()))
+}

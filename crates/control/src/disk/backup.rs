@@ -1,0 +1,123 @@
+//! What a backup of a hub is made of, and how it is named; with and without a daemon.
+
+use std::path::Path;
+
+use cresset_api::disk::BackupAnswer;
+use cresset_hub::catalog::unreadable;
+use cresset_hub::state::software_keys::SoftwareKeys;
+use cresset_hub::suppression::copy_to_backups;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_provenance::backup::{Backup, BackupManifest, Restored, other_key_copies};
+use cresset_provenance::{Store, StoreError};
+
+/// Folders of small files beside the database: roster and certificates, wrapped keys, accounts.
+const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
+
+/// The POSIX time of the last complete backup, for monitoring: a file beside the database, or a cursor that the next writer on PostgreSQL sees.
+const LAST_BACKUP: &str = "last-backup";
+
+/// When the last complete backup was made.
+pub fn last_time(store: &Store) -> Option<u64> {
+    let text = match store.is_postgres() {
+        true => store.cursor(LAST_BACKUP).ok()??,
+        false => std::fs::read(store.path().with_file_name(LAST_BACKUP)).ok()?,
+    };
+    str::from_utf8(&text).ok()?.trim().parse().ok()
+}
+
+fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
+    let text = format!("{}\n", time.0);
+    match store.is_postgres() {
+        true => store.set_cursor(LAST_BACKUP, text.as_bytes()).map_err(std::io::Error::other),
+        false => std::fs::write(store.path().with_file_name(LAST_BACKUP), text),
+    }
+}
+
+/// Writes a backup of everything but the fence.
+pub fn back_up(
+    store: &Store,
+    software_keys: &SoftwareKeys,
+    directory: &Path,
+    now: UnixSeconds,
+) -> Result<BackupAnswer, StoreError> {
+    let name = name_at(now);
+    let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
+    let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
+    folders.extend(software_keys.folders());
+    let Backup { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
+    let mut warnings = Vec::new();
+    if !manifest.has_data_keys() {
+        warnings
+            .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
+    } else if let Err(error) = set_last_time(store, now) {
+        warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
+    }
+    if let Err(error) = copy_to_backups(store, directory) {
+        warnings.push(format!("a restore of an earlier backup would not learn what was erased since: {error}"));
+    }
+    let loss = unreadable::summary(store.unreadable());
+    warnings.extend(loss.map(|loss| format!("{loss}, in this backup too; keep the earlier backups")));
+    warnings.extend(other_key_copies(directory, &name)?.iter().map(|copy| {
+        format!(
+            "{} holds data keys of earlier backups that this hub no longer has. Erasures do not reach it: delete it with those backups",
+            copy.display()
+        )
+    }));
+    Ok(BackupAnswer { warnings, ..answer(directory, &name, &manifest, new_bytes) })
+}
+
+/// What a restore did not bring back, and what it may have brought back against the operator's will.
+pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !restored.manifest.has_data_keys() && !data_dir.join("erase/kek").exists() {
+        warnings.push(
+            "this backup has no data keys, and erase/ is gone: its objects and drafts cannot be read. Before you start the hub, put a \
+             copy of erase/ back, or run `cresset log fsck --repair` to get back what other hubs keep"
+                .to_owned(),
+        );
+    }
+    // Layout 1 had neither.
+    if restored.manifest.layout == 1 && !data_dir.join("national").exists() {
+        warnings.push(
+            "this backup has no accounts and no HTTPS certificate: add the accounts again and give clients the new certificate. Nor has \
+             it the `software_keys` of a token without ML-DSA; such a hub only starts with a copy of that directory"
+                .to_owned(),
+        );
+    }
+    if restored.data_keys {
+        warnings.push(
+            "orders given after the backup are undone: block hubs and drop objects again. Disable accounts and replace keys again, unless \
+             this machine's fence directory or the newest backup knows of it. Publishes on hold do not go out"
+                .to_owned(),
+        );
+    }
+    if !restored.kept.is_empty() {
+        warnings.push(format!("kept as found on this disk, not taken from the backup: {}", restored.kept.join(", ")));
+    }
+    warnings.extend(restored.replaced_keys.iter().map(|path| {
+        format!("erase/ lacked keys of the backup and was moved to {}; delete that when all is well", path.display())
+    }));
+    warnings.extend(restored.faulty_key_files.iter().map(|path| {
+        format!("{} is missing or damaged; `cresset log fsck` shows which objects cannot be read", path.display())
+    }));
+    warnings
+}
+
+/// A backup as the API gives it.
+pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes: u64) -> BackupAnswer {
+    BackupAnswer {
+        directory: directory.display().to_string(),
+        name: name.to_owned(),
+        files: manifest.files.len() as u64,
+        bytes: manifest.files.iter().map(|file| file.bytes).sum(),
+        new_bytes,
+        signed_size: manifest.head.map_or(0, |head| head.size.0),
+        warnings: Vec::new(),
+    }
+}
+
+/// Names sort by time.
+fn name_at(now: UnixSeconds) -> String {
+    let time = i64::try_from(now.0).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    time.map_or_else(|| format!("{:020}", now.0), |time| time.strftime("%Y-%m-%dT%H%M%SZ").to_string())
+}

@@ -1,0 +1,104 @@
+//! What a look through the store needs to know of the roster, and its report in wire types; with and without a daemon.
+
+use cresset_api::disk::{FsckAnswer, FsckFinding, RepairAnswer};
+use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::own_envelopes;
+use cresset_protocol::ids::LogId;
+use cresset_protocol::sync::directory::Directory;
+use cresset_provenance::fsck::{Finding, Fsck, FsckReport, Progress, Remedy, Repair};
+use cresset_provenance::logs::StoredHead;
+use cresset_provenance::unreadable::KeyAccess;
+use cresset_provenance::{Store, StoreError, StoreOptions};
+
+/// Whose keys sign what.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    /// All logs of the consortium.
+    pub directory: &'a Directory,
+    /// The log that this hub writes.
+    pub own: LogId,
+}
+
+impl Scope<'_> {
+    /// Looks through an open store.
+    pub fn look(self, store: &Store, progress: &(dyn Fn(Progress<'_>) + Sync)) -> Result<FsckReport, StoreError> {
+        let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
+        store.fsck(&self.plan(&is_signed, progress))
+    }
+
+    /// Repairs a database that no process has open.
+    pub fn repair(
+        self,
+        path: &std::path::Path,
+        keys: KeyAccess,
+        progress: &(dyn Fn(Progress<'_>) + Sync),
+    ) -> Result<(Store, Repair), StoreError> {
+        let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
+        let (store, repair) =
+            Store::repair_with(path, &StoreOptions::default(), &self.plan(&is_signed, progress), Some(keys))?;
+        if repair.lost_something() {
+            let leaves = match store.log_size(&self.own) {
+                // Its first leaf was lost: the log comes back whole, or not at all.
+                Err(StoreError::UnknownLog { .. }) => 0,
+                size => size?.0,
+            };
+            own_envelopes::note(&store, 0..leaves)?;
+        }
+        Ok((store, repair))
+    }
+
+    fn plan<'p>(
+        self,
+        is_signed: &'p (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
+        progress: &'p (dyn Fn(Progress<'_>) + Sync),
+    ) -> Fsck<'p> {
+        Fsck { consortium: *self.directory.consortium(), own: self.own, is_signed, progress }
+    }
+
+    fn is_signed(self, log: &LogId, head: &StoredHead) -> bool {
+        let known = self.directory.log(log);
+        known.is_some_and(|known| {
+            known.parse_note(&head.note).and_then(|note| known.verify_note(note, &Verifier)).is_ok()
+        })
+    }
+}
+
+/// A report as the API gives it.
+pub fn answer(store: &Store, report: &FsckReport) -> FsckAnswer {
+    FsckAnswer {
+        leaves: report.leaves,
+        heads: report.heads,
+        openings: report.openings,
+        envelopes: report.envelopes,
+        objects: report.objects,
+        findings: report.findings.iter().map(|finding| finding_answer(store, finding)).collect(),
+        unreadable_objects: store.unreadable().objects,
+        not_decrypted: None,
+        repair: None,
+    }
+}
+
+/// What a repair did, with what is left.
+pub fn repair_answer(store: &Store, repair: &Repair, discarded: u64) -> FsckAnswer {
+    let corrected = repair.corrected.iter().map(|byte| format!("{}:{}", byte.file, byte.offset));
+    let done = RepairAnswer {
+        corrected: corrected.collect(),
+        dropped: repair.dropped.iter().map(ToString::to_string).collect(),
+        found: repair.found.findings.len(),
+        set_aside: repair.set_aside.as_ref().map(|path| path.display().to_string()),
+        discarded,
+    };
+    FsckAnswer { repair: Some(done), ..answer(store, &repair.left) }
+}
+
+fn finding_answer(store: &Store, finding: &Finding) -> FsckFinding {
+    FsckFinding {
+        log: finding.log.map(|log| store.log(&log).map_or_else(|_| log.to_string(), |record| record.origin)),
+        part: finding.part.to_string(),
+        first: finding.range.as_ref().map(|range| range.start),
+        end: finding.range.as_ref().map(|range| range.end),
+        fault: finding.fault.to_string(),
+        remedy: finding.remedy.to_string(),
+        backup_only: finding.remedy == Remedy::Backup,
+    }
+}

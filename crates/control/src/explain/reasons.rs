@@ -1,0 +1,286 @@
+//! Explanations: of a published object from its records, of a document from its plan.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_api::explain::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits};
+use cresset_hub::error::ServiceError;
+use cresset_hub::membership::Snapshot;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::policy;
+use cresset_hub::publish::history::{Published, Release};
+use cresset_hub::publish::intake::{self, Options};
+use cresset_hub::publish::response::UnitLabel;
+use cresset_hub::publish::{self, Planned};
+use cresset_hub::text::time;
+use cresset_policy::explain::{Explained, Reason, explain};
+use cresset_policy::release::ReleaseAudit;
+use cresset_policy::why_not::{Change, Tries, why_not};
+use cresset_policy::{Engine, Outcome, PolicyBundle};
+use cresset_protocol::ids::{GroupId, ObjectUuid};
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::object::units::Units;
+
+use super::Explainer;
+use crate::objects::label;
+
+impl Explainer {
+    /// Explains what a hub got of an object, or would get of a document.
+    pub async fn explain(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
+        let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
+        in_background(move || {
+            let objects = match subject {
+                Subject::Published(uuid) => {
+                    vec![recipient.explain_published(&Published::find(&recipient.control.publisher, &uuid)?)?]
+                }
+                Subject::Document(file, order) => {
+                    let planned = plan_file(&recipient.control, file, &order)?;
+                    planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
+                }
+            };
+            Ok(recipient.answer(objects))
+        })
+        .await
+    }
+
+    /// Looks for ways for a hub to get the rest, under the roster and policy in force.
+    pub async fn why_not(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
+        let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
+        in_background(move || {
+            let (planned, given) = match subject {
+                Subject::Published(uuid) => {
+                    let published = Published::find(&recipient.control.publisher, &uuid)?;
+                    let (parsed, order) = published.again()?;
+                    let decided = recipient.decided(&published);
+                    let given = decided.iter().flat_map(|(release, at)| release.given(*at));
+                    (publish::plan_as_marked(&recipient.control.publisher, parsed, &order)?, Some(given.collect()))
+                }
+                Subject::Document(file, order) => (plan_file(&recipient.control, file, &order)?, None),
+            };
+            let mut tries = Tries::default();
+            let objects = planned.iter().map(|planned| recipient.ways(planned, given.as_ref(), &mut tries));
+            let answer = recipient.answer(objects.collect::<Result<_, _>>()?);
+            Ok(ExplainAnswer { cut_short: tries.are_used_up(), ..answer })
+        })
+        .await
+    }
+
+    fn subject(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<Subject, ServiceError> {
+        match (document, &query.object) {
+            (Some(native), None) => Ok(Subject::Document(native, self.publisher.order(&query.addressing())?)),
+            (None, Some(uuid)) if !query.is_addressed() => {
+                let uuid = ObjectUuid::parse_hyphenated(uuid);
+                uuid.map(Subject::Published).map_err(|_| ServiceError::usage("`object` has to be a UUID"))
+            }
+            _ => Err(ServiceError::usage("something published is explained as it was addressed then")
+                .hint("name the document itself to try another addressing")),
+        }
+    }
+
+    fn recipient(&self, text: &str) -> Result<Recipient, ServiceError> {
+        let (control, snapshot) = (self.clone(), self.membership.snapshot());
+        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
+        if hub.id == control.me {
+            return Err(ServiceError::usage("that is this hub itself, which has everything of its own"));
+        }
+        Ok(Recipient { control, snapshot, hub })
+    }
+}
+
+/// What somebody asks about.
+enum Subject {
+    /// An object of this hub that went out.
+    Published(ObjectUuid),
+    /// A document as it would be published.
+    Document(Vec<u8>, PublishOrder),
+}
+
+fn plan_file(control: &Explainer, file: Vec<u8>, order: &PublishOrder) -> Result<Vec<Planned>, ServiceError> {
+    let format = control.publisher.format(order.media_type.as_deref());
+    let (native, _) = intake::take_in(&control.publisher, format, file, Options::default(), None)?;
+    Ok(publish::plan(&control.publisher, &native, order)?)
+}
+
+async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the explanation stopped"))?
+}
+
+/// The hub that somebody asks about.
+struct Recipient {
+    control: Explainer,
+    snapshot: Arc<Snapshot>,
+    hub: HubEntry,
+}
+
+impl Recipient {
+    fn answer(&self, objects: Vec<ExplainedObject>) -> ExplainAnswer {
+        let (country, domain) = (self.hub.country.to_string(), self.hub.domain.clone());
+        ExplainAnswer { country, domain, objects, cut_short: false }
+    }
+
+    /// Each unit by the newest release that gave it to the hub, else by the newest one: a later publish takes nothing back.
+    fn explain_published(&self, published: &Published) -> Result<ExplainedObject, ServiceError> {
+        let (decided, labels) = (self.decided(published), labels(&published.units));
+        let Some(&(newest, newest_at)) = decided.first() else {
+            return Err(ServiceError::not_found("a decision on that hub, which was no member then,"));
+        };
+        let mut open: BTreeSet<u32> = (0u32..).zip(&labels).map(|(unit, _)| unit).collect();
+        let mut answers = Vec::new();
+        for (release, at) in &decided {
+            let given = release.given(*at);
+            answers.extend(self.explain_units(release, *at, &(&open & &given), &labels)?);
+            open = &open - &given;
+        }
+        answers.extend(self.explain_units(newest, newest_at, &open, &labels)?);
+        Ok(ExplainedObject { published: true, ..object(&newest.table, &labels, answers) })
+    }
+
+    /// The releases that decided on this hub, with its place in their tables.
+    fn decided<'a>(&self, published: &'a Published) -> Vec<(&'a Release, usize)> {
+        published.releases.iter().filter_map(|release| Some((release, self.place(&release.table)?))).collect()
+    }
+
+    fn place(&self, table: &ReleaseAudit) -> Option<usize> {
+        table.recipients.iter().position(|recipient| recipient.hub == self.hub.id)
+    }
+
+    fn explain_units(
+        &self,
+        release: &Release,
+        at: usize,
+        units: &BTreeSet<u32>,
+        labels: &[UnitLabel],
+    ) -> Result<Vec<ExplainedUnits>, ServiceError> {
+        if units.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut explained = explain(&*engine_of(&self.control, &release.table)?, &release.table, at);
+        explained.iter_mut().for_each(|one| one.units.retain(|unit| units.contains(unit)));
+        let explained = explained.into_iter().filter(|one| !one.units.is_empty());
+        Ok(explained.map(|one| ExplainedUnits { decided_at: Some(release.at.0), ..answer(one, labels) }).collect())
+    }
+
+    fn explain_planned(&self, planned: &Planned) -> Result<ExplainedObject, ServiceError> {
+        let (table, labels) = (&planned.plan.audit, labels(&planned.parsed.object.units));
+        let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+        let explained = explain(&*engine_of(&self.control, table)?, table, at);
+        Ok(object(table, &labels, explained.into_iter().map(|one| answer(one, &labels)).collect()))
+    }
+
+    /// The units that the hub does not get, with what would help. `given` are those that it has, if the object is out.
+    fn ways(
+        &self,
+        planned: &Planned,
+        given: Option<&BTreeSet<u32>>,
+        tries: &mut Tries,
+    ) -> Result<ExplainedObject, ServiceError> {
+        let (table, labels) = (&planned.plan.audit, labels(&planned.parsed.object.units));
+        let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+        let engine = engine_of(&self.control, table)?;
+        let missing = why_not(&engine, table, at, &self.snapshot.groups_of(&self.hub), tries);
+        let mut answers = Vec::new();
+        for mut one in explain(&engine, table, at) {
+            let ways = match (one.outcome, given) {
+                (Outcome::Permit, None) => continue,
+                (Outcome::Permit, Some(_)) => vec![vec!["you publish it again".to_owned()]],
+                (Outcome::Forbid, _) => {
+                    let ways = missing.iter().filter(|missing| missing.units == one.units).flat_map(|one| &one.ways);
+                    ways.map(|way| way.iter().map(|change| self.words(change)).collect()).collect()
+                }
+            };
+            one.units.retain(|unit| given.is_none_or(|given| !given.contains(unit)));
+            if !one.units.is_empty() {
+                answers.push(ExplainedUnits { released: false, ways, ..answer(one, &labels) });
+            }
+        }
+        Ok(ExplainedObject { published: given.is_some(), ..object(table, &labels, answers) })
+    }
+
+    /// A change as the end of "it would get this if ...".
+    fn words(&self, change: &Change) -> String {
+        let country = self.hub.country;
+        match change {
+            Change::NameHub => format!("you publish it with --to {country}"),
+            Change::AddressGroup(group) => format!("you publish it with --group {}", self.group(group)),
+            Change::WithoutOnly => "you publish it without --only".to_owned(),
+            Change::Wait(until) => format!("you publish it again after {}", time(until.0)),
+            Change::WholeExercise => "the whole object is marked as an exercise".to_owned(),
+            Change::AttackersIdentifier => "it is marked as the attacker's identifier".to_owned(),
+            Change::CorrectLabel => "its TLP label is corrected".to_owned(),
+            Change::AllowCountry(country) => format!("its marking allows {country}"),
+            Change::AllowHub => "its marking allows this hub".to_owned(),
+            Change::JoinGroup(group) => format!("{country} is in the sharing group {}", self.group(group)),
+            Change::LiftGroups => "its marking is not limited to sharing groups".to_owned(),
+            Change::KeepLonger => "its marking lets it be kept longer".to_owned(),
+            Change::Relabel(Reverse(label)) => format!("its owner marks it {label}"),
+            Change::ActiveMember => format!("{country} is an active member again"),
+        }
+    }
+
+    fn group(&self, id: &GroupId) -> String {
+        self.snapshot.groups.get(id).map_or_else(|| id.to_string(), |group| group.name.clone())
+    }
+}
+
+/// The engine that a table was decided with: the one in force, or one made again of the bundles that this hub keeps.
+fn engine_of(control: &Explainer, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
+    let in_force = control.policy.current();
+    if in_force.bundles() == table.bundles {
+        return Ok(in_force);
+    }
+    let bundle = |digest| {
+        let missing = || ServiceError::not_found("the policy that it was decided under");
+        policy::stored(&control.store, digest)?.ok_or_else(missing)
+    };
+    let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
+    Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {
+        ServiceError::usage("that was decided by another version of this program")
+            .hint("`cresset export` writes its record down; the `cresset-audit` of that version reads it")
+    })
+}
+
+fn labels(units: &Units) -> Vec<UnitLabel> {
+    units.iter().enumerate().map(|(at, unit)| label(at, &unit)).collect()
+}
+
+/// An object that is not published, with answers for all of its units or for those alone that a hub does not get.
+fn object(table: &ReleaseAudit, labels: &[UnitLabel], mut answers: Vec<ExplainedUnits>) -> ExplainedObject {
+    answers.sort_by_key(|answer| answer.units.first().map(|unit| unit.position));
+    let held: usize = answers.iter().filter(|answer| !answer.released).map(|answer| answer.units.len()).sum();
+    ExplainedObject {
+        uuid: table.object.hyphenated(),
+        version: table.version.0,
+        units: labels.len(),
+        released: labels.len().saturating_sub(held),
+        published: false,
+        answers,
+    }
+}
+
+fn answer(explained: Explained, labels: &[UnitLabel]) -> ExplainedUnits {
+    ExplainedUnits {
+        units: explained.units.iter().filter_map(|at| labels.get(*at as usize).cloned()).collect(),
+        released: explained.outcome == Outcome::Permit,
+        decided_at: None,
+        reasons: explained.reasons.into_iter().map(rule).collect(),
+        obligations: explained.obligations.iter().map(|obligation| obligation.name().to_owned()).collect(),
+        ways: Vec::new(),
+    }
+}
+
+fn rule(reason: Reason) -> ExplainedRule {
+    let Reason { rule, inputs } = reason;
+    ExplainedRule {
+        id: rule.id.clone(),
+        words: rule.words.clone(),
+        clause: rule.clause.clone(),
+        layer: rule.layer.name().to_owned(),
+        inputs,
+    }
+}
+
+#[cfg(test)]
+mod tests;

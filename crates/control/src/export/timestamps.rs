@@ -1,0 +1,26 @@
+//! The time stamps of a log, as a bundle has them.
+
+use cresset_protocol::ids::{LogId, TreeSize};
+use cresset_provenance::export::UnfinishedBundle;
+use cresset_provenance::{Store, StoreError};
+use cresset_timestamp::DIRECTORY;
+
+/// Adds the tokens over the bundle's leaves.
+pub fn export(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreError> {
+    let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
+    for (log, size) in logs {
+        for path in paths(store, &log, size)? {
+            if let Some(response) = store.cursor(&path)? {
+                bundle.add_unlisted(&path, &response)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The bundle paths of a log's tokens up to a size, ascending. Each is stored as the cursor of that name.
+pub fn paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
+    let prefix = format!("{DIRECTORY}/{log}/");
+    let paths = store.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));
+    Ok(paths.filter(|path| cresset_timestamp::parse_path(path).is_some_and(|(_, stamped)| stamped <= size)).collect())
+}

@@ -1,0 +1,45 @@
+//! The control services of a [`TestHub`].
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use cresset_gateway::HubInfo;
+use cresset_gateway::storage::Storage;
+use cresset_gateway::submissions::SubmissionQueue;
+use cresset_hub::config::HubConfig;
+use cresset_hub::startup::fixture::TestHub;
+use cresset_misp::contributions::Contributions;
+
+use crate::Control;
+
+pub(crate) struct TestNode {
+    pub(crate) control: Control,
+    hub: TestHub,
+}
+
+impl TestNode {
+    pub(crate) async fn start(configure: impl FnOnce(&mut HubConfig)) -> Self {
+        Self::around(TestHub::start(configure).await)
+    }
+
+    pub(crate) async fn restart(self) -> Self {
+        drop(self.control);
+        Self::around(self.hub.restart().await)
+    }
+
+    fn around(hub: TestHub) -> Self {
+        let services = &hub.services;
+        let queue = Storage::new(services.log.store.clone()).contributions();
+        let contributions = Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue);
+        let control = Control::new(services, &Arc::new(contributions), &Arc::new(SubmissionQueue::new(services)));
+        Self { control, hub }
+    }
+}
+
+impl Deref for TestNode {
+    type Target = TestHub;
+
+    fn deref(&self) -> &TestHub {
+        &self.hub
+    }
+}

@@ -1,0 +1,115 @@
+//! What the routes share: limits, request parsing and error responses.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use cresset_api::error::ErrorAnswer;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use serde::de::DeserializeOwned;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// Documents taken in at a time: each may be as large as the object limit, and all of it is in memory.
+const UPLOADS_CONCURRENT_MAX: usize = 4;
+
+/// Largest body of a request that carries no document.
+pub const REQUEST_BYTES_MAX: usize = 64 << 10;
+
+pub type Answer<T> = Result<Json<T>, Refusal>;
+
+pub(super) type Asked<T> = Result<Query<T>, QueryRejection>;
+
+/// Limits how many documents are in memory at once.
+#[derive(Clone)]
+pub(super) struct Uploads(Arc<Semaphore>);
+
+impl Uploads {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(Semaphore::new(UPLOADS_CONCURRENT_MAX)))
+    }
+
+    /// A permit to read one document, or a request to try again.
+    pub(super) fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
+        self.0.try_acquire().map_err(|_| ServiceError::busy())
+    }
+}
+
+/// Reads and parses a JSON body.
+pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, Refusal> {
+    let body = read(body, bytes_max).await?;
+    Ok(serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?)
+}
+
+pub(super) fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
+    query.map(|Query(query)| query).map_err(|rejection| Refusal::from(ServiceError::usage(rejection.body_text())))
+}
+
+/// Reads a body, no further than its limit.
+pub(super) async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
+    let too_large = || refuse("too-large", 413, format!("the body is longer than {bytes_max} bytes or broke off"));
+    axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
+}
+
+/// An error as HTTP reports it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Refusal {
+    code: &'static str,
+    status: u16,
+    message: String,
+    hint: Option<String>,
+}
+
+pub fn refuse(code: &'static str, status: u16, message: impl Into<String>) -> Refusal {
+    Refusal { code, status, message: message.into(), hint: None }
+}
+
+impl From<ServiceError> for Refusal {
+    fn from(error: ServiceError) -> Self {
+        let (code, status) = match error.kind {
+            ErrorKind::Invalid => ("refused", 400),
+            ErrorKind::NotFound => ("not-found", 404),
+            ErrorKind::Integrity => ("integrity", 422),
+            ErrorKind::Internal => ("failure", 500),
+            ErrorKind::Busy => ("busy", 503),
+            ErrorKind::DiskFull => ("disk-full", 507),
+        };
+        Self { code, status, message: error.message, hint: error.hint }
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        if status.is_server_error() {
+            // The caller may be a script, so the operator has to find it in the log.
+            tracing::error!(code = self.code, error = self.message, "a request failed");
+        }
+        let answer = ErrorAnswer { code: self.code.to_owned(), error: self.message, hint: self.hint };
+        (status, Json(answer)).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_body_is_read_to_its_limit_and_no_further() {
+        assert_eq!(read(Body::from(vec![7; 10]), 10).await, Ok(vec![7; 10]));
+        let refused = read(Body::from(vec![7; 11]), 10).await.map_err(|refusal| refusal.status);
+        assert_eq!(refused, Err(413));
+    }
+
+    #[tokio::test]
+    async fn a_refusal_carries_code_and_hint() {
+        let response = Refusal::from(ServiceError::busy()).into_response();
+        assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+        let body = axum::body::to_bytes(response.into_body(), 1 << 16).await.unwrap();
+        let answer: ErrorAnswer = serde_json::from_slice(&body).unwrap();
+        assert_eq!((answer.code.as_str(), answer.hint.is_some()), ("busy", true));
+    }
+}

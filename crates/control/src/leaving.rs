@@ -1,0 +1,157 @@
+//! Leaving the consortium.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::leaving::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
+use cresset_api::log::ProofQuery;
+use cresset_api::orders::OrderRecord;
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::leaving::{closed_at, own_logs};
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::status::{self, LogStatus};
+use cresset_hub::membership::Membership;
+use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
+use cresset_hub::state::orders::{LeavingOrder, LegalHold, Order};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid};
+use cresset_protocol::membership::departure::Departure;
+use cresset_provenance::Store;
+use data_encoding::HEXLOWER;
+
+use crate::http::{Answer, read_json};
+use crate::log::Logs;
+use crate::orders::{Orders, reason_of, word};
+use crate::socket::Caller;
+use crate::status::COUNTED_MAX;
+
+/// An order with a ground for every hold that there may be.
+const ORDER_BYTES_MAX: usize = 16 << 20;
+
+/// What these routes need.
+#[derive(Clone)]
+pub struct Leave {
+    pub(super) me: HubId,
+    pub(super) store: Arc<Store>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) orders: Orders,
+    pub(super) logs: Logs,
+}
+
+pub fn routes(control: Leave) -> Router {
+    Router::new().route("/v1/leaving", get(how_far).post(leave)).with_state(control)
+}
+
+async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
+    Ok(Json(control.leaving().await?))
+}
+
+async fn leave(
+    State(control): State<Leave>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<LeavingAnswer> {
+    let request = read_json(body, ORDER_BYTES_MAX).await?;
+    Ok(Json(control.leave(caller, request).await?))
+}
+
+impl Leave {
+    /// Orders this hub to leave. Repeating it changes nothing.
+    pub async fn leave(&self, caller: Caller, request: LeavingRequest) -> Result<LeavingAnswer, ServiceError> {
+        let uid = caller.uid.ok_or_else(|| ServiceError::usage("the system does not say who asks"))?;
+        if self.log.leaving.is_ordered() {
+            return self.leaving().await;
+        }
+        let domain = self.log.origin.domain();
+        if request.confirm != domain {
+            return Err(ServiceError::usage(format!(
+                "this hub is `{domain}`, and `{}` was confirmed",
+                request.confirm
+            )));
+        }
+        self.can_leave()?;
+        let (reason, holds) = (reason_of(request.reason)?, self.legal_holds(request.holds)?);
+        let order = Order { uid, at: self.log.now(), reason };
+        self.orders.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
+        let leaving = LeavingOrder { order, holds };
+        self.log.data_dir.set_leaving(&leaving).map_err(|error| ServiceError::internal(error.to_string()))?;
+        self.log.leaving.begin(leaving);
+        self.leaving().await
+    }
+
+    /// The others have to hear of it, and only a hub that signs can say anything.
+    fn can_leave(&self) -> Result<(), ServiceError> {
+        let writes = self.log.state.standing() == LogStatus::Writer && self.log.writer.status().gate_open;
+        if !writes {
+            let why = status::words(&self.log);
+            return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
+                .hint("where that does not end, ask the officers to remove the hub"));
+        }
+        if !self.membership.snapshot().may_receive(&self.me) {
+            return Err(ServiceError::usage("this hub is suspended: no other hub would take its last word")
+                .hint("ask the officers to reinstate or to remove it"));
+        }
+        Ok(())
+    }
+
+    fn legal_holds(&self, holds: Vec<Hold>) -> Result<Vec<LegalHold>, ServiceError> {
+        if holds.len() > LEGAL_HOLDS_MAX {
+            return Err(ServiceError::usage(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
+        }
+        let checked = holds.into_iter().map(|hold| {
+            let object = ObjectUuid::parse_hyphenated(&hold.object)
+                .map_err(|_| ServiceError::usage(format!("`{}` is no UUID", hold.object)))?;
+            let versions = self.store.object_versions(&object)?;
+            if !versions.iter().any(|record| record.origin != self.me && record.data_key.is_some()) {
+                return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
+            }
+            Ok(LegalHold { object, ground: reason_of(hold.ground)? })
+        });
+        checked.collect()
+    }
+
+    /// What this hub holds of others, and how far it is with leaving.
+    pub async fn leaving(&self) -> Result<LeavingAnswer, ServiceError> {
+        let control = self.clone();
+        let count = move || control.store.foreign_holdings(&control.me, &own_logs(&control.lifecycle));
+        let held =
+            tokio::task::spawn_blocking(count).await.map_err(|_| ServiceError::internal("counting stopped"))??;
+        let roster = self.membership.snapshot().roster.clone();
+        let name = |hub| roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
+        let leaving = self.log.leaving.order();
+        let holds = leaving.iter().flat_map(|leaving| &leaving.holds);
+        let closed = if leaving.is_some() { closed_at(&self.lifecycle)? } else { None };
+        Ok(LeavingAnswer {
+            domain: self.log.origin.domain().to_owned(),
+            ordered: leaving.as_ref().map(|leaving| word(&leaving.order)),
+            objects: held.objects.iter().map(|(hub, objects)| HeldOf { hub: name(hub), objects: *objects }).collect(),
+            holds: holds.map(|hold| Hold { object: hold.object.hyphenated(), ground: hold.ground.clone() }).collect(),
+            envelopes: held.envelopes,
+            backups: held.backups,
+            contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.me).count() as u64,
+            audience_keys: held.audience_keys,
+            encryption_keys: self.membership.encryption_keys().len() as u64,
+            deliveries: self.store.deliveries(COUNTED_MAX)?.len() as u64,
+            trouble: self.log.leaving.trouble(),
+            closed: closed.map(|index| self.closed(index)).transpose()?,
+        })
+    }
+
+    fn closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
+        let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
+        let opening = self.store.entry(&self.log.id, index)?.opening;
+        let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
+        let departure = Departure { log: self.log.id, opening, proof };
+        Ok(ClosedLog {
+            index: index.0,
+            confirmed_by: self.logs.anchoring(&self.log.id, index)?.confirmed_by,
+            departure: HEXLOWER.encode(&codec::encode(&departure)),
+        })
+    }
+}

@@ -1,0 +1,302 @@
+//! The control API: HTTP and JSON over a Unix socket, whose directory is the access control.
+//!
+//! Each module has the routes and logic of one topic, and a struct with only the services that it uses. The console calls the same
+//! structs. The crate is internal to the node: its API may change in any release.
+
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod accounts;
+pub mod alerts;
+pub mod benign;
+pub mod blocklist;
+pub mod connectors;
+pub mod consent;
+pub mod contacts;
+pub mod contributions;
+pub mod convert;
+pub mod disk;
+pub mod explain;
+pub mod export;
+#[cfg(test)]
+mod fixture;
+pub mod holds;
+pub mod http;
+pub mod impact;
+pub mod lake;
+pub mod leaving;
+pub mod legal_holds;
+pub mod list;
+pub mod listing;
+pub mod log;
+pub mod notify;
+pub mod objects;
+pub mod orders;
+pub mod plans;
+pub mod policy;
+pub mod publish;
+pub mod recovery;
+pub mod renewal;
+pub mod review;
+pub mod roster;
+pub mod search;
+pub mod siem;
+pub mod socket;
+pub mod status;
+pub mod subject;
+pub mod taxii;
+#[cfg(test)]
+mod tests;
+mod users;
+pub mod withdrawals;
+
+use std::sync::Arc;
+
+use cresset_gateway::submissions::SubmissionQueue;
+use cresset_hub::startup::Services;
+use cresset_misp::contributions::Contributions;
+
+use self::benign::BenignValues;
+use self::consent::Consents;
+use self::contacts::Contacts;
+use self::contributions::Submissions;
+use self::disk::{Disk, Inspection};
+use self::explain::Explainer;
+use self::export::Export;
+use self::holds::Holds;
+use self::http::Uploads;
+use self::impact::ImpactReports;
+use self::leaving::Leave;
+use self::legal_holds::LegalHolds;
+use self::list::ObjectList;
+use self::log::Logs;
+use self::objects::Objects;
+use self::orders::Orders;
+use self::plans::Plans;
+use self::policy::Policies;
+use self::publish::Publishing;
+use self::recovery::Recovery;
+use self::renewal::Renewal;
+use self::review::Reviews;
+use self::roster::Rosters;
+use self::search::Search;
+use self::status::Status;
+use self::withdrawals::Recalls;
+
+/// The state of every topic, for the router and for tests.
+pub struct Control {
+    pub orders: Orders,
+    pub logs: Logs,
+    pub objects: Objects,
+    pub list: ObjectList,
+    pub export: Export,
+    pub recovery: Recovery,
+    pub policies: Policies,
+    pub rosters: Rosters,
+    pub publishing: Publishing,
+    pub contacts: Contacts,
+    pub disk: Disk,
+    pub holds: Holds,
+    pub recalls: Recalls,
+    pub legal_holds: LegalHolds,
+    pub reviews: Reviews,
+    pub status: Status,
+    pub explainer: Explainer,
+    pub consents: Consents,
+    pub submissions: Submissions,
+    pub impact: ImpactReports,
+    pub leave: Leave,
+    pub plans: Plans,
+    pub renewal: Renewal,
+    pub search: Search,
+    pub benign: BenignValues,
+}
+
+impl Control {
+    /// Gives each topic its services.
+    pub fn new(services: &Services, contributions: &Arc<Contributions>, queue: &Arc<SubmissionQueue>) -> Self {
+        let uploads = Uploads::new();
+        let orders = Orders {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+        };
+        let logs = Logs {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+        };
+        let objects = Objects {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            catalog: services.catalog.clone(),
+            logs: logs.clone(),
+        };
+        let list = ObjectList { catalog: services.catalog.clone(), membership: services.log.membership.clone() };
+        let export = Export { lifecycle: services.lifecycle.clone() };
+        let recovery = Recovery {
+            store: services.log.store.clone(),
+            log: services.log.clone(),
+            lifecycle: services.lifecycle.clone(),
+        };
+        let policies = Policies {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            policy: services.policy.clone(),
+            orders: orders.clone(),
+        };
+        let rosters = Rosters {
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            uploads: uploads.clone(),
+            policies: policies.clone(),
+        };
+        let publishing = Publishing { publisher: services.publisher.clone(), uploads: uploads.clone() };
+        let contacts = Contacts {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            sync: services.sync.clone(),
+        };
+        let disk = Disk {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            inspection: Inspection::default(),
+        };
+        let holds = Holds { log: services.log.clone(), publisher: services.publisher.clone(), orders: orders.clone() };
+        let recalls = Recalls {
+            log: services.log.clone(),
+            withdrawals: services.withdrawals.clone(),
+            sync: services.sync.clone(),
+            orders: orders.clone(),
+        };
+        let legal_holds = LegalHolds { withdrawals: services.withdrawals.clone(), orders: orders.clone() };
+        let reviews = Reviews {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            catalog: services.catalog.clone(),
+            review: services.review.clone(),
+            publisher: services.publisher.clone(),
+            ingest: services.ingest.clone(),
+            orders: orders.clone(),
+        };
+        let status = Status {
+            lease: services.backend.lease().cloned(),
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            policy: services.policy.clone(),
+            review: services.review.clone(),
+            publisher: services.publisher.clone(),
+            ingest: services.ingest.clone(),
+            sync: services.sync.clone(),
+            lifecycle: services.lifecycle.clone(),
+            contributions: contributions.clone(),
+            submissions: queue.clone(),
+            replication: services.replication.clone(),
+            sign_us: services.sign_us.clone(),
+            timestamps: Arc::default(),
+            targets: Arc::default(),
+            block_lists: Arc::default(),
+            started: services.log.now(),
+            disk: disk.clone(),
+            reviews: reviews.clone(),
+            contacts: contacts.clone(),
+            holds: holds.clone(),
+            recalls: recalls.clone(),
+        };
+        let explainer = Explainer {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            policy: services.policy.clone(),
+            publisher: services.publisher.clone(),
+            uploads: uploads.clone(),
+        };
+        let consents = Consents {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            logs: logs.clone(),
+        };
+        let submissions = Submissions {
+            log: services.log.clone(),
+            publisher: services.publisher.clone(),
+            contributions: contributions.clone(),
+            submissions: queue.clone(),
+            orders: orders.clone(),
+        };
+        let impact = ImpactReports {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+        };
+        let leave = Leave {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            lifecycle: services.lifecycle.clone(),
+            orders: orders.clone(),
+            logs: logs.clone(),
+        };
+        let plans = Plans {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            policy: services.policy.clone(),
+            publisher: services.publisher.clone(),
+            uploads: uploads.clone(),
+            orders: orders.clone(),
+        };
+        let renewal = Renewal {
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            lifecycle: services.lifecycle.clone(),
+        };
+        let search = Search {
+            catalog: services.catalog.clone(),
+            logs: logs.clone(),
+            objects: objects.clone(),
+            disk: disk.clone(),
+        };
+        let benign = BenignValues {
+            benign: services.publisher.benign.clone(),
+            uploads: uploads.clone(),
+            orders: orders.clone(),
+        };
+        Self {
+            orders,
+            logs,
+            objects,
+            list,
+            export,
+            recovery,
+            policies,
+            rosters,
+            publishing,
+            contacts,
+            disk,
+            holds,
+            recalls,
+            legal_holds,
+            reviews,
+            status,
+            explainer,
+            consents,
+            submissions,
+            impact,
+            leave,
+            plans,
+            renewal,
+            search,
+            benign,
+        }
+    }
+}

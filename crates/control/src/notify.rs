@@ -1,0 +1,24 @@
+//! Notification channels.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::notify::ChannelList;
+use cresset_notify::{ChannelStatus, Notifier};
+
+use crate::http::Answer;
+
+pub fn routes(state: Option<Arc<Notifier>>) -> Router {
+    let routes = Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test));
+    state.map_or_else(Router::new, |state| routes.with_state(state))
+}
+
+async fn list(State(notifier): State<Arc<Notifier>>) -> Answer<ChannelList> {
+    Ok(Json(ChannelList { channels: notifier.status() }))
+}
+
+async fn test(State(notifier): State<Arc<Notifier>>, Path(name): Path<String>) -> Answer<ChannelStatus> {
+    Ok(Json(notifier.test(&name).await?))
+}

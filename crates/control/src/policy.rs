@@ -1,0 +1,182 @@
+//! The policy in force, its history, and adopting a national bundle.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::policy::{
+    AdoptRequest, BundleName, BundleText, BundleTitle, HistoryAnswer, ImportedPolicy, PolicyAnswer, PolicyChange,
+    RollbackRequest,
+};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::membership::Membership;
+use cresset_hub::policy::national::{self, Ordered, Proposal};
+use cresset_hub::policy::{self, Policy};
+use cresset_policy::PolicyBundle;
+use cresset_policy::bundle::BUNDLE_BYTES_MAX;
+use cresset_policy::engine::ENGINE_VERSION;
+use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
+use cresset_provenance::Store;
+
+use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::orders::{Orders, reason_of};
+use crate::socket::Caller;
+
+/// What these routes need.
+#[derive(Clone)]
+pub struct Policies {
+    pub(super) store: Arc<Store>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) policy: Arc<Policy>,
+    pub(super) orders: Orders,
+}
+
+pub fn routes(control: Policies) -> Router {
+    Router::new()
+        .route("/v1/policy", get(in_force).post(adopt))
+        .route("/v1/policy/history", get(history))
+        .route("/v1/policy/rollback", post(roll_back))
+        .with_state(control)
+}
+
+async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
+    Ok(Json(control.policy()?))
+}
+
+async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
+    Ok(Json(control.policy_history().await?))
+}
+
+async fn adopt(
+    State(control): State<Policies>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<PolicyAnswer> {
+    // JSON writes some characters longer than they are.
+    let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
+    Ok(Json(control.adopt_policy(caller, request).await?))
+}
+
+async fn roll_back(
+    State(control): State<Policies>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<PolicyAnswer> {
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(control.roll_back_policy(caller, request).await?))
+}
+
+/// How the records of orders about the policy begin.
+const ORDER: &str = "policy: ";
+
+impl Policies {
+    /// What is in force.
+    pub fn policy(&self) -> Result<PolicyAnswer, ServiceError> {
+        let engine = self.policy.current();
+        let bundles = engine.bundles().iter().map(|digest| describe(self, digest)).collect::<Result<_, _>>()?;
+        let fault = self.policy.fault().map(|fault| fault.to_string());
+        Ok(PolicyAnswer { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
+    }
+
+    /// What was in force when, and by whose order.
+    pub(crate) async fn policy_history(&self) -> Result<HistoryAnswer, ServiceError> {
+        let orders = self.orders.orders()?.orders;
+        let by = |at: UnixSeconds| {
+            let order = orders.iter().find(|record| record.by.at == at.0 && record.order.starts_with(ORDER));
+            order.map(|record| record.by.clone())
+        };
+        let control = self.clone();
+        let changes = in_background(move || Ok(policy::history::changes(&control.store, &control.log.id)?)).await?;
+        let changes = changes.iter().map(|change| {
+            let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
+            let bundles = names.collect::<Result<_, ServiceError>>()?;
+            Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: by(change.at) })
+        });
+        Ok(HistoryAnswer { changes: changes.collect::<Result<_, ServiceError>>()? })
+    }
+
+    /// Puts a national bundle in force.
+    pub async fn adopt_policy(&self, caller: Caller, request: AdoptRequest) -> Result<PolicyAnswer, ServiceError> {
+        let by = self.word(caller, request.reason)?;
+        let (control, word) = (self.clone(), said(&by));
+        let proposal = Proposal { name: request.name, version: request.version, policies: request.policies };
+        let adopted = match in_background(move || Ok(national::adopt(&control.policy, &proposal, &word)?)).await? {
+            Ordered::Done(adopted) => adopted,
+            Ordered::SecondWord(until) => return self.first_word("adopt another policy", by, until),
+        };
+        let order = format!("{ORDER}adopt {} version {} ({})", adopted.name, adopted.version, adopted.digest());
+        self.orders.record(OrderRecord { order, by });
+        self.policy()
+    }
+
+    /// Takes the national bundle back.
+    pub async fn roll_back_policy(
+        &self,
+        caller: Caller,
+        request: RollbackRequest,
+    ) -> Result<PolicyAnswer, ServiceError> {
+        let by = self.word(caller, request.reason)?;
+        let (control, word) = (self.clone(), said(&by));
+        let before = match in_background(move || Ok(national::roll_back(&control.policy, &word)?)).await? {
+            Ordered::Done(before) => before,
+            Ordered::SecondWord(until) => return self.first_word("go back to the policy before", by, until),
+        };
+        let before = before.map_or_else(
+            || "none".to_owned(),
+            |before| format!("{} version {} ({})", before.name, before.version, before.digest()),
+        );
+        self.orders.record(OrderRecord { order: format!("{ORDER}go back to {before}"), by });
+        self.policy()
+    }
+
+    /// Keeps the officers' bundle, and puts it in force if the roster names it.
+    pub(super) async fn import_policy(&self, bundle: PolicyBundle) -> Result<ImportedPolicy, ServiceError> {
+        let digest = policy::import(&self.policy, &bundle)?;
+        let agreed = self.membership.snapshot().roster.body().policy == Some(digest);
+        if agreed {
+            let control = self.clone();
+            in_background(move || Ok(policy::settle(&control.policy)?)).await?;
+        }
+        Ok(ImportedPolicy { name: bundle.name, version: bundle.version, digest: digest.to_string(), agreed })
+    }
+
+    /// Records who wants a change that takes two people. What is in force stays.
+    fn first_word(&self, what: &str, by: GateWord, until: UnixSeconds) -> Result<PolicyAnswer, ServiceError> {
+        self.orders.record(OrderRecord { order: format!("first of two words: {what}"), by });
+        Ok(PolicyAnswer { second_word_until: Some(until.0), ..self.policy()? })
+    }
+
+    fn word(&self, caller: Caller, reason: String) -> Result<GateWord, ServiceError> {
+        let uid = caller.person()?;
+        Ok(GateWord { uid, reason: reason_of(reason)?, at: self.log.now().0 })
+    }
+}
+
+fn said(by: &GateWord) -> OperatorApproval {
+    OperatorApproval { uid: by.uid, about: String::new(), reason: by.reason.clone(), at: UnixSeconds(by.at) }
+}
+
+/// Name and text of a bundle; only the digest if it is not here.
+fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
+    let bundle = policy::stored(&control.store, digest)?;
+    let title = bundle.as_ref().map(|bundle| BundleTitle {
+        layer: bundle.layer.name().to_owned(),
+        name: bundle.name.clone(),
+        version: bundle.version,
+    });
+    let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();
+    Ok(BundleText { bundle: BundleName { digest: digest.to_string(), title }, policies })
+}
+
+/// The log may take a second, and the token longer.
+async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the policy stopped changing"))?
+}

@@ -1,0 +1,75 @@
+//! The review queue.
+
+pub(crate) mod answer;
+pub mod cases;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
+use cresset_hub::catalog::Catalog;
+use cresset_hub::ingest::Ingest;
+use cresset_hub::log::LocalLog;
+use cresset_hub::membership::Membership;
+use cresset_hub::publish::Publisher;
+use cresset_hub::review::ReviewQueue;
+use cresset_provenance::Store;
+
+use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::orders::Orders;
+use crate::socket::Caller;
+
+/// What these routes need.
+#[derive(Clone)]
+pub struct Reviews {
+    pub(super) store: Arc<Store>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) review: Arc<ReviewQueue>,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) ingest: Arc<Ingest>,
+    pub(super) orders: Orders,
+}
+
+pub fn routes(control: Reviews) -> Router {
+    Router::new()
+        .route("/v1/review", get(list).post(order))
+        .route("/v1/review/{id}", get(show))
+        .route("/v1/review/answer", post(answer))
+        .route("/v1/held", get(held))
+        .with_state(control)
+}
+
+async fn list(State(control): State<Reviews>) -> Answer<ReviewAnswer> {
+    Ok(Json(control.review()?))
+}
+
+async fn show(State(control): State<Reviews>, Path(id): Path<u64>) -> Answer<CaseAnswer> {
+    Ok(Json(control.case(id)?))
+}
+
+async fn order(
+    State(control): State<Reviews>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<CaseSummary> {
+    let order = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(tokio::task::block_in_place(|| control.decide_case(caller, order))?))
+}
+
+async fn answer(
+    State(control): State<Reviews>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<AnsweredCase> {
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(control.answer_case(caller, request).await?))
+}
+
+async fn held(State(control): State<Reviews>) -> Answer<HeldAnswer> {
+    Ok(Json(control.held()?))
+}

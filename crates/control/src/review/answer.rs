@@ -1,0 +1,131 @@
+//! Answering the questions of a review case.
+
+use cresset_api::review::{AnswerRequest, AnsweredCase};
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::intake::Options;
+use cresset_hub::publish::submit::{Request, Terms, options};
+use cresset_hub::publish::{self, MarkingAnswers, PublishError};
+use cresset_hub::review::{self, Answer, Answered, Case, OwnCase};
+use cresset_interop::{Corrected, Format};
+use cresset_policy::Overrides;
+use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::object::marking::IdentifierRole;
+
+use super::Reviews;
+use crate::orders::reason_of;
+use crate::socket::Caller;
+
+impl Reviews {
+    /// Puts what a person knows into an own object, and publishes its next version.
+    pub async fn answer_case(&self, caller: Caller, request: AnswerRequest) -> Result<AnsweredCase, ServiceError> {
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason.clone())?;
+        let options = options(request.label.as_deref(), request.distribution.as_deref())?;
+        let answer = answer_of(&request, options)?;
+        let (number, case) = self.find_case(request.id)?;
+        let Case::Own(own) = &case else {
+            return Err(ServiceError::usage("that is another hub's object; its owner answers for it")
+                .hint("`cresset review release` or `drop` decides about it"));
+        };
+        if options.distribution.is_some() && !own.asks_distribution() {
+            return Err(ServiceError::usage(
+                "only the distribution that holds an operator's own file can be overridden",
+            )
+            .hint(format!("`cresset review show {}` says what is open", request.id)));
+        }
+        let native = self.document(number)?;
+        let format = self.publisher.format(own.order.media_type.as_deref());
+        let mut markings = MarkingAnswers::default();
+        let Answered { corrected: Corrected { native, at_the_source }, version, remembered } = match &answer {
+            Some(answer) => {
+                let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
+                let answered = review::answer(&self.review, format, own, (&native, &parsed), answer)?;
+                markings = MarkingAnswers::of(&answered.corrected.native, &parsed.warnings);
+                answered
+            }
+            None => {
+                let corrected = Corrected { native, at_the_source: String::new() };
+                Answered { corrected, version: own.version, remembered: None }
+            }
+        };
+        let widen = options.distribution.map(|level| format!("set the event's distribution to {level}"));
+        let changes: Vec<String> =
+            Some(at_the_source).filter(|change| !change.is_empty()).into_iter().chain(widen).collect();
+        let at_the_source = changes.join(" and ");
+        let (native, order) =
+            self.publisher.take_in(native, Options { label: None, ..options }, caller.uid, own.order.clone()).await?;
+        let (before, after) = remembered.unzip();
+        after.iter().try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
+        if request.document {
+            self.record_case(uid, reason, &said(&request), &case);
+            let document = String::from_utf8(native).map_err(|error| ServiceError::internal(error.to_string()))?;
+            return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
+        }
+        let terms = Terms::Order(with_overrides(format, order, own, (&native, version), options, &request, uid)?);
+        let publish =
+            Request { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
+        markings.save(&self.publisher)?;
+        let published = self.publisher.release(publish).await;
+        // An answer that was refused must not take effect with the next publish.
+        before.iter().filter(|_| published.is_err()).try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
+        let published = published.or_else(|error| markings.discard(&self.publisher).and(Err(error)))?;
+        self.record_case(uid, reason, &said(&request), &case);
+        let (publisher, answered) = (self.publisher.clone(), own.uuid);
+        let released = tokio::task::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
+        released.map_err(|_| ServiceError::internal("publishing stopped"))??;
+        Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
+    }
+}
+
+/// The release record names all that people changed in the document's handling: now, and when it was first published.
+fn with_overrides(
+    format: &dyn Format,
+    mut order: PublishOrder,
+    case: &OwnCase,
+    (native, least): (&[u8], ObjectVersion),
+    options: Options,
+    request: &AnswerRequest,
+    user: u32,
+) -> Result<PublishOrder, ServiceError> {
+    let events = format.summarise(native).map_err(PublishError::from)?;
+    let version = events.first().and_then(|event| event.timestamp).map_or(least, ObjectVersion).max(least);
+    let amended = order.amendments.entry((case.uuid, version)).or_default();
+    let (before, now) = (case.overrides.unwrap_or_default(), amended.overrides.unwrap_or_default());
+    let (label, distribution) = (options.label.or(before.label), now.distribution.or(before.distribution));
+    if label.is_some() || distribution.is_some() || request.false_alarm {
+        let stated_version = Some(before.stated_version.unwrap_or(case.version)).filter(|stated| *stated != version);
+        let user = if options == Options::default() && !request.false_alarm { before.user } else { Some(user) };
+        amended.overrides = Some(Overrides { label, distribution, stated_version, user });
+    }
+    Ok(order)
+}
+
+/// `None` where only the distribution changes.
+fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>, ServiceError> {
+    match (options.label, &request.role) {
+        (None, None) if request.false_alarm => Ok(Some(Answer::FalseAlarm)),
+        _ if request.false_alarm => Err(ServiceError::usage("a false alarm goes with neither a label nor a role")),
+        (Some(label), None) => Ok(Some(Answer::Label(label))),
+        (None, None) if options.distribution.is_some() => Ok(None),
+        (None, Some(role)) => {
+            let role = match role.as_str() {
+                "attacker" => IdentifierRole::Attacker,
+                "victim" => IdentifierRole::Victim,
+                "bystander" => IdentifierRole::Bystander,
+                _ => return Err(ServiceError::usage("a role is attacker, victim or bystander")),
+            };
+            Ok(Some(Answer::Role { units: request.units.iter().copied().collect(), role }))
+        }
+        _ => Err(ServiceError::usage("say either a label or a role")),
+    }
+}
+
+/// The answer for the record.
+fn said(request: &AnswerRequest) -> String {
+    let label = request.label.as_ref().map(|label| format!("label {label} for"));
+    let role = request.role.as_ref().map(|role| format!("{role}'s identifiers in"));
+    let distribution = request.distribution.as_ref().map(|name| format!("distribution {name} for"));
+    let false_alarm = request.false_alarm.then(|| "false alarm in".to_owned());
+    Vec::from_iter(label.or(role).or(false_alarm).into_iter().chain(distribution)).join(", and ")
+}

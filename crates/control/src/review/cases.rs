@@ -1,0 +1,310 @@
+//! Listing review cases, and releasing or dropping them.
+
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::review::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
+use cresset_hub::catalog::stored_view;
+use cresset_hub::error::ServiceError;
+use cresset_hub::ingest::{contradiction, format_error, refusal};
+use cresset_hub::review::{self, Case, OwnCase, ReceivedCase, by_source};
+use cresset_hub::{publish, sightings};
+use cresset_interop::intake::StatedLabel;
+use cresset_interop::{Format, Parsed, Warning};
+use cresset_protocol::codec;
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
+use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_provenance::desk::{Desk, Ruling};
+use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::queues::QueueNumber;
+
+use super::Reviews;
+use crate::objects::label;
+use crate::orders::reason_of;
+use crate::socket::Caller;
+
+/// What a person needs to decide on a case.
+struct Details {
+    native: Vec<u8>,
+    units: Vec<CaseUnit>,
+    advice: Vec<String>,
+}
+
+impl Reviews {
+    /// Everything that waits for a person.
+    pub fn review(&self) -> Result<ReviewAnswer, ServiceError> {
+        let cases = review::cases(&self.review)?;
+        Ok(ReviewAnswer { cases: cases.iter().map(|(number, case)| self.case_summary(*number, case)).collect() })
+    }
+
+    /// One case with its document.
+    pub fn case(&self, id: u64) -> Result<CaseAnswer, ServiceError> {
+        let (number, case) = self.find_case(id)?;
+        let Details { native, units, advice } = match &case {
+            Case::Received(received) => self.received_details(id, received)?,
+            Case::Own(own) => {
+                let native = self.document(number)?;
+                let format = self.publisher.format(own.order.media_type.as_deref());
+                let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
+                Details {
+                    units: asked_units(format.schema(), own, &parsed.object),
+                    advice: own_advice(format, id, own, &parsed, &native),
+                    native,
+                }
+            }
+        };
+        let native = serde_json::from_slice(&native).map_err(|error| ServiceError::internal(error.to_string()))?;
+        Ok(CaseAnswer { summary: self.case_summary(number, &case), units, native, advice })
+    }
+
+    /// Carries out what a person decided.
+    pub fn decide_case(&self, caller: Caller, order: ReviewOrder) -> Result<CaseSummary, ServiceError> {
+        let uid = caller.person()?;
+        let (id, reason, ruling) = match order {
+            ReviewOrder::Release { id, reason } => (id, reason_of(reason)?, Ruling::Admit),
+            ReviewOrder::Drop { id, reason } => (id, reason_of(reason)?, Ruling::Drop),
+        };
+        // Meanwhile nobody else decides about it, and nothing of the same object comes in.
+        let _turn = self.ingest.intake.lock();
+        let (number, case) = self.find_case(id)?;
+        match (&case, ruling) {
+            (Case::Received(received), ruling) => self.rule_on(number, received, ruling)?,
+            (Case::Own(own), Ruling::Drop) => {
+                review::settle(&self.review, &own.uuid, own.version)?;
+                self.store.clear_desk(Desk::Review, &[number])?;
+            }
+            (Case::Own(_), Ruling::Admit) => {
+                return Err(ServiceError::usage("an own object goes out when what is open about it has been answered")
+                    .hint(format!("`cresset review show {id}` says what is open")));
+            }
+        }
+        let word = if ruling == Ruling::Admit { "release" } else { "drop" };
+        self.record_case(uid, reason, word, &case);
+        Ok(self.case_summary(number, &case))
+    }
+
+    /// What is held only because it is unlabelled or unclear, by source.
+    pub fn held(&self) -> Result<HeldAnswer, ServiceError> {
+        let cases = review::cases(&self.review)?.into_iter();
+        let own: Vec<OwnCase> = cases
+            .filter_map(|(_, case)| match case {
+                Case::Own(own) => Some(own),
+                Case::Received(_) => None,
+            })
+            .collect();
+        Ok(HeldAnswer { sources: by_source(&own) })
+    }
+
+    /// What people have to be told of what waits.
+    pub(crate) fn review_warning(&self) -> Option<String> {
+        match review::waiting(&self.review) {
+            Ok(waiting) => (waiting.overdue > 0).then(|| {
+                format!(
+                    "{} of {} things for review wait longer than they should; `cresset review list` shows them",
+                    waiting.overdue,
+                    waiting.received + waiting.own
+                )
+            }),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
+    /// How often objects of others were not taken, without the reasons that were never met.
+    pub fn not_taken(&self) -> std::collections::BTreeMap<String, u64> {
+        let counts = self.ingest.not_taken.by_code().into_iter().filter(|(_, count)| *count > 0);
+        counts.map(|(code, count)| (code.to_owned(), count)).collect()
+    }
+
+    pub fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), ServiceError> {
+        let number = QueueNumber(id);
+        let entry = self.store.desk_entry(Desk::Review, number)?.ok_or_else(|| {
+            ServiceError::not_found_text(format!("nothing waits for review under {id}"))
+                .hint("`cresset review list` shows what does")
+        })?;
+        Ok((number, Case::from_bytes(&entry).map_err(|error| ServiceError::integrity(error.to_string()))?))
+    }
+
+    pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
+        let document = self.store.desk_document(Desk::Review, number)?;
+        document.map(|document| document.to_vec()).ok_or_else(|| ServiceError::not_found("its document"))
+    }
+
+    fn rule_on(&self, number: QueueNumber, case: &ReceivedCase, ruling: Ruling) -> Result<(), ServiceError> {
+        if ruling == Ruling::Admit {
+            self.check_release(case)?;
+            self.take_sightings(case)?;
+        }
+        let (log, index) = (case.object.log, case.object.index);
+        let target = LeafRef { log, index, leaf: self.store.entry(&log, index)?.leaf.hash() };
+        let (outcome, reason) = match ruling {
+            Ruling::Admit => (Outcome::Admitted, None),
+            Ruling::Drop => (Outcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
+        };
+        let statement = codec::encode(&Statement::Receive { target, outcome, at: self.log.now(), reason });
+        self.store.rule_on(number, &case.object, ruling, &statement)?;
+        if ruling == Ruling::Admit {
+            self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// What was seen counts as soon as the object that says it does.
+    fn take_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
+        let record = self.store.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let reported = sightings::received(record.origin, self.log.now(), &self.stored(case)?);
+        Ok(sightings::add(&self.store, &reported).map(drop)?)
+    }
+
+    /// A person releases what is a matter of judgement, and not what would contradict other objects.
+    fn check_release(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
+        if let Some(remedy) = case.reason.remedy() {
+            return Err(ServiceError::usage(format!("`{}` cannot be released: {}", case.reason.code(), case.words))
+                .hint(format!("{remedy}; `cresset review drop` clears it away")));
+        }
+        // Meanwhile somebody else may have published the same UUID, or the owner the same version with another content.
+        let record = self.store.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        if let Some((reason, words)) = contradiction(&self.ingest, record.origin, &case.object, record.object_root)? {
+            return Err(ServiceError::usage(format!("it cannot be released any more: {words}"))
+                .hint(format!("{}; `cresset review drop` clears it away", reason.remedy().unwrap_or_default())));
+        }
+        // So may the policy, the standing of its hub, or what its marking says of this day have changed.
+        let view = self.stored(case)?;
+        let leaf = self.store.entry(&case.object.log, case.object.index)?.leaf;
+        if let Some(words) = refusal(&self.ingest, record.origin, &leaf, &view) {
+            return Err(ServiceError::usage(format!("the policy in force refuses it: {words}"))
+                .hint("`cresset review drop` clears it away"));
+        }
+        if let Some(fault) = format_error(&self.catalog.formats, &view) {
+            return Err(ServiceError::usage(fault).hint("update this hub first"));
+        }
+        Ok(())
+    }
+
+    fn stored(&self, case: &ReceivedCase) -> Result<cresset_protocol::object::view::VerifiedView, ServiceError> {
+        stored_view::open(&self.catalog, &case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
+    }
+
+    fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<Details, ServiceError> {
+        let view = self.stored(case)?;
+        let (rule, schema) = (case.reason.code(), self.catalog.formats.schema(&view.share().media_type));
+        let units = view.units().iter().enumerate();
+        let units = units.map(|(at, unit)| CaseUnit {
+            unit: label(at, &unit),
+            value: value(schema, &unit),
+            rule: rule.to_owned(),
+        });
+        let mut advice = match case.reason.remedy() {
+            Some(remedy) => vec![remedy.to_owned()],
+            None => vec![format!("`cresset review release {id} --reason ...` takes it as it is")],
+        };
+        advice.push(format!("`cresset review drop {id} --reason ...` destroys it and tells its owner"));
+        // Where this version cannot give it back there is nothing to show but its units.
+        let native = self.catalog.formats.rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
+        Ok(Details { native, units: units.collect(), advice })
+    }
+
+    fn case_summary(&self, number: QueueNumber, case: &Case) -> CaseSummary {
+        let due = review::due(&self.review, case);
+        let (uuid, version) = case.object();
+        let (kind, title, source, reason, words, units) = match case {
+            Case::Received(received) => {
+                let record = self.store.object(&received.object).ok().flatten();
+                let held = record.filter(|record| record.standing != ObjectStanding::Dropped);
+                let snapshot = self.membership.snapshot();
+                let owner = snapshot.roster.hub_by_log(&received.object.log).map(|hub| hub.country.to_string());
+                let marking = held.as_ref().and_then(|r| codec::decode::<Marking>(&r.marking, SHARE_BYTES_MAX).ok());
+                let tlp = marking.map(|marking| format!(" ({})", marking.tlp)).unwrap_or_default();
+                (
+                    "received",
+                    held.as_ref().map(|record| record.title.clone()).unwrap_or_default(),
+                    owner.unwrap_or_default(),
+                    received.reason.code().to_owned(),
+                    format!("{}{tlp}", received.words),
+                    held.map_or(0, |record| record.units),
+                )
+            }
+            Case::Own(own) => {
+                let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
+                let words: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
+                let units = own.units().len() as u64;
+                ("own", own.title.clone(), own.source.clone(), rules.join(", "), words.join("; "), units)
+            }
+        };
+        CaseSummary {
+            id: number.0,
+            kind: kind.to_owned(),
+            uuid: uuid.hyphenated(),
+            version: version.0,
+            title,
+            source,
+            reason,
+            words,
+            units,
+            since: case.since().0,
+            due: due.0,
+            overdue: due <= self.log.now(),
+        }
+    }
+
+    pub(crate) fn record_case(&self, uid: u32, reason: String, word: &str, case: &Case) {
+        let (uuid, version) = case.object();
+        let order = format!("review: {word} {} version {version}", uuid.hyphenated());
+        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } });
+    }
+}
+
+fn asked_units(schema: &dyn Schema, own: &OwnCase, object: &CtiObject) -> Vec<CaseUnit> {
+    let asked = own.questions.iter().flat_map(|question| {
+        object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
+            unit: label(position as usize, &unit),
+            value: value(schema, &unit),
+            rule: question.rule.clone(),
+        })
+    });
+    asked.collect()
+}
+
+fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, parsed: &Parsed, native: &[u8]) -> Vec<String> {
+    let object = &parsed.object;
+    let is_unlabelled = |unit: &Unit| unit.marking.tlp_is_default;
+    let is_unread = |unit: &Unit| unit.marking.held.is_some();
+    let asked = own.units();
+    let any = |what: &dyn Fn(&Unit) -> bool| object.units.numbered(&asked).any(|(_, unit)| what(&unit));
+    let mut advice = Vec::new();
+    if own.asks_distribution() {
+        let events = format.summarise(native).unwrap_or_default();
+        let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
+        let label = if has_label { "" } else { " --label green" };
+        advice.push(format!("`cresset review answer {id}{label} --distribution connected --reason ...` lets it leave"));
+    } else if !review::open_signs(parsed).is_empty() {
+        let signs = parsed.warnings.iter().filter(|warning| matches!(warning, Warning::Sign { is_held: true, .. }));
+        advice.extend(signs.map(ToString::to_string));
+        advice.push(format!("`cresset review answer {id} --label COLOUR --reason ...` says which label is meant"));
+        advice.push(format!("`cresset review answer {id} --false-alarm --reason ...` says that nothing is restricted"));
+    } else if any(&is_unlabelled) || any(&is_unread) {
+        advice.push(format!("`cresset review answer {id} --label green --reason ...` says how it is marked"));
+    }
+    if !own.units_of_unknown_role(object).is_empty() {
+        advice.push(format!(
+            "`cresset review answer {id} --role attacker --reason ...` says whose identifiers they are; --units 5,7 for some of them"
+        ));
+    }
+    advice.push(format!("`cresset review drop {id} --reason ...` leaves them unreleased"));
+    advice.push("`cresset held` writes a request to the organisation that made it".to_owned());
+    advice
+}
+
+/// The value that an analyst recognises a unit by, and every text that an answer about the unit speaks for as well.
+pub fn value(schema: &dyn Schema, unit: &Unit) -> String {
+    let shown = FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
+    // A reviewer must see what the format does not explain, too.
+    let is_shown = |field: &Attribute| {
+        let roles = schema.roles(unit, field);
+        field.coarser_of().is_none() && (roles.has(shown) || roles.is_empty())
+    };
+    let is_alone = unit.attributes.len() == 1;
+    let shown = unit.attributes.iter().filter(|attribute| is_alone || is_shown(attribute));
+    let texts = shown.filter_map(|attribute| serde_json::from_str::<String>(&attribute.value).ok());
+    texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" | ")
+}

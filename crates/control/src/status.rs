@@ -1,0 +1,247 @@
+//! The status of this hub and its peers.
+
+pub mod conditions;
+pub mod figures;
+pub mod targets;
+pub(crate) mod upgrade;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::status::{PeerAnswer, PeersAnswer, StatusAnswer};
+use cresset_gateway::submissions::SubmissionQueue;
+use cresset_hub::error::ServiceError;
+use cresset_hub::ingest::Ingest;
+use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::renewal::certificate;
+use cresset_hub::log::{LocalLog, opening_backup};
+use cresset_hub::membership::Membership;
+use cresset_hub::policy::Policy;
+use cresset_hub::publish::Publisher;
+use cresset_hub::review::ReviewQueue;
+use cresset_hub::sync::Replicator;
+use cresset_hub::sync::evidence::{self, LogStanding};
+use cresset_hub::sync::replicate::ReplicationStatus;
+use cresset_misp::contributions::Contributions;
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::membership::roster::{CustodyDemand, PqCustody};
+use cresset_provenance::Store;
+use cresset_provenance::desk::Desk;
+use cresset_provenance::postgres::Lease;
+use tokio::sync::watch;
+
+use crate::blocklist::GrowthWatch;
+use crate::contacts::Contacts;
+use crate::disk::Disk;
+use crate::holds::Holds;
+use crate::http::Answer;
+use crate::orders;
+use crate::review::Reviews;
+use crate::withdrawals::Recalls;
+
+/// Rows counted for status; beyond it the figure is a floor.
+pub(super) const COUNTED_MAX: usize = 10_000;
+
+/// What these routes need.
+#[derive(Clone)]
+pub struct Status {
+    pub(super) me: HubId,
+    pub lease: Option<Lease>,
+    pub(super) store: Arc<Store>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) policy: Arc<Policy>,
+    pub(super) review: Arc<ReviewQueue>,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) ingest: Arc<Ingest>,
+    pub(super) sync: Arc<Replicator>,
+    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) contributions: Arc<Contributions>,
+    pub(super) submissions: Arc<SubmissionQueue>,
+    pub(super) replication: watch::Receiver<ReplicationStatus>,
+    pub(super) sign_us: Arc<AtomicU64>,
+    pub timestamps: Arc<targets::TimestampStatus>,
+    pub targets: Arc<targets::Targets>,
+    pub block_lists: Arc<GrowthWatch>,
+    pub(super) started: UnixSeconds,
+    pub(super) disk: Disk,
+    pub(super) reviews: Reviews,
+    pub(super) contacts: Contacts,
+    pub(super) holds: Holds,
+    pub(super) recalls: Recalls,
+}
+
+pub fn routes(control: Status) -> Router {
+    Router::new().route("/v1/status", get(status)).route("/v1/peers", get(peers)).with_state(control)
+}
+
+async fn status(State(control): State<Status>) -> Answer<StatusAnswer> {
+    Ok(Json(control.status().await?))
+}
+
+async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
+    Ok(Json(control.peers().await?))
+}
+
+impl Status {
+    /// Every other hub of the roster.
+    pub async fn peers(&self) -> Result<PeersAnswer, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let connected = self.sync.network.peers();
+        let mut peers = Vec::new();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.me) {
+            let session = connected.iter().find(|peer| peer.hub == hub.id);
+            let connection = match session {
+                Some(peer) if peer.limited => "limited",
+                Some(_) => "connected",
+                None => "away",
+            };
+            let log = hub.current_log().map(|log| log.id);
+            let mirrored = log.and_then(|log| self.store.log_size(&log).ok()).map_or(0, |size| size.0);
+            let head = log.and_then(|log| self.store.head(&log).ok().flatten());
+            let head_time = head.as_ref().map(|head| head.timestamp);
+            let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
+            peers.push(PeerAnswer {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                hub: hub.id.to_string(),
+                standing: orders::standing(&snapshot, hub).to_owned(),
+                connection: connection.to_owned(),
+                mirrored,
+                lag: head.as_ref().map_or(0, |head| head.head.size.0.saturating_sub(mirrored)),
+                head_time: head_time.map(|time| time.0),
+                log: standing.map(|standing| standing.to_string()).unwrap_or_default(),
+                pq: custody_name(hub.pq).to_owned(),
+                wire_version: self.sync.network.wire_version(&hub.id),
+            });
+        }
+        Ok(PeersAnswer { peers })
+    }
+
+    /// How this hub stands.
+    pub async fn status(&self) -> Result<StatusAnswer, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let own = snapshot.roster.hub(&self.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
+        let writer = self.log.writer.status();
+        let replication = self.replication.borrow().clone();
+        let now = self.log.now();
+        let peers = self.sync.network.peers().iter().filter(|peer| !peer.limited).count();
+        let waiting = cresset_hub::review::waiting(&self.review)?;
+        Ok(StatusAnswer {
+            hub: format!("{} {}", own.country, own.domain),
+            consortium: snapshot.roster.body().name.clone(),
+            consortium_id: self.log.consortium.to_string(),
+            roster_version: snapshot.roster.version().0,
+            roster_expires: snapshot.roster.body().expires.0,
+            wire_version: self.wire_versions(),
+            deferred: self.deferred(),
+            origin: self.log.origin.to_string(),
+            size: self.store.log_size(&self.log.id)?.0,
+            signed_size: writer.signed.map_or(0, |head| head.size.0),
+            gate: cresset_hub::log::status::words(&self.log),
+            backed_up: opening_backup::backed_up(&self.log)?.0,
+            peers,
+            objects: self.store.object_count(COUNTED_MAX)?,
+            unreadable_objects: self.disk.unreadable().objects,
+            unreadable_documents: self.disk.unreadable().documents,
+            lag: replication.lag,
+            envelopes_missing: replication.envelopes_missing,
+            outbox: self.store.deliveries(COUNTED_MAX)?.len() as u64,
+            review: waiting.received + waiting.own,
+            review_overdue: waiting.overdue,
+            holds: self.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
+            contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
+            not_taken: self.reviews.not_taken(),
+            pq: custody_name(self.lifecycle.keys.pq_custody()).to_owned(),
+            groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
+            groups_refusing_software_keys: snapshot
+                .groups
+                .values()
+                .filter(|group| group.demand == Some(CustodyDemand::OnToken))
+                .map(|group| group.name.clone())
+                .collect(),
+            targets: self.targets.all(),
+            warnings: self.warnings(now),
+            disk: self.disk.disk(),
+            database: self
+                .lease
+                .as_ref()
+                .map(|lease| format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host())),
+            uptime_s: now.0.saturating_sub(self.started.0),
+        })
+    }
+
+    /// What a person should look at, the worst first.
+    fn warnings(&self, now: UnixSeconds) -> Vec<String> {
+        let mut backlogs: Vec<String> = self.targets.all().iter().filter_map(targets::warning).collect();
+        backlogs.extend(self.holds.hold_warning());
+        backlogs.extend(self.recalls.warnings());
+        backlogs.extend(self.block_lists.warnings());
+        backlogs.extend(self.reviews.review_warning());
+        self.warnings_with(now, backlogs)
+    }
+
+    /// The same without those that count what waits, for people who may not see all of it.
+    pub fn faults(&self, now: UnixSeconds) -> Vec<String> {
+        self.warnings_with(now, Vec::new())
+    }
+
+    fn warnings_with(&self, now: UnixSeconds, backlogs: Vec<String>) -> Vec<String> {
+        let snapshot = self.membership.snapshot();
+        let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
+        let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
+        warnings.extend(kept.map(|cause| format!("an erasure is not complete: {cause}").replace("\nhint: ", "; ")));
+        warnings.extend(orders::warnings(&snapshot, &self.me));
+        for hub in snapshot.roster.hubs() {
+            let Some(log) = hub.current_log() else { continue };
+            if let LogStanding::Frozen(_) = evidence::standing(&self.log, &log.id, None) {
+                warnings.push(format!(
+                    "{} signed two histories and is frozen; `cresset evidence` has the proof",
+                    log.origin
+                ));
+            }
+        }
+        if let Some(trouble) = self.lifecycle.keys.trouble() {
+            warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
+        }
+        if snapshot.roster.signed().rescue.is_some() {
+            warnings.push(format!(
+                "hubs and root key made roster version {} without the old quorum; ask the officers for the next version at once",
+                snapshot.roster.version()
+            ));
+        }
+        warnings.extend(self.policy.fault().map(|fault| fault.to_string().replace("\nhint: ", "; ")));
+        warnings.extend(self.upgrade_warnings());
+        warnings.extend(backlogs);
+        warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));
+        let foreign = self.lifecycle.renewal.foreign();
+        if !foreign.is_empty() {
+            warnings.push(format!(
+                "the roster lists for this hub what it does not have: {}; if nobody here asked for it, call the officers",
+                foreign.join(", ")
+            ));
+        }
+        warnings.extend(certificate::warnings(&self.lifecycle, now));
+        warnings.extend(self.contacts.contacts_warning(now));
+        match self.store.closed_publishes() {
+            Ok(left) if left.is_empty() => {}
+            Ok(left) => warnings.push(format!(
+                "{} publishes of the generation before wait to be made again; the node's log says why",
+                left.len()
+            )),
+            Err(error) => warnings.push(error.to_string()),
+        }
+        warnings.extend(snapshot.roster.warnings(now).iter().map(ToString::to_string));
+        warnings
+    }
+}
+
+fn custody_name(custody: PqCustody) -> &'static str {
+    match custody {
+        PqCustody::Token => "token",
+        PqCustody::Software => "software",
+    }
+}

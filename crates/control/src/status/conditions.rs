@@ -1,0 +1,119 @@
+//! States of the hub that notification channels can subscribe to.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cresset_gateway::accounts::Accounts;
+use cresset_gateway::listener::certificates;
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::renewal::certificate::{self, Life};
+use cresset_hub::text::time;
+use cresset_notify::{Condition, Conditions, Topic};
+use cresset_protocol::ids::UnixSeconds;
+
+use super::Status;
+
+const DAY_S: u64 = 86_400;
+/// Days before an expiry at which it is reported; 0 is the expiry itself.
+const REMINDER_DAYS: [u64; 4] = [0, 1, 7, 21];
+/// An expiry that nobody has acted on for this long is intended.
+const EXPIRED_S_MAX: u64 = 7 * DAY_S;
+/// Longer than a restart or an upgrade of the other hub.
+const AWAY_S: u64 = 600;
+
+/// Reads the conditions from a running node.
+pub struct HubConditions {
+    pub status: Status,
+    pub accounts: Arc<Accounts>,
+    /// The HTTPS certificate, if the operator supplies it.
+    pub https_certificate: Option<PathBuf>,
+}
+
+impl Conditions for HubConditions {
+    fn current(&self, topic: Topic) -> Result<Vec<Condition>, ServiceError> {
+        Ok(match topic {
+            Topic::Reviews => Vec::from_iter(self.reviews()?),
+            Topic::Expiry => self.expiries(),
+            Topic::Peers => self.peers(),
+            _ => Vec::new(),
+        })
+    }
+}
+
+impl HubConditions {
+    /// A reminder for each day on which reviews are overdue.
+    fn reviews(&self) -> Result<Option<Condition>, ServiceError> {
+        let overdue = cresset_hub::review::waiting(&self.status.review)?.overdue;
+        let text = format!("Past their deadline: {overdue}. Run: cresset review list");
+        Ok((overdue > 0).then(|| Condition { key: (self.status.log.now().0 / DAY_S).to_string(), text, after_s: 0 }))
+    }
+
+    fn expiries(&self) -> Vec<Condition> {
+        let (status, now) = (&self.status, self.status.log.now());
+        let roster = status.membership.snapshot().roster.body().expires;
+        let own = certificate::expires(&status.lifecycle);
+        let https = self.https_certificate.as_deref().and_then(|path| Life::read(certificates(path).ok()?.first()?));
+        let mut all = vec![
+            expiry("The hub's certificate", own, now, "Run: cresset renew --certificate-only"),
+            expiry("The roster", roster, now, "Ask the officers for the next version."),
+            https.and_then(|life| expiry("The HTTPS certificate", life.until, now, "Replace it and reload the hub.")),
+        ];
+        for account in self.accounts.snapshot().all().filter(|account| account.disabled.is_none()) {
+            let (what, remedy) =
+                (format!("The API key of account {}", account.id), format!("Run: cresset account key {}", account.id));
+            all.push(account.keys.iter().map(|key| key.expires).max().and_then(|end| expiry(&what, end, now, &remedy)));
+        }
+        all.into_iter().flatten().collect()
+    }
+
+    fn peers(&self) -> Vec<Condition> {
+        let (status, snapshot) = (&self.status, self.status.membership.snapshot());
+        let connected: BTreeSet<_> = status.sync.network.peers().iter().map(|peer| peer.hub).collect();
+        let mut away = snapshot.active();
+        away.retain(|hub| hub.id != status.me && snapshot.may_receive(&hub.id) && !connected.contains(&hub.id));
+        let text = |country, domain| {
+            format!("{country} {domain} is not connected. For its duty officer, run: cresset contacts")
+        };
+        let away = away.iter().map(|hub| (hub.id.to_string(), text(hub.country, hub.domain.clone())));
+        away.map(|(key, text)| Condition { key, text, after_s: AWAY_S }).collect()
+    }
+}
+
+/// Its key changes with each reminder.
+fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<Condition> {
+    let left = end.0.saturating_sub(now.0);
+    let days = REMINDER_DAYS.into_iter().find(|days| left <= days * DAY_S)?;
+    let text = format!("{what} {} {}. {remedy}", if left == 0 { "expired at" } else { "expires at" }, time(end.0));
+    let is_recent = now.0.saturating_sub(end.0) < EXPIRED_S_MAX;
+    is_recent.then(|| Condition { key: format!("{what}/{}/{days}", end.0), text, after_s: 0 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::TestNode;
+
+    #[test]
+    fn an_expiry_is_reported_four_times() {
+        let at = |day: u64| expiry("The key", UnixSeconds(100 * DAY_S), UnixSeconds(day * DAY_S), "Renew it.");
+        let keys: BTreeSet<String> = (0..200).filter_map(at).map(|condition| condition.key).collect();
+        assert_eq!(keys.len(), 4);
+        assert_eq!((at(78), at(107)), (None, None));
+        assert_eq!(at(100).unwrap().text, "The key expired at 1970-04-11T00:00:00Z. Renew it.");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_hub_reports_absent_peers_and_its_certificate() {
+        let (hub, directory) = (TestNode::start(|_| ()).await, tempfile::tempdir().unwrap());
+        let (status, accounts) = (hub.control.status.clone(), Arc::new(Accounts::open(directory.path()).unwrap()));
+        let left = certificate::expires(&status.lifecycle).0 - status.log.now().0;
+        let conditions = HubConditions { status, accounts, https_certificate: None };
+        let texts = |topic| Vec::from_iter(conditions.current(topic).unwrap().into_iter().map(|one| one.text));
+        let countries: BTreeSet<String> = texts(Topic::Peers).iter().map(|text| text[..2].to_owned()).collect();
+        assert_eq!(Vec::from_iter(countries), ["EE", "LU"]);
+        assert!(texts(Topic::Reviews).is_empty());
+        hub.pass(left - 3_600);
+        assert!(texts(Topic::Expiry).iter().any(|text| text.starts_with("The hub's certificate expires at")));
+    }
+}

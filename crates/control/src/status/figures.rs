@@ -1,0 +1,146 @@
+//! The figures for the metrics page.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use cresset_hub::lifecycle::renewal::certificate;
+use cresset_hub::log::status as log_status;
+use cresset_hub::sync::evidence::{self, LogStanding};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::membership::snapshot::Validity;
+use cresset_provenance::desk::Desk;
+
+use super::{COUNTED_MAX, Status};
+use crate::disk::backup;
+use crate::withdrawals::Attention;
+
+/// Figures for the metrics page.
+#[derive(Clone, Debug, Default)]
+pub struct Figures {
+    /// Leaves in the own log.
+    pub leaves: u64,
+    /// Leaves under a stored note.
+    pub signed_leaves: u64,
+    /// Microseconds that the last signature pair took.
+    pub sign_us: u64,
+    /// Leaves of others not yet held.
+    pub lag: u64,
+    /// Per other hub: domain, connected, mirrored leaves.
+    pub peers: Vec<(String, bool, u64)>,
+    /// Per other hub: how its log stands.
+    pub standings: Vec<(String, LogStanding)>,
+    /// Leaves accepted and not yet signed.
+    pub writer_outstanding: u64,
+    /// Direct deliveries waiting.
+    pub outbox: u64,
+    /// Envelopes not yet fetched.
+    pub envelopes_missing: u64,
+    /// Objects of others that wait for an upgrade.
+    pub deferred: u64,
+    /// Objects taken in from other hubs since the start.
+    pub received: u64,
+    /// Objects of others that were not taken as they came, by code.
+    pub not_taken: std::collections::BTreeMap<&'static str, u64>,
+    /// What waits for a person.
+    pub review: cresset_hub::review::Waiting,
+    /// Publishes on hold.
+    pub holds: u64,
+    /// New values for block lists that wait for a person.
+    pub blocklist_waiting: u64,
+    /// Withdrawals that need a person.
+    pub withdrawals: Attention,
+    /// Refused messages by reason.
+    pub refused: std::collections::BTreeMap<String, u64>,
+    /// What is wrong with the disk: `full`, `damaged`, `refused`.
+    pub disk_trouble: Option<&'static str>,
+    /// What is stored and cannot be read.
+    pub unreadable: cresset_provenance::unreadable::Unreadable,
+    /// Damaged bundles that are being fetched again.
+    pub gaps: u64,
+    /// POSIX seconds at which the hub's certificate ends.
+    pub certificate_expires: u64,
+    /// Domains of the hubs that are suspended or blocked.
+    pub barred: BTreeSet<String>,
+    /// Whether operators stopped releases.
+    pub stopped: bool,
+    /// POSIX seconds at which the roster expires.
+    pub roster_expires: u64,
+    /// POSIX seconds of the last backup; 0 if there is none.
+    pub last_backup: u64,
+    /// Whether PostgreSQL keeps erased rows in its files.
+    pub erasure_incomplete: bool,
+    /// POSIX seconds of the newest RFC 3161 time stamp; 0 if there is none.
+    pub last_time_stamp: u64,
+    /// Whether the last request for one failed.
+    pub time_stamps_failing: bool,
+    /// Outside systems that it delivers to.
+    pub targets: Vec<cresset_gateway::TargetStatus>,
+    /// Whether the hub can publish.
+    pub ready: bool,
+}
+
+impl Status {
+    /// Figures for the metrics page.
+    pub fn figures(&self) -> Figures {
+        let writer = self.log.writer.status();
+        let replication = self.replication.borrow().clone();
+        let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
+        let snapshot = self.membership.snapshot();
+        let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.me);
+        let standings = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.me).filter_map(|hub| {
+            let log = hub.current_log()?.id;
+            let time = self.store.head(&log).ok().flatten().map(|head| head.timestamp);
+            Some((hub.domain.clone(), evidence::standing(&self.log, &log, time)))
+        });
+        let mirrored = |hub: &HubEntry| {
+            let size = hub.current_log().and_then(|log| self.store.log_size(&log.id).ok());
+            size.map_or(0, |size| size.0)
+        };
+        Figures {
+            leaves: self.store.log_size(&self.log.id).map_or(0, |size| size.0),
+            signed_leaves: writer.signed.map_or(0, |head| head.size.0),
+            sign_us: self.sign_us.load(Ordering::Relaxed),
+            lag: replication.lag,
+            peers: others.map(|hub| (hub.domain.clone(), connected.contains(&hub.id), mirrored(hub))).collect(),
+            standings: standings.collect(),
+            writer_outstanding: writer.outstanding as u64,
+            outbox: self.store.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
+            envelopes_missing: replication.envelopes_missing,
+            deferred: self.deferred(),
+            received: self.ingest.received.load(Ordering::Relaxed),
+            not_taken: self.ingest.not_taken.by_code(),
+            review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
+            holds: self.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
+            blocklist_waiting: self.block_lists.waiting().iter().map(|source| source.waiting as u64).sum(),
+            withdrawals: self.recalls.attention().unwrap_or_default(),
+            refused: replication.refused,
+            disk_trouble: self.disk.disk_trouble(),
+            unreadable: self.disk.unreadable(),
+            gaps: self.store.gaps().map_or(0, |gaps| gaps.len() as u64),
+            certificate_expires: certificate::expires(&self.lifecycle).0,
+            barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
+            stopped: snapshot.stopped.is_some(),
+            roster_expires: snapshot.roster.body().expires.0,
+            last_backup: backup::last_time(&self.store).unwrap_or(0),
+            erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
+            last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
+            time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
+            targets: self.targets.all(),
+            ready: self.not_ready().is_empty(),
+        }
+    }
+
+    /// Why the hub cannot publish; empty if it can. Fixed texts, because the page that shows them has no authentication.
+    pub fn not_ready(&self) -> Vec<&'static str> {
+        let now = self.log.now();
+        let faults = [
+            (log_status::words(&self.log) != "open", "the log is not open for signing; see `cresset status`"),
+            (self.lifecycle.keys.trouble().is_some(), "the token does not answer"),
+            (self.disk.disk_trouble().is_some(), "the disk is full, damaged or refuses writes"),
+            (self.membership.snapshot().roster.validity(now) == Validity::Expired, "the roster has expired"),
+            (certificate::expires(&self.lifecycle) <= now, "the certificate has expired"),
+        ];
+        faults.into_iter().filter_map(|(applies, reason)| applies.then_some(reason)).collect()
+    }
+}

@@ -1,0 +1,64 @@
+//! The health of every connector. Status, `doctor`, the console and the metrics all read it here.
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
+
+use cresset_gateway::{Direction, Gateway, TargetStatus};
+use parking_lot::Mutex;
+
+/// The running gateways. The references are weak, because a gateway keeps the database open.
+#[derive(Default)]
+pub struct Targets(Mutex<Vec<Weak<dyn Gateway>>>);
+
+impl Targets {
+    /// Reports the targets of a gateway for as long as it lives.
+    pub fn register(&self, gateway: &Arc<dyn Gateway>) {
+        self.0.lock().push(Arc::downgrade(gateway));
+    }
+
+    /// The state of every target.
+    pub fn all(&self) -> Vec<TargetStatus> {
+        let gateways: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        gateways.iter().flat_map(|gateway| gateway.targets()).collect()
+    }
+}
+
+/// One line about a target whose last attempt failed.
+pub fn warning(target: &TargetStatus) -> Option<String> {
+    let TargetStatus { kind, name, direction, backlog, error, .. } = target;
+    let error = error.as_ref()?.replace("\nhint: ", "; ");
+    let work = match direction {
+        Direction::Push => "delivery to",
+        Direction::Pull => "the pull from",
+        Direction::Both | Direction::Off => "synchronisation with",
+    };
+    let waiting = if *backlog > 0 { format!(", {backlog} waiting") } else { String::new() };
+    Some(format!("{work} {kind} `{name}` fails{waiting}: {error}"))
+}
+
+/// What the metrics show.
+#[derive(Debug, Default)]
+pub struct TimestampStatus {
+    /// The authority's time in the newest token; 0 for none.
+    pub last: AtomicU64,
+    /// Whether the last request failed.
+    pub failing: AtomicBool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failing_target_is_a_warning() {
+        let mut target = TargetStatus { kind: "notify".into(), name: "duty".into(), backlog: 2, ..Default::default() };
+        assert_eq!(warning(&target), None);
+        target.error = Some("connection refused\nhint: start it".into());
+        assert_eq!(
+            warning(&target).unwrap(),
+            "delivery to notify `duty` fails, 2 waiting: connection refused; start it"
+        );
+        let source = TargetStatus { kind: "csaf".into(), direction: Direction::Pull, backlog: 0, ..target };
+        assert_eq!(warning(&source).unwrap(), "the pull from csaf `duty` fails: connection refused; start it");
+    }
+}

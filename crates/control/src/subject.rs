@@ -1,0 +1,109 @@
+//! Requests of data subjects. The value travels in request bodies only, which are never logged.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_gateway::accounts::Accounts;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{
+    AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Recipient, Subjects,
+};
+
+use crate::http::{Answer, read_json};
+use crate::orders::{Orders, reason_of};
+use crate::socket::Caller;
+
+/// Largest request: the items of a plan are in it.
+const REQUEST_BYTES_MAX: usize = 16 << 20;
+
+/// What these routes need.
+#[derive(Clone)]
+pub struct SubjectRequests {
+    subjects: Arc<Subjects>,
+    accounts: Arc<Accounts>,
+    hub: HubInfo,
+    orders: Orders,
+}
+
+pub fn routes(control: SubjectRequests) -> Router {
+    Router::new()
+        .route("/v1/subject/find", post(find))
+        .route("/v1/subject/erase", post(erase))
+        .route("/v1/subject/allow", post(allow))
+        .with_state(control)
+}
+
+async fn find(State(control): State<SubjectRequests>, body: Body) -> Answer<Findings> {
+    let request: FindRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || control.find(&request)).await?))
+}
+
+async fn erase(
+    State(control): State<SubjectRequests>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<Erasure> {
+    let request: EraseRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || control.erase(caller, request)).await?))
+}
+
+async fn allow(
+    State(control): State<SubjectRequests>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<OrderRecord> {
+    let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || control.allow(caller, &request)).await?))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the work stopped"))?
+}
+
+impl SubjectRequests {
+    pub fn new(context: &GatewayContext, data: Vec<Arc<dyn GatewayData>>, orders: Orders) -> Self {
+        let subjects = context.subjects.with_gateways(data);
+        Self { subjects: Arc::new(subjects), accounts: context.accounts.clone(), hub: context.hub.clone(), orders }
+    }
+
+    /// One step of a search, with accounts by their names.
+    pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
+        let (mut findings, accounts) = (self.subjects.find(request)?, self.accounts.snapshot());
+        let named = |recipient: Recipient| match accounts.all().find(|one| one.id.to_string() == recipient.name) {
+            Some(account) => Recipient { name: account.name.clone(), ..recipient },
+            None => recipient,
+        };
+        for object in &mut findings.objects {
+            object.accounts = std::mem::take(&mut object.accounts).into_iter().map(named).collect();
+        }
+        Ok(findings)
+    }
+
+    /// Carries out a part of a plan, and records who did.
+    pub fn erase(&self, caller: Caller, request: EraseRequest) -> Result<Erasure, ServiceError> {
+        let (uid, reason) = (caller.person()?, reason_of(request.reason.clone())?);
+        let erasure = self.subjects.erase(&request, uid)?;
+        let mut erased: Vec<String> = erasure.objects.iter().map(|object| object.uuid.clone()).collect();
+        erased.extend((!erasure.items.is_empty()).then(|| format!("{} other items", erasure.items.len())));
+        let order = format!("answer a data subject: {}", erased.join(", "));
+        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.hub.now().0 } });
+        Ok(erasure)
+    }
+
+    /// Takes a value off the suppression list, and records who did.
+    fn allow(&self, caller: Caller, request: &AllowRequest) -> Result<OrderRecord, ServiceError> {
+        let (uid, reason) = (caller.person()?, reason_of(request.reason.clone())?);
+        self.subjects.allow(request)?;
+        let by = GateWord { uid, reason, at: self.hub.now().0 };
+        let record = OrderRecord { order: "allow an erased value again".to_owned(), by };
+        self.orders.record(record.clone());
+        Ok(record)
+    }
+}

@@ -1,0 +1,488 @@
+//! Plans, holds and the review queue with a whole node: real files, log and policy, and two people at the control socket.
+
+use cresset_api::holds::UndoRequest;
+use cresset_api::orders::BrakeOrder;
+use cresset_api::plans::{PlanAnswer, PlanQuery};
+use cresset_api::policy::{AdoptRequest, RollbackRequest};
+use cresset_api::review::{AnswerRequest, ReviewOrder};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::hold;
+use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
+use cresset_hub::review::not_taken::NotTaken;
+use cresset_hub::review::{self, CASES_PER_LOG_MAX, Case, ReceivedCase};
+use cresset_hub::startup::fixture::stored_view_of;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::ids::{LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
+use cresset_provenance::Reception;
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use data_encoding::BASE64;
+
+use crate::Control;
+use crate::fixture::TestNode;
+use crate::socket::Caller;
+
+const ALICE: Caller = Caller { uid: Some(1_001) };
+const BOB: Caller = Caller { uid: Some(1_002) };
+const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
+
+/// An event of one attribute of which nobody can say whose address it is, unless its category does.
+fn event(version: u64, tags: &str, category: &str) -> Vec<u8> {
+    format!(
+        r#"{{"Event":{{"uuid":"{EVENT}","info":"Beacon","timestamp":"{version}","Orgc":{{"name":"CSIRT Utopia"}},"Tag":[{tags}],
+        "Attribute":[{{"uuid":"5f1c2d8e-0d3c-4a3d-9f5e-000000000001","type":"ip-src","category":"{category}","value":"192.0.2.1"}}]}}}}"#
+    )
+    .into_bytes()
+}
+
+fn green(version: u64) -> Vec<u8> {
+    event(version, r#"{"name":"tlp:green"}"#, "Network activity")
+}
+
+/// Versions of the event that went out.
+fn released(hub: &Control) -> Vec<u64> {
+    let versions = hub.status.store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
+    versions.iter().map(|record| record.object.version.0).collect()
+}
+
+fn reached(object: &PublishedObject) -> Vec<&str> {
+    let hubs = object.hubs.iter().filter(|hub| !hub.released.is_empty());
+    hubs.map(|hub| hub.country.as_str()).collect()
+}
+
+async fn publish(hub: &Control, native: Vec<u8>) -> PublishAnswer {
+    hub.publishing.publish(ALICE, native, PublishQuery::default()).await.unwrap()
+}
+
+/// A plan of the first version for Luxembourg alone, and the digest that people see.
+async fn plan_for_lu(hub: &Control) -> (Vec<u8>, String) {
+    let query =
+        PublishQuery { dry_run: true, plan_out: true, to: Some("LU".into()), only: true, ..PublishQuery::default() };
+    let out = hub.publishing.publish(ALICE, green(1), query).await.unwrap().plan.unwrap();
+    (BASE64.decode(out.file.as_bytes()).unwrap(), out.digest)
+}
+
+fn approve(hub: &Control, caller: Caller, plan: &[u8], native: &[u8]) -> Result<PlanAnswer, ServiceError> {
+    let query = PlanQuery { plan_bytes: Some(plan.len() as u64), reason: "read it".into() };
+    hub.plans.approve_plan(caller, query, &[plan, native].concat())
+}
+
+async fn execute(hub: &Control, plan: &[u8], native: Vec<u8>) -> Result<PublishAnswer, ServiceError> {
+    let by_plan = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
+    hub.publishing.publish(ALICE, [plan.to_vec(), native].concat(), by_plan).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_is_executed_exactly_or_not_at_all() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let (plan, digest) = plan_for_lu(hub).await;
+    let shown = hub.plans.plan(&PlanQuery::default(), &plan).unwrap();
+    assert_eq!((shown.digest, shown.approved_by.len(), shown.fits, shown.outdated), (digest, 0, false, None));
+    assert_eq!(reached(&shown.objects[0]), ["LU"]);
+
+    let refused = execute(hub, &plan, green(2)).await.unwrap_err();
+    assert!(refused.message.contains("the document is not the one"), "{refused}");
+    assert!(released(hub).is_empty());
+    let done = execute(hub, &plan, green(1)).await.unwrap();
+    assert_eq!((reached(&done.objects[0]), released(hub)), (vec!["LU"], vec![1]));
+    alone.pass(7 * 86_400);
+    assert!(hub.plans.plan(&PlanQuery::default(), &plan).unwrap_err().message.contains("last 7 days"));
+}
+
+/// Nothing signs a plan file, so that anybody can write a date into it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_from_the_future_never_counts() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let (plan, _) = plan_for_lu(hub).await;
+    let mut file = PlanFile::from_bytes(&plan).unwrap();
+    file.made = UnixSeconds(file.made.0 + 1);
+    let later = file.to_bytes().unwrap();
+    assert!(approve(hub, BOB, &later, &green(1)).is_err() && execute(hub, &later, green(1)).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_approved_stands_in_the_record() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let (plan, _) = plan_for_lu(hub).await;
+    assert!(approve(hub, BOB, &plan, &green(2)).unwrap_err().message.contains("the document is not the one"));
+    assert!(
+        hub.plans.approve_plan(BOB, PlanQuery::default(), &plan).is_err(),
+        "nobody approves what they have not seen"
+    );
+    for _ in 0..2 {
+        assert!(approve(hub, BOB, &plan, &green(1)).unwrap().fits);
+    }
+    assert_eq!(hub.plans.plan(&PlanQuery::default(), &plan).unwrap().approved_by.len(), 1, "one person is one word");
+    let orders = hub.orders.orders().unwrap().orders;
+    assert!(orders.iter().any(|order| order.by.uid == 1_002 && order.order.starts_with("approve plan")));
+
+    let published = execute(hub, &plan, green(1)).await.unwrap();
+    let index = published.objects[0].release.as_ref().and_then(|leaf| leaf.index).unwrap();
+    let audit = hub.status.store.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap();
+    let record = cresset_policy::ReleaseAudit::from_bytes(&audit.audit).unwrap();
+    assert_eq!(record.check_approval(), Ok(()));
+    let approval = record.approval.unwrap();
+    assert_eq!((approval.publisher, approval.approvers[0].user, approval.approvers.len()), (1_001, 1_002, 1));
+}
+
+/// Puts a national policy in force.
+async fn adopt(hub: &Control, policies: &str) {
+    let (name, policies, reason) = ("national".into(), policies.into(), "the act".into());
+    hub.policies.adopt_policy(BOB, AdoptRequest { name, version: None, policies, reason }).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_national_rule_wants_a_second_person_for_this_release_and_no_other() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let four_eyes = r#"@id("four-eyes") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
+        permit (principal, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
+    adopt(hub, four_eyes).await;
+    let at_once = hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.unwrap_err();
+    assert!(at_once.message.contains("TLP:GREEN leaves with a second person only"), "{at_once}");
+    let on_hold = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
+    assert!(hub.publishing.publish(ALICE, green(1), on_hold).await.is_err(), "a hold is no second person");
+
+    let (plan, _) = plan_for_lu(hub).await;
+    assert!(execute(hub, &plan, green(1)).await.unwrap_err().message.contains("nobody has approved it"));
+    approve(hub, ALICE, &plan, &green(1)).unwrap();
+    assert!(execute(hub, &plan, green(1)).await.unwrap_err().message.contains("only the one who publishes it"));
+    approve(hub, BOB, &plan, &green(1)).unwrap();
+    let (other, _) = plan_for_lu(hub).await;
+    let refused = execute(hub, &other, green(1)).await.unwrap_err();
+    assert!(refused.message.contains("nobody has approved it"), "an approval is for one plan: {refused}");
+    assert!(released(hub).is_empty());
+    execute(hub, &plan, green(1)).await.unwrap();
+    assert_eq!(released(hub), [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_approved_ends_with_its_policy_and_its_roster() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let (under_other_rules, _) = plan_for_lu(hub).await;
+    approve(hub, BOB, &under_other_rules, &green(1)).unwrap();
+    adopt(
+        hub,
+        r#"@id("x") @words("x") forbid (principal, action == Action::"release", resource) when { resource.expired };"#,
+    )
+    .await;
+    let refused = execute(hub, &under_other_rules, green(1)).await.unwrap_err();
+    assert!(refused.message.contains("the policy in force changed"), "{refused}");
+
+    let [(approved, _), (only_planned, _)] = [plan_for_lu(hub).await, plan_for_lu(hub).await];
+    approve(hub, BOB, &approved, &green(1)).unwrap();
+    let body = hub.status.membership.snapshot().roster.body().clone();
+    hub.rosters.adopt_roster(alone.roster_after(&body)).await.unwrap();
+    let refused = execute(hub, &approved, green(1)).await.unwrap_err();
+    assert!(refused.message.contains("the roster changed"), "{refused}");
+    assert!(released(hub).is_empty());
+    // Nobody gave his word for this one, and the new roster changes nothing in it.
+    execute(hub, &only_planned, green(1)).await.unwrap();
+    assert_eq!(released(hub), [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_is_kept_out_since_ends_a_plan() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let (plan, _) = plan_for_lu(hub).await;
+    let block = BrakeOrder::Block { hub: "EE".into(), reason: "odd requests".into() };
+    hub.orders.brake(BOB, block).unwrap();
+    let refused = execute(hub, &plan, green(1)).await.unwrap_err();
+    assert!(refused.message.contains("EE") && released(hub).is_empty(), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_publish_on_hold_is_taken_back_or_goes_out_after_a_restart() {
+    let alone = TestNode::start(|config| config.publish.hold = 300).await;
+    let hub = &alone.control;
+    let first = hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.unwrap().hold.unwrap();
+    assert_eq!((first.due - first.since, first.by, released(hub)), (300, Some(1_001), vec![]));
+    hub.holds.undo(BOB, UndoRequest { id: first.id, reason: "wrong file".into() }).unwrap();
+    assert!(hub.holds.undo(BOB, UndoRequest { id: first.id, reason: String::new() }).is_err());
+    assert!(
+        hub.orders.orders().unwrap().orders.iter().any(|order| order.by.uid == 1_002 && order.order.contains(EVENT))
+    );
+
+    let second = hub.publishing.publish(ALICE, green(2), PublishQuery::default()).await.unwrap().hold.unwrap();
+    assert_ne!(first.id, second.id);
+    let alone = alone.restart().await;
+    let hub = &alone.control;
+    tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    assert_eq!((released(hub), hub.holds.holds().unwrap().holds.len()), (vec![], 1));
+    alone.pass(300);
+    tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    assert_eq!((released(hub), hub.holds.holds().unwrap().holds.len()), (vec![2], 0));
+    // An alert does not wait.
+    let urgent = PublishQuery { lane: Lane::Urgent, ..PublishQuery::default() };
+    hub.publishing.publish(ALICE, green(3), urgent).await.unwrap();
+    assert_eq!(released(hub), [2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
+    hub.publishing.publish(ALICE, green(1), held).await.unwrap();
+    hub.orders.brake(BOB, BrakeOrder::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
+    alone.pass(60);
+    tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    let held = hub.holds.holds().unwrap().holds.remove(0);
+    let reason = held.refused.unwrap();
+    assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
+    assert!(hub.holds.hold_warning().is_some_and(|warning| warning.contains("did not go out")));
+    // It stays refused, also when the change is taken back: nobody is surprised by a late release.
+    hub.orders.brake(BOB, BrakeOrder::Unblock { hub: "EE".into(), reason: "cleared up".into() }).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    assert!(released(hub).is_empty());
+}
+
+/// The hub was down over the time, or releases were stopped.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_publish_on_hold_does_not_go_out_hours_late() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
+    hub.publishing.publish(ALICE, green(1), held).await.unwrap();
+    alone.pass(60 + 3_601);
+    tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    let held = hub.holds.holds().unwrap().holds.remove(0);
+    assert!(held.refused.unwrap().contains("more than an hour ago") && released(hub).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unlabelled_object_waits_until_somebody_labels_it() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let native = event(1, "", "Network activity");
+    let answer = publish(hub, native.clone()).await;
+    assert!(!answer.objects[0].unclear.is_empty() && released(hub).is_empty());
+    let case = hub.reviews.review().unwrap().cases.remove(0);
+    assert_eq!((case.kind.as_str(), case.source.as_str(), case.overdue), ("own", "CSIRT Utopia", false));
+    let held = hub.reviews.held().unwrap().sources.remove(0);
+    assert!(held.request.contains(EVENT) && held.rules[0].rule == "unlabelled-not-addressed", "{held:?}");
+
+    // A feed that brings the same again starts no second clock.
+    alone.pass(86_400);
+    publish(hub, native.clone()).await;
+    let again = hub.reviews.review().unwrap().cases;
+    assert_eq!((again.len(), again[0].since, again[0].overdue), (1, case.since, true));
+    assert!(hub.reviews.review_warning().unwrap().contains("longer than they should"));
+
+    let ask = |label: &str, document| AnswerRequest {
+        id: case.id,
+        reason: "asked them".into(),
+        label: Some(label.into()),
+        distribution: None,
+        role: None,
+        false_alarm: false,
+        units: vec![],
+        document,
+    };
+    assert!(hub.reviews.answer_case(BOB, ask("purple", false)).await.is_err());
+    let corrected = hub.reviews.answer_case(BOB, ask("green", true)).await.unwrap();
+    assert!(corrected.document.unwrap().contains("tlp:green") && released(hub).is_empty());
+    let answered = hub.reviews.answer_case(BOB, ask("green", false)).await.unwrap();
+    assert_eq!(answered.at_the_source, "add the tag `tlp:green` to the event");
+    assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![2], 0));
+    // The source still has the version without a label: it neither goes out nor asks again.
+    publish(hub, native).await;
+    assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![2], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_identifier_of_an_unknown_role_waits_until_somebody_says_whose_it_is() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let answer = publish(hub, event(1, r#"{"name":"tlp:green"}"#, "Other")).await;
+    assert!(answer.objects[0].hubs.iter().all(|hub| !hub.released.is_empty() && !hub.held.is_empty()));
+    let id = hub.reviews.review().unwrap().cases[0].id;
+    let shown = hub.reviews.case(id).unwrap();
+    assert!(
+        shown.units.iter().any(|unit| unit.value == "192.0.2.1") && shown.advice[0].contains("--role"),
+        "{shown:?}"
+    );
+    let answer = AnswerRequest {
+        id,
+        reason: "scanner".into(),
+        label: None,
+        distribution: None,
+        role: Some("attacker".into()),
+        false_alarm: false,
+        units: vec![],
+        document: false,
+    };
+    let published = hub.reviews.answer_case(ALICE, answer).await.unwrap().published.unwrap();
+    assert!(published.objects[0].hubs.iter().all(|hub| hub.held.is_empty()), "{published:?}");
+    assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![1, 2], 0));
+}
+
+/// One person alone could otherwise lift the rule, publish, and put it back.
+#[tokio::test(flavor = "multi_thread")]
+async fn it_takes_two_people_to_lift_four_eyes() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let four_eyes = r#"@id("four-eyes") @words("x") @obligation("second-person")
+        permit (principal, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
+    let more = r#"@id("not-to-ee") @words("x") forbid (principal, action == Action::"release", resource) when { principal.country == "EE" };"#;
+    adopt(hub, four_eyes).await;
+    let adopt_by = async |caller, policies: &str| {
+        let (name, policies, reason) = ("national".into(), policies.into(), "the act".into());
+        hub.policies.adopt_policy(caller, AdoptRequest { name, version: None, policies, reason }).await.unwrap()
+    };
+    let back_by = async |caller| {
+        hub.policies.roll_back_policy(caller, RollbackRequest { reason: "too slow".into() }).await.unwrap()
+    };
+
+    // Whoever keeps the rule changes the others alone.
+    assert!(adopt_by(ALICE, &format!("{four_eyes}\n{more}")).await.second_word_until.is_none());
+    for _ in 0..2 {
+        assert!(adopt_by(ALICE, more).await.second_word_until.is_some(), "twice the same person is one person");
+    }
+    assert!(hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.is_err(), "nothing changed yet");
+    assert!(adopt_by(BOB, four_eyes).await.second_word_until.is_none());
+    // Words about different things do not count together.
+    assert!(adopt_by(ALICE, more).await.second_word_until.is_some());
+    assert!(adopt_by(BOB, &more.replace("EE", "LU")).await.second_word_until.is_some());
+    alone.pass(601);
+    assert!(back_by(ALICE).await.second_word_until.is_none(), "what was before has the rule too");
+    assert!(adopt_by(ALICE, more).await.second_word_until.is_some());
+    assert!(adopt_by(BOB, more).await.second_word_until.is_none());
+    hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.unwrap();
+    assert_eq!(released(hub), [1]);
+}
+
+/// Puts an object of Estonia, or of Luxembourg if it is the second, on the desk, as admission does.
+fn hold_received(hub: &Control, n: u8, reason: NotTaken) -> u64 {
+    hold_same(hub, n, n, reason)
+}
+
+/// Likewise; `uuid` may be the one of another hub's.
+fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
+    let (log, origin) = (LogId([n; 32]), if n == 2 { "LU" } else { "EE" });
+    hub.status.store.register_log(&log, &format!("ee{n}.example/prov/1"), b"manifest").unwrap();
+    let leaf = Leaf {
+        kind: LeafKind::Private,
+        flags: LeafFlags::default(),
+        time: UnixSeconds(1),
+        commitment: cresset_protocol::ids::Commitment([n; 32]),
+        binding: cresset_protocol::ids::Binding([n; 32]),
+    };
+    hub.status.store.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
+    let object = ObjectRef { uuid: ObjectUuid([uuid; 16]), version: ObjectVersion(1), log, index: LeafIndex(0) };
+    let record = ObjectRecord {
+        object,
+        origin: hub.status.membership.snapshot().roster.find(origin).unwrap().id,
+        standing: ObjectStanding::Held,
+        stored: hub.status.log.now(),
+        object_root: ObjectRoot([n; 32]),
+        header: None,
+        format: "misp".into(),
+        title: "theirs".into(),
+        marking: Vec::new(),
+        units: 1,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: None,
+    };
+    let case = ReceivedCase { object, reason, words: "as told".into(), since: hub.status.log.now() };
+    let reception = Reception {
+        object: Some(NewObject { record, payload: stored_view_of(&green(1)).into(), observables: Vec::new() }),
+        review: Some(Case::Received(case).to_bytes()),
+        ..Reception::nothing(log, LeafIndex(0))
+    };
+    hub.status.store.receive(vec![reception]).unwrap();
+    hub.reviews.review().unwrap().cases.last().unwrap().id
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let standing = |n: u8| hub.status.store.object_versions(&ObjectUuid([n; 16])).unwrap()[0].standing;
+    let before = hub.status.store.statements(99).unwrap().len();
+    let (size, owner) = (hold_received(hub, 1, NotTaken::Size), hold_received(hub, 2, NotTaken::OtherOwner));
+    let release = |id| ReviewOrder::Release { id, reason: "read it".into() };
+    hub.reviews.decide_case(ALICE, release(size)).unwrap();
+    assert_eq!(standing(1), ObjectStanding::Admitted);
+    let refused = hub.reviews.decide_case(ALICE, release(owner)).unwrap_err();
+    assert!(refused.hint.unwrap().contains("UUID of its own"));
+    assert!(
+        hub.reviews.decide_case(ALICE, ReviewOrder::Drop { id: owner, reason: "  ".into() }).is_err(),
+        "why is recorded"
+    );
+    hub.reviews.decide_case(BOB, ReviewOrder::Drop { id: owner, reason: "not theirs".into() }).unwrap();
+    assert_eq!((standing(2), hub.reviews.review().unwrap().cases.len()), (ObjectStanding::Dropped, 0));
+    assert_eq!(hub.status.store.statements(99).unwrap().len(), before + 2, "both owners are told");
+    let orders = hub.orders.orders().unwrap().orders;
+    assert!(orders.iter().any(|order| order.by.reason == "not theirs" && order.order.starts_with("review: drop")));
+}
+
+/// Between the two somebody else published the same UUID.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_has_an_owner_by_now_is_not_released_to_a_second_one() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let (first, second) = (hold_received(hub, 1, NotTaken::Size), hold_same(hub, 2, 1, NotTaken::Size));
+    let release = |id| ReviewOrder::Release { id, reason: "read it".into() };
+    hub.reviews.decide_case(ALICE, release(first)).unwrap();
+    let refused = hub.reviews.decide_case(ALICE, release(second)).unwrap_err();
+    assert!(refused.message.contains("another hub owns this uuid"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_hub_fills_the_review_queue_of_another() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    hold_received(hub, 1, NotTaken::Size);
+    let log = LogId([1; 32]);
+    let case = |index| {
+        let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(1), log, index: LeafIndex(index) };
+        let case = ReceivedCase { object, reason: NotTaken::Size, words: String::new(), since: hub.status.log.now() };
+        Reception { review: Some(Case::Received(case).to_bytes()), ..Reception::nothing(log, LeafIndex(0)) }
+    };
+    hub.status.store.receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
+    assert_eq!(review::received_by_log(&hub.status.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
+    let mut intake = cresset_hub::ingest::Intake::new(&hub.status.ingest);
+    assert!(intake.has_room(&log).unwrap() && !intake.has_room(&log).unwrap());
+    assert!(intake.has_room(&LogId([2; 32])).unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_answer_settles_a_stix_marking_for_every_document() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let publish = async |number: u8| {
+        let indicator = serde_json::json!({
+            "type": "indicator", "spec_version": "2.1", "id": format!("indicator--5f1c2d8e-0d3c-4a3d-9f5e-{number:012}"),
+            "created": "2026-03-01T12:00:00.000Z", "modified": "2026-03-01T12:00:00.000Z", "valid_from": "2026-03-01T12:00:00Z",
+            "pattern_type": "stix", "pattern": format!("[domain-name:value = 'host{number}.example.org']"),
+            "object_marking_refs": [format!("marking-definition--{EVENT}")],
+        });
+        let query = PublishQuery { media_type: Some("application/stix+json".into()), ..PublishQuery::default() };
+        hub.publishing.publish(ALICE, indicator.to_string().into_bytes(), query).await.unwrap().objects.remove(0)
+    };
+    for number in [1, 2] {
+        assert!(reached(&publish(number).await).is_empty());
+    }
+    let answer = AnswerRequest {
+        id: hub.reviews.review().unwrap().cases[0].id,
+        reason: "asked them".into(),
+        label: Some("green".into()),
+        distribution: None,
+        role: None,
+        false_alarm: false,
+        units: vec![],
+        document: false,
+    };
+    let answered = hub.reviews.answer_case(BOB, answer).await.unwrap().published.unwrap();
+    assert_eq!((reached(&answered.objects[0]).len(), hub.reviews.review().unwrap().cases.len()), (2, 0));
+    assert_eq!(reached(&publish(3).await).len(), 2);
+}
