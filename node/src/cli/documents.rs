@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cresset_hub::publish::file::import_with_columns;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::files::accept_uninspected;
@@ -230,6 +230,14 @@ pub(super) fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandErro
 
 fn refused(path: &Path, error: &IntakeError) -> CommandError {
     CommandError::input(path, error.to_string(), error.hint)
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum LaneArgument {
+    /// Signed at once.
+    Urgent,
+    /// Signed within about a second.
+    Normal,
 }
 
 #[cfg(test)]

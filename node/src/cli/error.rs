@@ -17,6 +17,7 @@ use cresset_hub::supervisor::TaskEnded;
 use cresset_hub::text::clean;
 use cresset_interop::ParseError;
 use cresset_misp::OpenError;
+use cresset_policy::case::{Case, CaseError};
 use cresset_policy::{EngineError, SourceError};
 use cresset_protocol::membership::spoken::SpokenError;
 use cresset_provenance::StoreError;
@@ -28,7 +29,6 @@ use cresset_token::{KeyStoreError, PinError};
 use thiserror::Error;
 
 use super::exit_code::ExitCode;
-use super::policy::case_file::CaseFileError;
 use crate::config::ConfigError;
 use crate::startup::StartError;
 use crate::storage::StorageError;
@@ -409,4 +409,48 @@ fn exit_code_of(code: &str) -> ExitCode {
         "unreachable" => ExitCode::Unreachable,
         _ => ExitCode::Failure,
     }
+}
+
+/// Why there are no cases to ask.
+#[derive(Debug, Error)]
+pub(crate) enum CaseFileError {
+    /// The files.
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// What is written in one.
+    #[error("cannot use the cases in `{}`", path.display())]
+    Fault {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        #[source]
+        fault: Box<CaseFault>,
+    },
+}
+
+/// What is wrong with a file of cases.
+#[derive(Debug, Error)]
+pub(crate) enum CaseFault {
+    /// No TOML.
+    #[error(transparent)]
+    Toml(#[from] toml::de::Error),
+    /// Too much text.
+    #[error("it is longer than {CASE_FILE_BYTES_MAX} bytes")]
+    TooLong,
+    /// No `[[case]]`.
+    #[error("it has no [[case]]")]
+    Empty,
+    /// A key that belongs into a case.
+    #[error("`{0}` belongs into a [[case]]; above the first one stand question, resource, principal and context")]
+    Top(String),
+    /// A case that cannot be asked.
+    #[error("case {number} ({what}): {source}")]
+    Case {
+        /// From 1.
+        number: usize,
+        /// What it says that it is about.
+        what: String,
+        /// What is wrong.
+        source: Box<CaseError>,
+    },
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use clap::Args;
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::disk::{FsckAnswer, FsckState};
 use cresset_control::disk::inspection::{Scope, answer, repair_answer};
@@ -20,21 +19,12 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::exit_code::ExitCode;
 use super::output::{Output, disk};
 use super::{CommandError, Outcome, block_on};
+use crate::cli::query::FsckArguments;
 use crate::config::Config;
 use crate::{key_stores, storage};
 
 /// How often the daemon is asked how far it is.
 const POLL: Duration = Duration::from_millis(300);
-
-#[derive(Debug, Args)]
-pub(crate) struct FsckArguments {
-    /// Repair damage; the hub must be stopped. It fetches missing data from other hubs at its next start. Data that only a backup has is listed.
-    #[arg(long)]
-    pub(crate) repair: bool,
-    /// Discard objects and drafts that cannot be decrypted. Try restoring a backup first.
-    #[arg(long, requires = "repair")]
-    pub(crate) discard_unreadable: bool,
-}
 
 pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) -> Outcome {
     if arguments.repair {

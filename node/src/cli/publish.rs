@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::holds::{HoldsAnswer, UndoRequest};
 use cresset_hub::duration;
@@ -18,6 +18,7 @@ use super::exit_code::ExitCode;
 use super::output::publish::FileOutcome;
 use super::output::{self, Output};
 use super::{CommandError, Outcome, block_on, files, policy};
+use crate::cli::documents::LaneArgument;
 
 /// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -88,14 +89,6 @@ pub(crate) struct UndoArguments {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) reason: String,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum LaneArgument {
-    /// Signed at once.
-    Urgent,
-    /// Signed within about a second.
-    Normal,
 }
 
 pub(crate) fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {

@@ -11,7 +11,6 @@ use cresset_api::status::{PeersAnswer, StatusAnswer};
 use cresset_hub::text::clean;
 
 use super::exit_code::ExitCode;
-use super::fsck::FsckArguments;
 use super::output::{Output, views};
 use super::static_log::{self, ExportTilesArguments, ProveArguments};
 use super::{CommandError, Outcome, block_on, files};
@@ -122,4 +121,14 @@ pub(crate) fn status(client: &Client, output: Output) -> Outcome {
     let answer: StatusAnswer = block_on(client.get("/v1/status", Query::default()))?;
     output.print(&answer, views::status);
     Ok(ExitCode::Ok)
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct FsckArguments {
+    /// Repair damage; the hub must be stopped. It fetches missing data from other hubs at its next start. Data that only a backup has is listed.
+    #[arg(long)]
+    pub(crate) repair: bool,
+    /// Discard objects and drafts that cannot be decrypted. Try restoring a backup first.
+    #[arg(long, requires = "repair")]
+    pub(crate) discard_unreadable: bool,
 }

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use cresset_policy::Layer;
 
-use crate::cli::documents::FileOptions;
-use crate::cli::publish::LaneArgument;
+use crate::cli::documents::{FileOptions, LaneArgument};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyCommand {

@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use cresset_policy::case::{Case, CaseError};
+use cresset_policy::case::Case;
 use cresset_policy::source::{self, SourceError};
 use serde_json::{Map, Value};
-use thiserror::Error;
 
+use crate::cli::error::{CaseFault, CaseFileError};
 use crate::cli::impact::moment;
 
 /// Text of one file.
@@ -71,50 +71,6 @@ fn json(value: toml::Value) -> Value {
         toml::Value::Array(members) => members.into_iter().map(json).collect(),
         toml::Value::Table(table) => Value::Object(table.into_iter().map(|(key, value)| (key, json(value))).collect()),
     }
-}
-
-/// Why there are no cases to ask.
-#[derive(Debug, Error)]
-pub(crate) enum CaseFileError {
-    /// The files.
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    /// What is written in one.
-    #[error("cannot use the cases in `{}`", path.display())]
-    Fault {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        #[source]
-        fault: Box<CaseFault>,
-    },
-}
-
-/// What is wrong with a file of cases.
-#[derive(Debug, Error)]
-pub(crate) enum CaseFault {
-    /// No TOML.
-    #[error(transparent)]
-    Toml(#[from] toml::de::Error),
-    /// Too much text.
-    #[error("it is longer than {CASE_FILE_BYTES_MAX} bytes")]
-    TooLong,
-    /// No `[[case]]`.
-    #[error("it has no [[case]]")]
-    Empty,
-    /// A key that belongs into a case.
-    #[error("`{0}` belongs into a [[case]]; above the first one stand question, resource, principal and context")]
-    Top(String),
-    /// A case that cannot be asked.
-    #[error("case {number} ({what}): {source}")]
-    Case {
-        /// From 1.
-        number: usize,
-        /// What it says that it is about.
-        what: String,
-        /// What is wrong.
-        source: Box<CaseError>,
-    },
 }
 
 #[cfg(test)]
