@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::disk::{BackupAnswer, BackupRequest};
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::output::{Output, disk};
+use cresset_commands::{CommandError, block_on};
 use cresset_control::disk::backup::{answer, back_up, restore_warnings};
 use cresset_gateway::accounts::learn_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
@@ -21,10 +24,9 @@ use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{Embedded, MigrateError, delete_outdated_fences, prepare_restore};
 use cresset_provenance::{Store, StoreOptions};
 
-use super::exit_code::ExitCode;
+use super::init;
 use super::migrate::{self, Target};
-use super::output::{Output, disk};
-use super::{CommandError, Outcome, block_on, init};
+use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::storage::{self, StorageError, files};
 
@@ -65,7 +67,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
 }
 
 /// The store of a stopped hub.
-fn open(hub: &HubConfig) -> Result<Store, CommandError> {
+fn open(hub: &HubConfig) -> Result<Store, NodeError> {
     if hub.storage.backend == BackendKind::Embedded {
         return Ok(Store::open(&hub.database_dir(), &StoreOptions::default())?);
     }
@@ -86,7 +88,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     let home = DataDir::new(&config.hub);
     let consortium = match (home.consortium(), &arguments.consortium) {
         (Err(DataDirError::Missing { .. }), Some(told)) => init::consortium(told)?,
-        (Err(DataDirError::Missing { .. }), None) => return Err(CommandError::ConsortiumUnknown),
+        (Err(DataDirError::Missing { .. }), None) => return Err(NodeError::ConsortiumUnknown),
         (known, _) => known?,
     };
     // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
@@ -127,7 +129,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
 }
 
 /// The lease of an empty PostgreSQL, if the hub is configured for that.
-fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, CommandError> {
+fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
     let (database, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());
     let directories = Embedded { database: &database, data_keys: &data_keys, fences: &fences };
     if database.exists() {
@@ -144,7 +146,7 @@ fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, CommandError> {
     Ok(lease)
 }
 
-fn absolute(directory: &Path) -> Result<std::path::PathBuf, CommandError> {
+fn absolute(directory: &Path) -> Result<std::path::PathBuf, NodeError> {
     // The daemon has another working directory than the person who asks.
-    std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))
+    Ok(std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?)
 }

@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use clap::Subcommand;
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::output::table::Table;
+use cresset_commands::output::{Output, bytes};
 use cresset_gateway::outbound::{Egress, Remote, read_secret};
 use cresset_policy::detectors::Detectors;
 use cresset_token::KeyStoreConfig;
 use serde::Serialize;
 
-use super::Outcome;
-use super::exit_code::ExitCode;
-use super::output::table::Table;
-use super::output::{Output, bytes};
+use crate::cli::error::Outcome;
 use crate::config::Config;
 
 #[derive(Debug, Subcommand)]

@@ -13,14 +13,15 @@ use std::path::Path;
 
 use cresset_api::client::{Client, Query};
 use cresset_api::status::StatusAnswer;
+use cresset_commands::block_on;
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::output::Output;
+use cresset_commands::output::table::Table;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use serde::Serialize;
 
-use super::exit_code::ExitCode;
-use super::output::Output;
-use super::output::table::Table;
-use super::{Outcome, block_on};
+use crate::cli::error::Outcome;
 use crate::config::Config;
 
 /// How one check ended.

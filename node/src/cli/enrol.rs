@@ -5,9 +5,13 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use cresset_cli::FileKind;
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::files;
+use cresset_commands::output::Output;
+use cresset_commands::output::table::Table;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::request::{Order, country, designation};
-use cresset_hub::lifecycle::enrol::{EnrolError, finish as welcome, recovery, request as requests};
+use cresset_hub::lifecycle::enrol::request::{self as requests, Order, country, designation};
+use cresset_hub::lifecycle::enrol::{EnrolError, finish as welcome, recovery};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_hub::text::time;
@@ -22,10 +26,8 @@ use cresset_token::KeyStore;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
-use super::exit_code::ExitCode;
-use super::output::Output;
-use super::output::table::Table;
-use super::{CommandError, Outcome, files, init};
+use super::init;
+use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::{key_stores, storage};
 
@@ -174,9 +176,9 @@ pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: 
     Ok(ExitCode::Ok)
 }
 
-fn known_consortium(home: &DataDir) -> Result<ConsortiumId, CommandError> {
+fn known_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
     home.consortium().map_err(|error| match error {
-        DataDirError::Missing { .. } => CommandError::NotInitialised,
+        DataDirError::Missing { .. } => NodeError::NotInitialised,
         error => error.into(),
     })
 }

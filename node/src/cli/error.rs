@@ -2,10 +2,10 @@
 
 use std::error::Error as _;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use cresset_api::client::ClientError;
-use cresset_cli::FileKind;
+use cresset_commands::CommandError;
+use cresset_commands::exit_code::ExitCode;
 use cresset_control::socket::SocketError;
 use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;
@@ -15,10 +15,7 @@ use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::supervisor::TaskEnded;
 use cresset_hub::text::clean;
-use cresset_interop::ParseError;
 use cresset_misp::OpenError;
-use cresset_policy::case::{Case, CaseError};
-use cresset_policy::{EngineError, SourceError};
 use cresset_protocol::membership::spoken::SpokenError;
 use cresset_provenance::StoreError;
 use cresset_provenance::backup::RestoreError;
@@ -28,20 +25,22 @@ use cresset_token::isolated::ServeError;
 use cresset_token::{KeyStoreError, PinError};
 use thiserror::Error;
 
-use super::exit_code::ExitCode;
 use crate::config::ConfigError;
 use crate::startup::StartError;
 use crate::storage::StorageError;
 
-/// A command failed.
+/// How a command ends.
+pub(crate) type Outcome = Result<ExitCode, NodeError>;
+
+/// A command failed, also one that works on the hub's files or runs it.
 #[derive(Debug, Error)]
-pub(crate) enum CommandError {
+pub(crate) enum NodeError {
+    /// What any command can meet.
+    #[error(transparent)]
+    Command(#[from] CommandError),
     /// The configuration.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The daemon, or the way to it.
-    #[error(transparent)]
-    Client(#[from] ClientError),
     /// The hub's files.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
@@ -60,9 +59,6 @@ pub(crate) enum CommandError {
     /// A backup that is not restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// A leaf without a signed head over it.
-    #[error("the object's log entry is not signed yet")]
-    Unsigned,
     /// Something that needs the files for itself.
     #[error("the hub is running; stop it before a repair")]
     DaemonRuns,
@@ -78,19 +74,6 @@ pub(crate) enum CommandError {
     /// Enrolment.
     #[error(transparent)]
     Enrol(#[from] EnrolError),
-    /// A document in no language of labels.
-    #[error("cannot read the labels of this document")]
-    Document(#[from] ParseError),
-    /// A file that cannot be published.
-    #[error("`{}`: {cause}", path.display())]
-    Input {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong, and where.
-        cause: String,
-        /// What to do.
-        hint: Option<String>,
-    },
     /// The control socket.
     #[error(transparent)]
     Socket(#[from] SocketError),
@@ -115,42 +98,6 @@ pub(crate) enum CommandError {
     /// The MISP gateway does not open.
     #[error(transparent)]
     Misp(#[from] OpenError),
-    /// Policies that cannot be read.
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    /// Policies that do not load.
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    /// A file of cases.
-    #[error(transparent)]
-    Cases(#[from] CaseFileError),
-    /// No bundle of a layer.
-    #[error("no {0} policy is in force")]
-    NoPolicy(&'static str),
-    /// A file that the command names.
-    #[error("cannot use `{}`", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// A file that is too long to be what it should be.
-    #[error("`{}` is longer than {bytes_max} bytes", path.display())]
-    TooLong {
-        /// The file.
-        path: PathBuf,
-        /// The limit.
-        bytes_max: usize,
-    },
-    /// A file of contacts that cannot be read.
-    #[error("`{}` is not a valid contacts file", path.display())]
-    Contacts {
-        /// The file.
-        path: PathBuf,
-        /// Line and key.
-        source: Box<toml::de::Error>,
-    },
     /// `--json` without a command.
     #[error("a command is missing; see --help")]
     NoCommand,
@@ -160,16 +107,6 @@ pub(crate) enum CommandError {
     /// A reload cannot change these settings.
     #[error("a change of data_dir, fence_dir, backend, [keys] or [former_keys] needs a restart")]
     NeedsRestart,
-    /// A file of another kind than the command needs.
-    #[error("`{}` is {}, not {}", path.display(), found.name(), wanted.name())]
-    WrongFile {
-        /// The file.
-        path: PathBuf,
-        /// What it is.
-        found: FileKind,
-        /// What it should be.
-        wanted: FileKind,
-    },
     /// `cresset init` has not run.
     #[error("this hub does not know its consortium yet")]
     NotInitialised,
@@ -193,9 +130,6 @@ pub(crate) enum CommandError {
     /// The wrapped ML-DSA keys went with the disk.
     #[error("this hub's ML-DSA keys are not on the token, and neither this disk nor the recovery file has them")]
     SoftwareKeysMissing,
-    /// New encryption keys without a copy for the recovery file.
-    #[error("new encryption keys need --recovery-out FILE; without that copy they cannot be recovered")]
-    RecoveryOutMissing,
     /// The metrics address is taken.
     #[error("cannot serve metrics at {address}")]
     Metrics {
@@ -207,54 +141,20 @@ pub(crate) enum CommandError {
     /// No runtime, or no signals.
     #[error("the hub's runtime failed")]
     Runtime(#[source] io::Error),
-    /// The daemon's answer does not hold what it should.
-    #[error("unexpected response from the hub; is it the same version as this command?")]
-    BadAnswer,
-    /// A value that JSON cannot carry.
-    #[error("cannot encode the request as JSON")]
-    Json(#[source] serde_json::Error),
 }
 
-impl CommandError {
-    pub(crate) fn file(path: &Path, source: io::Error) -> Self {
-        Self::File { path: path.to_owned(), source }
-    }
-
-    /// For commands that make the running hub write somewhere: systemd lets it write to few places.
-    pub(crate) fn with_write_hint(mut self) -> Self {
-        if let Self::Client(ClientError::Refused(answer)) = &mut self
-            && answer.code == "failure"
-            && answer.hint.is_none()
-        {
-            answer.hint = Some(
-                "the hub writes this itself; as a service it can write to /var/backups/cresset, /var/spool/cresset and the \
-                 ReadWritePaths of its drop-ins (docs/install.md)"
-                    .to_owned(),
-            );
-        }
-        self
-    }
-
+impl NodeError {
     /// The message and its causes on one line, for the log.
     pub(crate) fn with_causes(&self) -> String {
         let causes = std::iter::successors(self.source(), |cause| (*cause).source());
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }
 
-    /// A file that cannot be published.
-    pub(crate) fn input(path: &Path, cause: impl Into<String>, hint: &str) -> Self {
-        Self::Input { path: path.to_owned(), cause: cause.into(), hint: Some(hint.to_owned()) }
-    }
-
     /// The exit code.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Config(_) | Self::ConsortiumId { .. } | Self::RecoveryOutMissing | Self::Contacts { .. } => {
-                ExitCode::Usage
-            }
-            Self::NoCommand => ExitCode::Usage,
-            Self::WrongFile { .. } => ExitCode::Integrity,
-            Self::Client(error) => client_exit_code(error),
+            Self::Config(_) | Self::ConsortiumId { .. } | Self::NoCommand => ExitCode::Usage,
+            Self::Command(error) => error.exit_code(),
             Self::Enrol(error) => enrol_exit_code(error),
             Self::KeyStore(error)
             | Self::DataDir(DataDirError::KeyStore(error))
@@ -264,12 +164,6 @@ impl CommandError {
                 // Whoever starts the hub again by itself would submit the same PIN again.
                 if error.forbids_login() { ExitCode::PinRefused } else { ExitCode::Token }
             }
-            Self::Source(SourceError::Read { source, .. }) | Self::File { source, .. }
-                if source.kind() == io::ErrorKind::NotFound =>
-            {
-                ExitCode::NotFound
-            }
-            Self::NoPolicy(_) => ExitCode::NotFound,
             Self::DataDir(DataDirError::Chain(_) | DataDirError::Damaged { .. }) => ExitCode::Integrity,
             Self::Socket(SocketError::Taken(_)) | Self::DaemonRuns | Self::Store(StoreError::Locked { .. }) => {
                 ExitCode::Busy
@@ -298,12 +192,10 @@ impl CommandError {
     /// What to do next.
     fn hint(&self) -> Option<String> {
         let hint = match self {
-            Self::Client(error) => return error.hint(),
-            Self::Input { hint, .. } => return hint.clone(),
+            Self::Command(error) => return error.hint(),
             Self::Enrol(error) => return error.hint().map(str::to_owned),
             Self::Config(ConfigError::Read { .. }) => "`cresset init` creates the file; use --config for another path",
             Self::Config(ConfigError::Parse { .. }) => "docs/reference/configuration.md explains every key",
-            Self::Document(_) => "it reads MISP, STIX 2, CSAF, IntelMQ and IEP 2.0 as JSON",
             Self::Socket(error) => error.hint(),
             Self::KeyStore(KeyStoreError::PinRefused) => {
                 "run the command again with the right PIN; this counted as one failed login"
@@ -315,13 +207,8 @@ impl CommandError {
                 "run this at a terminal to type the PIN, or set CREDENTIALS_DIRECTORY to a directory with the PIN file"
             }
             Self::Root(_) => "run it as that user: `sudo -u cresset cresset ...`",
-            Self::WrongFile { .. } => {
-                "ask the officers for the right file; `cresset-pki inspect FILE` describes a file"
-            }
             Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
             Self::DataDir(DataDirError::OtherConsortium(_)) => "one data directory is one hub; use another data_dir",
-            Self::Contacts { .. } => "the guide docs/guides/operator.md has an example",
-            Self::Unsigned => "try again in a few seconds; `cresset status` says why signing waits",
             Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
             Self::NotInitialised => {
                 "give `cresset init` or `cresset enrol request` the officers' id with --consortium ID"
@@ -386,71 +273,4 @@ fn enrol_exit_code(error: &EnrolError) -> ExitCode {
         | EnrolError::Randomness(_) => ExitCode::Failure,
         _ => ExitCode::Integrity,
     }
-}
-
-fn client_exit_code(error: &ClientError) -> ExitCode {
-    match error {
-        ClientError::Unreachable { .. } | ClientError::Silent | ClientError::Http(_) | ClientError::Cut => {
-            ExitCode::Unreachable
-        }
-        ClientError::Request(_) => ExitCode::Usage,
-        ClientError::Answer(_) => ExitCode::Failure,
-        ClientError::Refused(answer) => exit_code_of(&answer.code),
-    }
-}
-
-/// The exit code for an error code of the control API.
-fn exit_code_of(code: &str) -> ExitCode {
-    match code {
-        "not-found" => ExitCode::NotFound,
-        "busy" | "disk-full" | "standby" => ExitCode::Busy,
-        "integrity" => ExitCode::Integrity,
-        "token" => ExitCode::Token,
-        "unreachable" => ExitCode::Unreachable,
-        _ => ExitCode::Failure,
-    }
-}
-
-/// Why there are no cases to ask.
-#[derive(Debug, Error)]
-pub(crate) enum CaseFileError {
-    /// The files.
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    /// What is written in one.
-    #[error("cannot use the cases in `{}`", path.display())]
-    Fault {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        #[source]
-        fault: Box<CaseFault>,
-    },
-}
-
-/// What is wrong with a file of cases.
-#[derive(Debug, Error)]
-pub(crate) enum CaseFault {
-    /// No TOML.
-    #[error(transparent)]
-    Toml(#[from] toml::de::Error),
-    /// Too much text.
-    #[error("it is longer than {CASE_FILE_BYTES_MAX} bytes")]
-    TooLong,
-    /// No `[[case]]`.
-    #[error("it has no [[case]]")]
-    Empty,
-    /// A key that belongs into a case.
-    #[error("`{0}` belongs into a [[case]]; above the first one stand question, resource, principal and context")]
-    Top(String),
-    /// A case that cannot be asked.
-    #[error("case {number} ({what}): {source}")]
-    Case {
-        /// From 1.
-        number: usize,
-        /// What it says that it is about.
-        what: String,
-        /// What is wrong.
-        source: Box<CaseError>,
-    },
 }

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::disk::{FsckAnswer, FsckState};
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::output::{Output, disk};
+use cresset_commands::query::FsckArguments;
+use cresset_commands::{CommandError, block_on};
 use cresset_control::disk::inspection::{Scope, answer, repair_answer};
 use cresset_crypto::Verifier;
 use cresset_hub::state::clock::system_clock;
@@ -16,10 +20,7 @@ use cresset_provenance::unreadable::{KeyAccess, Unreadable};
 use cresset_provenance::{Store, StoreError, StoreOptions};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::exit_code::ExitCode;
-use super::output::{Output, disk};
-use super::{CommandError, Outcome, block_on};
-use crate::cli::query::FsckArguments;
+use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::{key_stores, storage};
 
@@ -37,10 +38,10 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
         false => block_on(client.post("/v1/fsck", Query::default(), Vec::new())),
     };
     let found = match daemon {
-        Ok(_) if arguments.repair => return Err(CommandError::DaemonRuns),
+        Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
         Ok(state) => through_daemon(&client, state, &bar)?,
         Err(CommandError::Client(ClientError::Unreachable { .. })) => on_files(config, arguments, &bar)?,
-        Err(error) => return Err(error),
+        Err(error) => return Err(error.into()),
     };
     bar.finish_and_clear();
     output.print(&found, disk::fsck);
@@ -51,16 +52,16 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     Ok(if needs_a_person { ExitCode::Integrity } else { ExitCode::Ok })
 }
 
-fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> Result<FsckAnswer, CommandError> {
+fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> Result<FsckAnswer, NodeError> {
     while state.running {
         show(bar, &state.part, state.done, state.total);
         std::thread::sleep(POLL);
         state = block_on(client.get("/v1/fsck", Query::default()))?;
     }
-    state.report.ok_or(CommandError::Inspection(state.failure.unwrap_or_default()))
+    state.report.ok_or(NodeError::Inspection(state.failure.unwrap_or_default()))
 }
 
-fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckAnswer, CommandError> {
+fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckAnswer, NodeError> {
     super::refuse_root(config)?;
     let backend = storage::for_writing(&config.hub)?;
     let home = DataDir::on(&backend, &config.hub);
@@ -97,7 +98,7 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
 }
 
 /// The data keys, or why they stay locked: the store of a hub that has lost its token can be checked, too.
-fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), CommandError> {
+fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), NodeError> {
     let dir = config.hub.erase_dir();
     let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key()?);
     match open() {

@@ -8,14 +8,15 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use clap::Args;
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::output::Output;
+use cresset_commands::{CommandError, files};
 use cresset_hub::state::data_dir::DataDir;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use serde::Serialize;
 
-use super::exit_code::ExitCode;
-use super::output::Output;
-use super::{CommandError, Outcome, files};
+use crate::cli::error::{NodeError, Outcome};
 use crate::config::{Config, EXAMPLE};
 use crate::service::user::ServiceUser;
 
@@ -56,7 +57,7 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Out
 }
 
 /// Creates the data directory for a consortium. Refuses one that belongs to another.
-pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Result<(), CommandError> {
+pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Result<(), NodeError> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.hub.data_dir);
     made.map_err(|source| CommandError::file(&config.hub.data_dir, source))?;
     let data_dir = DataDir::new(&config.hub);
@@ -65,13 +66,13 @@ pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Res
 }
 
 /// Runs `init` again as the service user, so that the new files are that user's.
-fn repeat_as(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Result<(), CommandError> {
+fn repeat_as(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Result<(), NodeError> {
     let mut command = Command::new("/proc/self/exe");
     command.args(["init", "--consortium", &consortium.to_string(), "--config"]).arg(config);
     if cresset_cli::wants_json() {
         command.arg("--json");
     }
-    let status = command.uid(user.uid).gid(user.gid).stdout(Stdio::null()).status().map_err(CommandError::Runtime)?;
+    let status = command.uid(user.uid).gid(user.gid).stdout(Stdio::null()).status().map_err(NodeError::Runtime)?;
     if !status.success() {
         // The child has printed the error.
         std::process::exit(status.code().unwrap_or(ExitCode::Failure as i32));
@@ -89,8 +90,8 @@ fn text(done: &Initialised) -> String {
 }
 
 /// Hexadecimal, digits, or a file with either.
-pub(super) fn consortium(text: &str) -> Result<ConsortiumId, CommandError> {
-    let wrong = |source| CommandError::ConsortiumId { text: text.to_owned(), source };
+pub(super) fn consortium(text: &str) -> Result<ConsortiumId, NodeError> {
+    let wrong = |source| NodeError::ConsortiumId { text: text.to_owned(), source };
     // The text first: a file that somebody named like another id must not count instead.
     let told = read_consortium_id(text);
     if told.is_ok() || !Path::new(text).is_file() {

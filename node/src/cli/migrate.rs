@@ -4,6 +4,8 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::output::{Output, bytes};
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
 use cresset_hub::state::clock::system_clock;
@@ -13,9 +15,7 @@ use cresset_provenance::postgres::migrate::{self, Embedded, MigrateError, Phase,
 use cresset_provenance::{Store, StoreOptions};
 use serde::Serialize;
 
-use super::exit_code::ExitCode;
-use super::output::{Output, bytes};
-use super::{CommandError, Outcome};
+use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::storage::{self, files};
 
@@ -52,7 +52,7 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
 }
 
 /// Moves the store, and then the hub's files.
-pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: Target) -> Result<Migrated, CommandError> {
+pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: Target) -> Result<Migrated, NodeError> {
     let (database, disk) = (Backend::Writer(lease.clone()), Backend::Embedded);
     files::require_same_hub(hub, &database)?;
     let (path, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());

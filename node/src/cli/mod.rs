@@ -1,97 +1,62 @@
 //! The command line of `cresset`: what can be asked, and where each question goes.
 
-mod account;
-mod alert;
 mod backup;
-mod benign;
-mod blocklist;
 mod config;
-mod consent;
-mod console;
-mod contacts;
-mod contribution;
 mod doctor;
-mod documents;
 mod enrol;
 mod error;
-mod evidence;
-mod exit_code;
-mod export;
-mod files;
-mod folder;
 mod fsck;
-mod gate;
-mod generation;
 mod help;
-mod impact;
 mod init;
-mod lake;
-mod leaving;
-mod legal_hold;
-mod list;
-mod marking;
 mod migrate;
-mod misp;
-mod notify;
-mod orders;
-mod output;
-mod plan;
-mod policy;
-mod publish;
-mod query;
 mod recover;
-mod renew;
-mod review;
-mod roster;
 mod run;
-mod search;
-mod siem;
 mod signer;
-mod static_log;
-mod subject;
-mod taxii;
 mod version;
-mod withdraw;
+#[cfg(test)]
+mod withdrawal_tests;
 
-use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode as ProcessExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
+use cresset_commands::account::{self, AccountCommand};
+use cresset_commands::contacts::{self, ContactsArguments};
+use cresset_commands::contribution::{self, ContributionCommand};
+use cresset_commands::evidence::{self, EvidenceArguments};
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::export::{self, ExportArguments};
+use cresset_commands::gate::{self, GateCommand};
+use cresset_commands::generation::{self, NextGenerationArguments};
+use cresset_commands::impact::{self, ImpactArguments};
+use cresset_commands::leaving::{self, LeaveArguments};
+use cresset_commands::legal_hold::{self, LegalHoldCommand};
+use cresset_commands::list::{self, ListArguments};
+use cresset_commands::marking::{self, MarkingArguments};
+use cresset_commands::misp::{self, MispCommand};
+use cresset_commands::orders::{self, PeerCommand, ReleaseCommand};
+use cresset_commands::output::Output;
+use cresset_commands::plan::{self, PlanCommand};
+use cresset_commands::policy::arguments::PolicyCommand;
+use cresset_commands::publish::{self, PublishArguments};
+use cresset_commands::query::{self, LogArguments, LogCommand, ShowArguments};
+use cresset_commands::renew::{self, CrlCommand, RenewArguments};
+use cresset_commands::review::{self, ReviewCommand};
+use cresset_commands::roster::{self, RosterCommand};
+use cresset_commands::search::{self, SearchArguments};
+use cresset_commands::withdraw::{self, WithdrawArguments, WithdrawalsArguments};
+use cresset_commands::{
+    alert, benign, blocklist, consent, console, lake, notify, policy, siem, static_log, subject, taxii,
+};
 
-use self::account::AccountCommand;
 use self::backup::{BackupArguments, RestoreArguments};
 use self::config::ConfigCommand;
-use self::contacts::ContactsArguments;
-use self::contribution::ContributionCommand;
 use self::enrol::EnrolCommand;
-use self::error::CommandError;
-use self::evidence::EvidenceArguments;
-use self::exit_code::ExitCode;
-use self::export::ExportArguments;
-use self::gate::GateCommand;
-use self::generation::NextGenerationArguments;
+use self::error::{NodeError, Outcome};
 use self::help::HELP;
-use self::impact::ImpactArguments;
 use self::init::InitArguments;
-use self::leaving::LeaveArguments;
-use self::legal_hold::LegalHoldCommand;
-use self::list::ListArguments;
-use self::marking::MarkingArguments;
-use self::misp::MispCommand;
-use self::orders::{PeerCommand, ReleaseCommand};
-use self::output::Output;
-use self::plan::PlanCommand;
-use self::policy::arguments::PolicyCommand;
-use self::publish::PublishArguments;
-use self::query::{LogArguments, LogCommand, ShowArguments};
 use self::recover::RecoverArguments;
-use self::renew::{CrlCommand, RenewArguments};
-use self::review::ReviewCommand;
-use self::roster::RosterCommand;
-use self::search::SearchArguments;
-use self::withdraw::{WithdrawArguments, WithdrawalsArguments};
 use crate::config::{Config, DEFAULT_PATH};
 use crate::gateways::Gateways;
 use crate::service::user::ServiceUser;
@@ -108,7 +73,7 @@ pub fn main() -> ProcessExitCode {
     }
     let Some(command) = &cli.command else {
         if cli.json {
-            CommandError::NoCommand.print(true);
+            NodeError::NoCommand.print(true);
         } else {
             eprintln!("{}", HELP.apply(Cli::command()).render_help());
         }
@@ -276,20 +241,19 @@ pub(crate) enum Command {
     Config(ConfigCommand),
 }
 
-/// How a command ends.
-pub(crate) type Outcome = Result<ExitCode, CommandError>;
-
 /// Runs a command.
 fn run(command: &Command, config: &Path, output: Output) -> Outcome {
-    match command {
-        Command::Init(arguments) => init::run(config, arguments, output),
-        Command::Config(ConfigCommand::Check) => config::check(config, output),
-        Command::Doctor => doctor::run(config, output),
-        Command::Enrol(EnrolCommand::Request(arguments)) => enrol::request(&as_owner(config)?, arguments, output),
-        Command::Enrol(EnrolCommand::Finish(arguments)) => enrol::finish(&as_owner(config)?, arguments, output),
-        Command::Run(arguments) => run::run(config, as_owner(config)?, arguments),
-        Command::Migrate(arguments) => migrate::run(&as_owner(config)?, arguments, output),
-        Command::Signer => signer::run(),
+    let outcome = match command {
+        Command::Init(arguments) => return init::run(config, arguments, output),
+        Command::Config(ConfigCommand::Check) => return config::check(config, output),
+        Command::Doctor => return doctor::run(config, output),
+        Command::Enrol(EnrolCommand::Request(arguments)) => {
+            return enrol::request(&as_owner(config)?, arguments, output);
+        }
+        Command::Enrol(EnrolCommand::Finish(arguments)) => return enrol::finish(&as_owner(config)?, arguments, output),
+        Command::Run(arguments) => return run::run(config, as_owner(config)?, arguments),
+        Command::Migrate(arguments) => return migrate::run(&as_owner(config)?, arguments, output),
+        Command::Signer => return signer::run(),
         Command::Publish(arguments) => publish::run(&client(config)?, arguments, output),
         Command::Alert(command) => alert::run(&client(config)?, command, output),
         Command::Withdraw(arguments) => withdraw::withdraw(&client(config)?, arguments, output),
@@ -304,7 +268,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Benign(command) => benign::run(&client(config)?, command, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
-            LogCommand::Fsck(arguments) => fsck::run(&Config::load(config)?, arguments, output),
+            LogCommand::Fsck(arguments) => return fsck::run(&Config::load(config)?, arguments, output),
             LogCommand::ExportTiles(arguments) => static_log::export(&client(config)?, arguments, output),
             LogCommand::Prove(arguments) => static_log::prove(&client(config)?, arguments),
         },
@@ -316,7 +280,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Impact(arguments) => impact::run(&client(config)?, arguments, output),
         Command::Contacts(arguments) => contacts::run(&client(config)?, arguments, output),
         Command::Leave(arguments) => leaving::run(&client(config)?, arguments, output),
-        Command::Policy(command) => policy::run(command, config, output),
+        Command::Policy(command) => return policy::run(command, || client(config), output),
         Command::Orders => orders::orders(&client(config)?, output),
         Command::Status => query::status(&client(config)?, output),
         Command::Account(command) => account::run(&client(config)?, command, output),
@@ -339,38 +303,30 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Gate(GateCommand::Open(arguments)) => gate::open(&client(config)?, arguments, output),
         Command::NextGeneration(arguments) => generation::next(&client(config)?, arguments, output),
         Command::Renew(arguments) => renew::run(&client(config)?, arguments, output),
-        Command::Recover(arguments) => recover::run(&as_owner(config)?, arguments, output),
-        Command::Backup(arguments) => backup::backup(&Config::load(config)?, arguments, output),
-        Command::Restore(arguments) => backup::restore(&as_owner(config)?, arguments, output),
+        Command::Recover(arguments) => return recover::run(&as_owner(config)?, arguments, output),
+        Command::Backup(arguments) => return backup::backup(&Config::load(config)?, arguments, output),
+        Command::Restore(arguments) => return backup::restore(&as_owner(config)?, arguments, output),
         Command::Export(arguments) => export::run(&client(config)?, arguments, output),
-    }
+    };
+    Ok(outcome?)
 }
 
 /// The configuration, for a command that writes to the data directory.
-fn as_owner(path: &Path) -> Result<Config, CommandError> {
+fn as_owner(path: &Path) -> Result<Config, NodeError> {
     let config = Config::load(path)?;
     refuse_root(&config)?;
     Ok(config)
 }
 
-fn refuse_root(config: &Config) -> Result<(), CommandError> {
+fn refuse_root(config: &Config) -> Result<(), NodeError> {
     match ServiceUser::instead_of_root(&config.hub.data_dir) {
-        Some(_) => Err(CommandError::Root(config.hub.data_dir.clone())),
+        Some(_) => Err(NodeError::Root(config.hub.data_dir.clone())),
         None => Ok(()),
     }
 }
 
-fn client(config: &Path) -> Result<Client, CommandError> {
+fn client(config: &Path) -> Result<Client, NodeError> {
     Ok(Client::new(&Config::load(config)?.api.socket))
-}
-
-/// Runs one conversation with the daemon.
-pub(crate) fn block_on<T, E>(future: impl Future<Output = Result<T, E>>) -> Result<T, CommandError>
-where
-    CommandError: From<E>,
-{
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CommandError::Runtime)?;
-    Ok(runtime.block_on(future)?)
 }
 
 #[cfg(test)]

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use cresset_commands::exit_code::ExitCode;
+use cresset_commands::files;
+use cresset_commands::output::Output;
+use cresset_commands::output::table::Table;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
@@ -23,10 +27,7 @@ use cresset_token::KeyStore;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
-use super::exit_code::ExitCode;
-use super::output::Output;
-use super::output::table::Table;
-use super::{CommandError, Outcome, files};
+use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::startup::{Node, StartError};
 use crate::{key_stores, storage};
@@ -68,12 +69,12 @@ pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output)
     }
     let keys = key_stores::open(config)?;
     if keys.pq_custody() == PqCustody::Software && matches!(authentication_keys(&*keys).as_deref(), Ok([])) {
-        return Err(CommandError::SoftwareKeysMissing);
+        return Err(NodeError::SoftwareKeysMissing);
     }
     if let Some(path) = &arguments.request {
         return ask(&*keys, &file, arguments, path, output);
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CommandError::Runtime)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
     let recovered = runtime.block_on(recover(config, keys, &file, arguments))?;
     runtime.shutdown_timeout(THREADS_DEADLINE);
     output.print(&recovered, text);
@@ -89,7 +90,7 @@ fn ask(
     path: &Path,
     output: Output,
 ) -> Outcome {
-    let manifest = file.manifest.as_ref().ok_or_else(|| CommandError::RecoveryFile(arguments.recovery_key.clone()))?;
+    let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
     let log = manifest.value();
     let request = certificate(keys, log.consortium, log.hub, system_clock()())?;
     files::write(path, &request.to_bytes())?;
@@ -116,8 +117,8 @@ fn restore_files(
     keys: &dyn KeyStore,
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
-) -> Result<(), CommandError> {
-    let manifest = file.manifest.as_ref().ok_or_else(|| CommandError::RecoveryFile(arguments.recovery_key.clone()))?;
+) -> Result<(), NodeError> {
+    let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
     home.set_consortium(&manifest.value().consortium)?;
     if matches!(home.manifest(), Err(DataDirError::Missing { .. })) {
         home.set_manifest(manifest)?;
@@ -133,7 +134,7 @@ fn restore_files(
     }
     let is_needed = matches!(home.certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = &arguments.welcome else {
-        return if is_needed { Err(CommandError::WelcomeMissing) } else { Ok(()) };
+        return if is_needed { Err(NodeError::WelcomeMissing) } else { Ok(()) };
     };
     // Roster and certificate of a backup may be older than the keys on the token.
     let welcome = files::read(welcome, WELCOME_BYTES_MAX)?;
@@ -150,7 +151,7 @@ async fn recover(
     keys: Arc<dyn KeyStore>,
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
-) -> Result<Recovered, CommandError> {
+) -> Result<Recovered, NodeError> {
     // Held so that no daemon starts beside this one.
     let _socket = socket::claim(&config.api.socket)?;
     restore_files(&DataDir::on(&storage::for_writing(&config.hub)?, &config.hub), &*keys, file, arguments)?;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use cresset_commands::exit_code::ExitCode;
 use cresset_control::socket::{self, Caller};
 use cresset_control::status::conditions::HubConditions;
 use cresset_crypto::Verifier;
@@ -33,8 +34,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::signals::Signals;
 use self::standby::Occasion;
-use super::exit_code::ExitCode;
-use super::{CommandError, Outcome, signer};
+use super::signer;
+use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::gateways::Gateways;
 use crate::key_stores::KeyStores;
@@ -78,14 +79,14 @@ pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) 
     if let Ok(chain) = DataDir::new(&config.hub).chain(system_clock()(), &Verifier) {
         names::learn(&chain.effective());
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CommandError::Runtime)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
     let outcome = runtime.block_on(serve(config_file, config, keys, arguments));
     runtime.shutdown_timeout(THREADS_DEADLINE);
     outcome
 }
 
 async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, arguments: &RunArguments) -> Outcome {
-    let mut signals = Signals::install(config_file).map_err(CommandError::Runtime)?;
+    let mut signals = Signals::install(config_file).map_err(NodeError::Runtime)?;
     let mut pause = Duration::ZERO;
     let mut before_reload = None;
     let mut occasion = Occasion::Start;
@@ -133,7 +134,7 @@ async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, 
 enum End {
     Asked,
     Reload(Box<Config>),
-    Failed(CommandError),
+    Failed(NodeError),
     NextGeneration,
     DiskIsBack,
     LeaseLost(String),
@@ -152,7 +153,7 @@ async fn as_writer(
     signals: &mut Signals,
     reopen_pause: Duration,
     occasion: Occasion,
-) -> Result<End, CommandError> {
+) -> Result<End, NodeError> {
     let (control, _socket_file) = socket::claim(&config.api.socket)?;
     monitored(config, async |role| {
         let backend = tokio::select! {
@@ -172,17 +173,17 @@ async fn as_writer(
     .await
 }
 
-async fn as_gateway(config: &Config, keys: Arc<dyn KeyStore>, signals: &mut Signals) -> Result<End, CommandError> {
+async fn as_gateway(config: &Config, keys: Arc<dyn KeyStore>, signals: &mut Signals) -> Result<End, NodeError> {
     monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(End::after_signal)).await
 }
 
 /// Serves the monitoring pages from before a start until after the end.
 async fn monitored(
     config: &Config,
-    work: impl AsyncFnOnce(&watch::Sender<Role>) -> Result<End, CommandError>,
-) -> Result<End, CommandError> {
+    work: impl AsyncFnOnce(&watch::Sender<Role>) -> Result<End, NodeError>,
+) -> Result<End, NodeError> {
     let address = config.metrics.listen;
-    let listener = TcpListener::bind(address).await.map_err(|source| CommandError::Metrics { address, source })?;
+    let listener = TcpListener::bind(address).await.map_err(|source| NodeError::Metrics { address, source })?;
     let (role, watched) = watch::channel(Role::Changing);
     let stop = CancellationToken::new();
     let pages =
@@ -204,7 +205,7 @@ async fn live(
     role: &watch::Sender<Role>,
     signals: &mut Signals,
     reopen_pause: Duration,
-) -> Result<End, CommandError> {
+) -> Result<End, NodeError> {
     let accounts = Arc::new(Accounts::open_as_writer(backend.national(&config.hub), &config.hub.fence_dir())?);
 
     let authority = config.timestamp_authority()?;
@@ -260,8 +261,8 @@ async fn live(
         reason = standby::lease_lost(backend) => End::LeaseLost(reason),
         () = succession::listed(&node.services.lifecycle) => End::NextGeneration,
         () = repair::disk_is_back(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => End::DiskIsBack,
-        ended = node.services.tasks.failure() => End::Failed(CommandError::Task(ended)),
-        _ = servers.join_next() => End::Failed(CommandError::Runtime(io::Error::other("a listener ended"))),
+        ended = node.services.tasks.failure() => End::Failed(NodeError::Task(ended)),
+        _ = servers.join_next() => End::Failed(NodeError::Runtime(io::Error::other("a listener ended"))),
     };
     notify(if matches!(end, End::Asked | End::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
     role.send_replace(Role::Changing);
@@ -298,7 +299,7 @@ fn open_gateways(
     config: &Config,
     node: &Node,
     accounts: Arc<Accounts>,
-) -> Result<(Gateways, Option<Https>), CommandError> {
+) -> Result<(Gateways, Option<Https>), NodeError> {
     let folder = node.services.backend.national(&config.hub);
     let gateways = Gateways::open(
         &node.services,

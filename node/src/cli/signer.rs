@@ -3,12 +3,12 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use cresset_commands::exit_code::ExitCode;
 use cresset_token::isolated::ServeError;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::exit_code::ExitCode;
-use super::{CommandError, Outcome};
+use crate::cli::error::{NodeError, Outcome};
 
 /// The command that starts it: this very program, also after an update has put another one in its place.
 pub(super) fn command() -> Command {
@@ -18,7 +18,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run() -> Outcome {
-    outlive_signals().map_err(CommandError::Runtime)?;
+    outlive_signals().map_err(NodeError::Runtime)?;
     match cresset_token::isolated::serve() {
         // The hub has been told why, and says it.
         Err(ServeError::Token(_)) => return Ok(ExitCode::Token),

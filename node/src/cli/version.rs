@@ -1,11 +1,10 @@
 //! `cresset --version`.
 
+use cresset_commands::output::Output;
 use cresset_network::transport::SUPPORTED_VERSIONS;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::SCHEMA_VERSION;
 use serde::Serialize;
-
-use super::output::Output;
 
 #[derive(Debug, Serialize)]
 struct Version {

@@ -2,10 +2,10 @@
 
 use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
 use cresset_api::client::{Client, Query};
+use cresset_commands::block_on;
 use cresset_feeds::BlockListStatus;
 
 use super::Finding;
-use crate::cli::block_on;
 
 const CHECK: &str = "blocklist";
 

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::STANDBY;
 use cresset_api::status::{PeersAnswer, StatusAnswer};
+use cresset_commands::output::bytes;
+use cresset_commands::{CommandError, block_on};
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, STORE_WORKS};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
@@ -18,8 +20,6 @@ use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::Unreadable;
 
 use super::Finding;
-use crate::cli::output::bytes;
-use crate::cli::{CommandError, block_on};
 use crate::config::Config;
 
 pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {

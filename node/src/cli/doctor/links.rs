@@ -1,10 +1,10 @@
 //! MISP servers and feeds: whether they answer, and whom they tell.
 
 use cresset_api::client::{Client, Query, percent_encode};
+use cresset_commands::block_on;
 use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
 
 use super::Finding;
-use crate::cli::block_on;
 
 /// Asks through the running hub, which has the way there.
 pub(super) fn check(client: &Client) -> Vec<Finding> {

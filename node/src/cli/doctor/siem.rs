@@ -1,10 +1,9 @@
 //! The SIEMs of a hub that does not run. A running hub checks them itself every minute.
 
+use cresset_commands::{CommandError, block_on};
 use cresset_siem::SiemConfig;
 
 use super::Finding;
-use crate::cli::block_on;
-use crate::cli::error::CommandError;
 
 pub(super) fn check(config: &SiemConfig) -> Finding {
     let about = format!("siem `{}`", config.name);

@@ -1,10 +1,10 @@
 //! The outside systems that the hub pulls from or delivers to.
 
+use cresset_commands::output::views;
 use cresset_control::status::targets::warning;
 use cresset_gateway::{Direction, TargetStatus};
 
 use super::Finding;
-use crate::cli::output::views;
 
 /// Judges by the last attempt: `doctor` sends nothing to anybody.
 pub(super) fn check(target: &TargetStatus) -> Finding {

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tower::ServiceExt;
 
 use super::signals::Signals;
-use crate::cli::CommandError;
+use crate::cli::error::NodeError;
 use crate::config::Config;
 use crate::gateways::Gateways;
 use crate::monitoring::Role;
@@ -35,7 +35,7 @@ pub(super) async fn serve(
     keys: Arc<dyn KeyStore>,
     role: &watch::Sender<Role>,
     signals: &mut Signals,
-) -> Result<Option<Config>, CommandError> {
+) -> Result<Option<Config>, NodeError> {
     let postgres = storage::selected(&config.hub)?.filter(|_| config.national.listen.is_some());
     let source = Source { config: config.clone(), postgres: postgres.ok_or(StorageError::NoGateway)?, keys };
     let (view, routes) = tokio::select! {
@@ -61,7 +61,7 @@ pub(super) async fn serve(
     let next = tokio::select! {
         next = signals.next(config, &domain) => Ok(next),
         never = source.follow(view, &routes, role) => match never {},
-        _ = servers.join_next() => Err(CommandError::Runtime(std::io::Error::other("a listener ended"))),
+        _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a listener ended"))),
     };
     role.send_replace(Role::Changing);
     handle.graceful_shutdown(Some(DRAIN_DEADLINE));
@@ -84,10 +84,10 @@ struct Source {
 
 impl Source {
     /// Waits for the database and for the writer's first start, but not for a better configuration.
-    async fn open_first(&self) -> Result<(Arc<ReplicaView>, Router), CommandError> {
+    async fn open_first(&self) -> Result<(Arc<ReplicaView>, Router), NodeError> {
         loop {
             match self.open().await {
-                Err(CommandError::Replica(error)) if error.is_transient() => {
+                Err(NodeError::Replica(error)) if error.is_transient() => {
                     tracing::warn!(%error, "waiting for the hub's database")
                 }
                 opened => return opened,
@@ -121,7 +121,7 @@ impl Source {
         }
     }
 
-    async fn open(&self) -> Result<(Arc<ReplicaView>, Router), CommandError> {
+    async fn open(&self) -> Result<(Arc<ReplicaView>, Router), NodeError> {
         let Self { config, postgres, keys } = self.clone();
         let open = move || {
             let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
@@ -132,6 +132,6 @@ impl Source {
             let routes = forwarding::forward_writes(routes, scopes, &gateways.all(), view.clone(), writer);
             Ok((view, routes))
         };
-        tokio::task::spawn_blocking(open).await.map_err(|error| CommandError::Runtime(error.into()))?
+        tokio::task::spawn_blocking(open).await.map_err(|error| NodeError::Runtime(error.into()))?
     }
 }

@@ -4,12 +4,13 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use cresset_commands::CommandError;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_hub::state::clock::system_clock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::cli::CommandError;
+use crate::cli::error::NodeError;
 use crate::config::Config;
 use crate::storage;
 
@@ -49,13 +50,13 @@ impl Signals {
 
 /// Reads the configuration and the files that it names while the node still runs. Going back to the previous configuration would
 /// not help against a broken file that both name, such as a half-renewed certificate.
-fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, CommandError> {
+fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
     let config = Config::load(file)?;
     let fixed = |Config { hub, .. }: &Config| {
         (hub.data_dir.clone(), hub.fence_dir(), hub.storage.backend, hub.keys.clone(), hub.former_keys.clone())
     };
     if fixed(&config) != fixed(current) {
-        return Err(CommandError::NeedsRestart);
+        return Err(NodeError::NeedsRestart);
     }
     config.detectors()?;
     config.checks()?;

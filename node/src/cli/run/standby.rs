@@ -15,7 +15,7 @@ use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::CommandError;
+use crate::cli::error::NodeError;
 use crate::monitoring::Role;
 use crate::service::notify::notify;
 use crate::storage::{self, StorageError, files};
@@ -38,7 +38,7 @@ pub(super) async fn wait(
     control: &UnixListener,
     role: &watch::Sender<Role>,
     occasion: Occasion,
-) -> Result<Backend, CommandError> {
+) -> Result<Backend, NodeError> {
     let Some(postgres) = storage::selected(config)? else { return Ok(Backend::Embedded) };
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
@@ -49,7 +49,7 @@ pub(super) async fn wait(
             let (postgres, config) = (postgres.clone(), config.clone());
             tokio::task::spawn_blocking(move || attempt(&postgres, &config, is_verified))
         };
-        let fault = match attempt.await.map_err(|error| CommandError::Runtime(error.into()))? {
+        let fault = match attempt.await.map_err(|error| NodeError::Runtime(error.into()))? {
             Ok(Some(backend)) => {
                 tracing::info!(epoch = backend.lease().map(|lease| lease.epoch()), "this process is the writer");
                 role.send_replace(Role::Changing);
@@ -107,10 +107,10 @@ fn refuse_requests(
     control: &UnixListener,
     role: watch::Receiver<Role>,
     stop: CancellationToken,
-) -> Result<impl Future<Output = std::io::Result<()>> + Send + use<>, CommandError> {
+) -> Result<impl Future<Output = std::io::Result<()>> + Send + use<>, NodeError> {
     let socket = control.as_fd().try_clone_to_owned().and_then(|socket| UnixListener::from_std(socket.into()));
     let routes = Router::new().fallback(refusal).with_state(role);
-    let server = axum::serve(socket.map_err(CommandError::Runtime)?, routes);
+    let server = axum::serve(socket.map_err(NodeError::Runtime)?, routes);
     Ok(server.with_graceful_shutdown(stop.cancelled_owned()).into_future())
 }
 

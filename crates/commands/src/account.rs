@@ -1,0 +1,231 @@
+//! `cresset account`: who may call the national side.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_gateway::accounts::{
+    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
+};
+use cresset_hub::text::{clean, time};
+
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::output::table::Table;
+use crate::{CommandError, Outcome, block_on, files};
+
+/// A certificate with its chain.
+const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
+
+#[derive(Debug, Subcommand)]
+pub enum AccountCommand {
+    /// Add an account. Its API key is printed only once.
+    Add(AccountAddArguments),
+    /// List the accounts and what each may see.
+    List,
+    /// Create a new API key. Older keys stay valid for two weeks.
+    Key(AccountKeyArguments),
+    /// Give an account a role.
+    Grant(AccountRoleArguments),
+    /// Take a role from an account.
+    Revoke(AccountRoleArguments),
+    /// Disable an account.
+    Disable(AccountArguments),
+    /// Enable a disabled account.
+    Enable(AccountArguments),
+    /// Delete an account with its name and keys.
+    Remove(AccountArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct AccountAddArguments {
+    /// Name of the person or system.
+    pub name: String,
+    /// Type of account.
+    #[arg(long, value_enum)]
+    pub kind: AccountKind,
+    /// Name of its organisation.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) organisation: String,
+    /// The organisation's UUID in MISP [default: a new one].
+    #[arg(long, value_name = "UUID")]
+    pub(crate) organisation_uuid: Option<String>,
+    /// Sector under NIS2, for example `energy`.
+    #[arg(long)]
+    pub(crate) sector: Option<String>,
+    /// Its organisation is a public body.
+    #[arg(long)]
+    pub(crate) public_body: bool,
+    /// The constituent has a need to know, and may read TLP:AMBER.
+    #[arg(long)]
+    pub(crate) need_to_know: bool,
+    /// The person may read TLP:RED. Each such read is logged.
+    #[arg(long)]
+    pub(crate) cleared: bool,
+    /// Sharing groups whose content it may read, by name or id.
+    #[arg(long, value_name = "GROUP,..", value_delimiter = ',')]
+    pub(crate) group: Vec<String>,
+    /// Publish its events in this hub's name without review. Only for your own organisation.
+    #[arg(long)]
+    pub(crate) publishes: bool,
+    /// Let it submit events for an operator to publish or refuse (`cresset contribution`).
+    #[arg(long)]
+    pub(crate) contributes: bool,
+    /// Let it manage its organisation's accounts over HTTPS. Only for constituents.
+    #[arg(long)]
+    pub(crate) administers: bool,
+    /// Give a system the alert role, which a person has anyway: acknowledge alerts, and with --publishes clear and relay them.
+    #[arg(long)]
+    pub(crate) alerts: bool,
+    /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
+    #[arg(long)]
+    pub subject: Option<String>,
+    /// Make the key read-only.
+    #[arg(long)]
+    pub(crate) read_only: bool,
+    /// PEM client certificate that also authenticates this account.
+    #[arg(long, value_name = "FILE")]
+    pub certificate: Option<PathBuf>,
+    /// Days until the key expires.
+    #[arg(long, default_value_t = 365)]
+    pub(crate) days: u64,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct AccountKeyArguments {
+    /// Account id, from `cresset account list`.
+    pub account: String,
+    /// Days until the key expires.
+    #[arg(long, default_value_t = 365)]
+    pub(crate) days: u64,
+    /// Revoke the older keys now, for example because one was lost.
+    #[arg(long)]
+    pub(crate) at_once: bool,
+    /// Make the new key read-only.
+    #[arg(long)]
+    pub(crate) read_only: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct AccountArguments {
+    /// Account id, from `cresset account list`.
+    pub account: String,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct AccountRoleArguments {
+    /// Account id, from `cresset account list`.
+    pub account: String,
+    /// The role.
+    #[arg(value_enum)]
+    pub role: AccountRole,
+}
+
+pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
+    let order = match command {
+        AccountCommand::List => {
+            let answer: AccountList = block_on(client.get("/v1/accounts", Query::default()))?;
+            output.print(&answer, list);
+            return Ok(ExitCode::Ok);
+        }
+        AccountCommand::Add(arguments) => add(arguments)?,
+        AccountCommand::Key(arguments) => {
+            let AccountKeyArguments { account, days, at_once, read_only } = arguments.clone();
+            AccountRequest::Key { account, days, at_once, read_only }
+        }
+        AccountCommand::Grant(named) => AccountRequest::Grant { account: named.account.clone(), role: named.role },
+        AccountCommand::Revoke(named) => AccountRequest::Revoke { account: named.account.clone(), role: named.role },
+        AccountCommand::Disable(named) => AccountRequest::Disable { account: named.account.clone() },
+        AccountCommand::Enable(named) => AccountRequest::Enable { account: named.account.clone() },
+        AccountCommand::Remove(named) => AccountRequest::Remove { account: named.account.clone() },
+    };
+    let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
+    let answer: AccountList = block_on(client.post("/v1/accounts", Query::default(), body))?;
+    output.print(&answer, |answer| outcome(command, answer));
+    Ok(ExitCode::Ok)
+}
+
+fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
+    let certificate =
+        arguments.certificate.as_deref().map(|path| files::read(path, CERTIFICATE_BYTES_MAX)).transpose()?;
+    Ok(AccountRequest::Add {
+        name: arguments.name.clone(),
+        kind: arguments.kind,
+        organisation: AccountOrganisation {
+            name: arguments.organisation.clone(),
+            uuid: arguments.organisation_uuid.clone(),
+            sector: arguments.sector.clone(),
+            public_body: arguments.public_body,
+        },
+        cleared: arguments.cleared,
+        // Our own organisation decides for itself who there needs to know what.
+        need_to_know: arguments.need_to_know
+            || [AccountKind::Organisation, AccountKind::Person].contains(&arguments.kind),
+        groups: arguments.group.clone(),
+        certificate: certificate.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
+        publishes: arguments.publishes,
+        contributes: arguments.contributes,
+        administers: arguments.administers,
+        alerts: arguments.alerts,
+        subject: arguments.subject.clone(),
+        read_only: arguments.read_only,
+        days: arguments.days,
+    })
+}
+
+fn outcome(command: &AccountCommand, answer: &AccountList) -> String {
+    let Some(account) = answer.accounts.first() else { return String::new() };
+    let done = match command {
+        AccountCommand::Add(_) => "is added",
+        AccountCommand::Key(_) => "has a new key",
+        AccountCommand::Grant(_) => "has the alert role",
+        AccountCommand::Revoke(_) => "does not have the alert role any more",
+        AccountCommand::Disable(_) => "is disabled: its calls are refused from now on",
+        AccountCommand::Enable(_) => "is enabled",
+        AccountCommand::Remove(_) => "is removed, its name and keys with it",
+        AccountCommand::List => "is there",
+    };
+    let mut text = format!("Account {} ({}) {done}.\n", account.id, clean(&account.name));
+    if let Some(key) = &answer.key {
+        let end = account.keys_end.last().map(|end| time(*end)).unwrap_or_default();
+        text.push_str(&format!(
+            "\n  {key}\n\nThis key counts until {end}. It is shown once: the hub keeps a digest only.\n"
+        ));
+    }
+    text
+}
+
+fn list(answer: &AccountList) -> String {
+    if answer.accounts.is_empty() {
+        return "Nobody may call the national side yet. `cresset account add` adds an account.\n".to_owned();
+    }
+    let mut table = Table::headed(0, &["account", "name", "organisation", "kind", "keys end", "rights"]);
+    for account in &answer.accounts {
+        let kind = format!("{:?}", account.kind).to_lowercase();
+        let end = account.keys_end.iter().max().map(|end| time(*end)).unwrap_or_default();
+        let end = account.disabled.map_or(end, |since| format!("disabled {}", time(since)));
+        table.row([&account.id, &account.name, &account.organisation.name, &kind, &end, &rights(account)]);
+    }
+    table.render()
+}
+
+/// The strictest TLP that can be shown to it, its groups, and its rights and roles.
+fn rights(account: &AccountSummary) -> String {
+    let tlp = match (account.kind, account.cleared, account.need_to_know) {
+        (AccountKind::Person, true, _) => "TLP:RED",
+        (AccountKind::Person | AccountKind::Organisation, ..) => "TLP:AMBER+STRICT",
+        (AccountKind::Auditor, ..) => return "access log".to_owned(),
+        (AccountKind::Constituent, _, true) => "TLP:AMBER",
+        (AccountKind::Constituent, _, false) => "TLP:GREEN",
+    };
+    let groups: Vec<&str> = account.groups.iter().map(String::as_str).collect();
+    let groups = if groups.is_empty() { String::new() } else { format!("; groups {}", groups.join(", ")) };
+    let writes = match (account.publishes, account.contributes) {
+        (true, _) => "; publishes",
+        (false, true) => "; contributes",
+        (false, false) => "",
+    };
+    let administers = if account.administers { "; administers" } else { "" };
+    let alerts = if account.alerts { "; alerts" } else { "" };
+    format!("{tlp}{groups}{writes}{alerts}{administers}")
+}

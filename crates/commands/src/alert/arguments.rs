@@ -1,0 +1,191 @@
+//! The arguments of `cresset alert`. The hub checks their values, so that every interface gives the same reasons.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+#[derive(Debug, Subcommand)]
+pub enum AlertCommand {
+    /// Send an alert or a sensor report.
+    Send(Box<SendArguments>),
+    /// List alerts, newest first, and whom to call about those that were not acknowledged in time.
+    List(ListArguments),
+    /// Show an alert, and who has received and acknowledged it.
+    Show {
+        /// UUID of the alert.
+        id: String,
+    },
+    /// Tell the sender that somebody here has seen an alert.
+    Ack {
+        /// UUID of the alert.
+        id: String,
+    },
+    /// Send an update of an own alert, with the same label and addressees.
+    Update(Box<UpdateArguments>),
+    /// Give the all-clear for an own alert.
+    Clear {
+        /// UUID of the alert.
+        id: String,
+        /// Why it is over.
+        #[arg(long, value_name = "TEXT")]
+        note: Option<String>,
+    },
+    /// Prepare the early warning for the CSIRTs network and EU-CyCLONe; send it with --send.
+    EarlyWarning(EarlyWarningArguments),
+    /// Ask other hubs for information.
+    Ask {
+        /// UUID of the object or alert that the request is about.
+        about: Option<String>,
+        #[command(flatten)]
+        message: MessageArguments,
+    },
+    /// Answer a request for information.
+    Answer {
+        /// UUID of the request.
+        request: String,
+        #[command(flatten)]
+        message: MessageArguments,
+    },
+    /// Report an object, or one unit of it, as a false positive.
+    FalsePositive {
+        /// UUID of the object.
+        object: String,
+        #[command(flatten)]
+        message: MessageArguments,
+    },
+    /// List requests, answers and false-positive reports.
+    Messages {
+        /// Only those about this object or request.
+        #[arg(conflicts_with_all = ["open", "limit"])]
+        about: Option<String>,
+        /// Only other hubs' requests that this hub has not answered.
+        #[arg(long)]
+        open: bool,
+        /// How many at most.
+        #[arg(long, value_name = "N", default_value_t = 50)]
+        limit: usize,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct SendArguments {
+    /// One line.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) title: String,
+    /// low, medium, high or critical.
+    #[arg(long)]
+    pub(super) severity: String,
+    /// clear, green, amber, amber+strict or red.
+    #[arg(long, value_name = "TLP")]
+    pub(super) label: String,
+    /// Only these hubs, by country or domain. AMBER needs this or --group; RED needs this.
+    #[arg(long, value_name = "HUBS")]
+    pub(super) to: Vec<String>,
+    /// Only the members of these sharing groups.
+    #[arg(long, value_name = "GROUPS")]
+    pub(super) group: Vec<String>,
+    /// When you became aware: a time, or how long ago, such as 20m [default: now].
+    #[arg(long, value_name = "WHEN")]
+    pub(super) aware_at: Option<String>,
+    /// Mark it as part of an exercise.
+    #[arg(long)]
+    pub(super) exercise: bool,
+    #[command(flatten)]
+    pub(super) details: Details,
+}
+
+#[derive(Debug, Args)]
+pub struct UpdateArguments {
+    /// UUID of the alert.
+    pub(super) id: String,
+    /// What changed.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) note: Option<String>,
+    /// A new title.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) title: Option<String>,
+    /// A new severity.
+    #[arg(long)]
+    pub(super) severity: Option<String>,
+    #[command(flatten)]
+    pub(super) details: Details,
+}
+
+/// What both an alert and its update may state.
+#[derive(Debug, Args)]
+pub(super) struct Details {
+    /// Plain text.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) description: Option<String>,
+    /// threat, vulnerability, incident, large-scale, sensor or other.
+    #[arg(long)]
+    pub(super) kind: Option<String>,
+    /// Affected NIS2 sectors, such as energy,health; or undersea.
+    #[arg(long, visible_alias = "sectors", value_name = "SECTORS")]
+    pub(super) sector: Vec<String>,
+    /// Affected countries, such as EE,FI.
+    #[arg(long, visible_alias = "countries", value_name = "COUNTRIES")]
+    pub(super) country: Vec<String>,
+    /// UUIDs of objects with the details.
+    #[arg(long, value_name = "UUIDS")]
+    pub(super) related: Vec<String>,
+    /// Deadline for acknowledgements: a time, a period or none. A new alert has 15m if critical and 1h if high.
+    #[arg(long, value_name = "WHEN")]
+    pub(super) acknowledge_by: Option<String>,
+    /// For a sensor report: the kind of sensor, such as das, sonar or ais.
+    #[arg(long, value_name = "KIND", requires = "geometry")]
+    pub(super) sensor: Option<String>,
+    /// For a sensor report: a GeoJSON file with a point, line or area.
+    #[arg(long, value_name = "FILE", requires = "sensor")]
+    pub(super) geometry: Option<PathBuf>,
+    /// For a sensor report: the cable, pipeline or site.
+    #[arg(long, value_name = "TEXT", requires = "sensor")]
+    pub(super) asset: Option<String>,
+    /// For a sensor report: a reference to imagery; may be repeated.
+    #[arg(long, value_name = "URL", requires = "sensor")]
+    pub(super) imagery: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ListArguments {
+    /// Only alerts without an all-clear.
+    #[arg(long)]
+    pub(super) open: bool,
+    /// How many at most.
+    #[arg(long, value_name = "N", default_value_t = 50)]
+    pub(super) limit: usize,
+}
+
+#[derive(Debug, Args)]
+pub struct EarlyWarningArguments {
+    /// UUID of the alert.
+    pub(super) id: String,
+    /// Send it.
+    #[arg(long)]
+    pub(super) send: bool,
+    /// Another title than the alert's.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) title: Option<String>,
+    /// Another description than the alert's.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) description: Option<String>,
+    /// Your assessment.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) note: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct MessageArguments {
+    /// What you have to say.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) text: String,
+    /// UUID of one unit of the object, such as a MISP attribute.
+    #[arg(long, value_name = "UUID")]
+    pub(super) unit: Option<String>,
+    /// A stricter TLP than the object's; required without an object.
+    #[arg(long, value_name = "TLP")]
+    pub(super) label: Option<String>,
+    /// Only these hubs of the object's audience.
+    #[arg(long, value_name = "HUBS")]
+    pub(super) to: Vec<String>,
+}

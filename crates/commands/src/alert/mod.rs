@@ -1,0 +1,140 @@
+//! `cresset alert`.
+
+pub mod arguments;
+mod text;
+
+use cresset_alerts::{
+    AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, MessageKind, SensorForm, UpdateForm,
+};
+use cresset_api::client::{Client, Query, percent_encode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use self::arguments::{Details, EarlyWarningArguments, MessageArguments, SendArguments, UpdateArguments};
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::{CommandError, Outcome, block_on, files};
+
+pub use self::arguments::AlertCommand;
+
+const ALERTS: &str = "/v1/alerts";
+const MESSAGES: &str = "/v1/messages";
+
+pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
+    let filter = |open: bool, limit: usize| Query::default().with("open", Some(open)).with("limit", Some(limit));
+    let message = |kind, about: Option<&String>, arguments| {
+        let sent = post(client, MESSAGES, &message_form(kind, about, arguments))?;
+        output.print(&sent, |sent| text::sent(text::message_name(kind), sent));
+        Ok::<_, CommandError>(())
+    };
+    match command {
+        AlertCommand::Send(arguments) => {
+            output.print(&post(client, ALERTS, &alert_form(arguments)?)?, |sent| text::sent("Alert", sent));
+        }
+        AlertCommand::List(list) => {
+            output.print(&block_on(client.get(ALERTS, filter(list.open, list.limit)))?, text::list)
+        }
+        AlertCommand::Show { id } => {
+            output.print(&block_on(client.get(&path(id, ""), Query::default()))?, text::detail)
+        }
+        AlertCommand::Ack { id } => output.print(&post(client, &path(id, "/acknowledge"), &())?, text::acknowledged),
+        AlertCommand::Update(arguments) => {
+            let sent = post(client, &path(&arguments.id, "/update"), &update_form(arguments)?)?;
+            output.print(&sent, |sent| text::sent("Update of alert", sent));
+        }
+        AlertCommand::Clear { id, note } => {
+            let sent = post(client, &path(id, "/clear"), &ClearForm { note: stated(note) })?;
+            output.print(&sent, |sent| text::sent("All-clear for alert", sent));
+        }
+        AlertCommand::EarlyWarning(EarlyWarningArguments { id, send, title, description, note }) => {
+            let form = EarlyWarningForm { title: stated(title), description: stated(description), note: stated(note) };
+            if *send {
+                output.print(&post(client, &path(id, "/early-warning"), &form)?, text::warned);
+            } else {
+                output.print(&post(client, &path(id, "/early-warning/draft"), &form)?, text::draft);
+            }
+        }
+        AlertCommand::Ask { about, message: text } => message(MessageKind::Request, about.as_ref(), text)?,
+        AlertCommand::Answer { request, message: text } => message(MessageKind::Answer, Some(request), text)?,
+        AlertCommand::FalsePositive { object, message: text } => {
+            message(MessageKind::FalsePositive, Some(object), text)?
+        }
+        AlertCommand::Messages { about, open, limit } => {
+            let (path, query) = match about {
+                Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), Query::default()),
+                None => (MESSAGES.to_owned(), filter(*open, *limit)),
+            };
+            output.print(&block_on(client.get(&path, query))?, text::messages);
+        }
+    }
+    Ok(ExitCode::Ok)
+}
+
+fn post<T: DeserializeOwned>(client: &Client, path: &str, form: &impl Serialize) -> Result<T, CommandError> {
+    block_on(client.post(path, Query::default(), serde_json::to_vec(form).map_err(CommandError::Json)?))
+}
+
+fn path(id: &str, action: &str) -> String {
+    format!("{ALERTS}/{}{action}", percent_encode(id))
+}
+
+fn stated(text: &Option<String>) -> String {
+    text.clone().unwrap_or_default()
+}
+
+fn alert_form(arguments: &SendArguments) -> Result<AlertForm, CommandError> {
+    let details = &arguments.details;
+    Ok(AlertForm {
+        id: String::new(),
+        title: arguments.title.clone(),
+        description: stated(&details.description),
+        severity: arguments.severity.clone(),
+        kind: stated(&details.kind),
+        label: arguments.label.clone(),
+        sectors: details.sector.clone(),
+        countries: details.country.clone(),
+        aware_at: stated(&arguments.aware_at),
+        acknowledge_by: stated(&details.acknowledge_by),
+        related: details.related.clone(),
+        exercise: arguments.exercise,
+        to: arguments.to.clone(),
+        groups: arguments.group.clone(),
+        sensor: sensor_form(details)?,
+    })
+}
+
+fn update_form(arguments: &UpdateArguments) -> Result<UpdateForm, CommandError> {
+    let details = &arguments.details;
+    Ok(UpdateForm {
+        note: stated(&arguments.note),
+        title: stated(&arguments.title),
+        description: stated(&details.description),
+        severity: stated(&arguments.severity),
+        kind: stated(&details.kind),
+        sectors: details.sector.clone(),
+        countries: details.country.clone(),
+        related: details.related.clone(),
+        acknowledge_by: stated(&details.acknowledge_by),
+        sensor: sensor_form(details)?,
+    })
+}
+
+fn sensor_form(details: &Details) -> Result<Option<SensorForm>, CommandError> {
+    let Some(file) = &details.geometry else { return Ok(None) };
+    // The hub says what it expects in place of a file that is not JSON.
+    let geometry = serde_json::from_slice(&files::read(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));
+    let (kind, asset) = (stated(&details.sensor), stated(&details.asset));
+    Ok(Some(SensorForm { kind, asset, geometry, imagery: details.imagery.clone() }))
+}
+
+fn message_form(kind: MessageKind, about: Option<&String>, arguments: &MessageArguments) -> MessageForm {
+    MessageForm {
+        kind: kind.name().to_owned(),
+        about: about.cloned().unwrap_or_default(),
+        unit: stated(&arguments.unit),
+        text: arguments.text.clone(),
+        label: stated(&arguments.label),
+        to: arguments.to.clone(),
+    }
+}

@@ -1,0 +1,215 @@
+//! Alerts and messages for a terminal.
+
+use cresset_alerts::{
+    Alert, AlertDetail, AlertEntry, DutyContact, EarlyWarningDraft, Escalation, HubName, MessageEntry, MessageKind,
+    Receipt, Sent,
+};
+use cresset_api::alerts::{AlertList, MessageList};
+use cresset_hub::text::{clean, span, time};
+
+use crate::output::COLUMNS;
+use crate::output::table::{Table, wrap};
+
+const BANNER: &str = "*** EXERCISE ***\n";
+
+pub(super) fn sent(what: &str, sent: &Sent) -> String {
+    let to = if sent.recipients.is_empty() { "no other hub".to_owned() } else { countries(&sent.recipients) };
+    format!("{what} {} sent to {to}.\n{}", sent.id, warnings(&sent.warnings))
+}
+
+pub(super) fn warned(sent: &Sent) -> String {
+    let members =
+        if sent.recipients.is_empty() { String::new() } else { format!(" to {}", countries(&sent.recipients)) };
+    let id = &sent.id;
+    format!("Early warning {id} sent{members}.\n{}Deliveries: cresset alert show {id}\n", warnings(&sent.warnings))
+}
+
+pub(super) fn acknowledged(entry: &AlertEntry) -> String {
+    let at = entry.acknowledged.map(|at| format!(" at {}", time(at))).unwrap_or_default();
+    format!("Alert {} from {} acknowledged{at}.\n", entry.id, country(&entry.from))
+}
+
+pub(super) fn list(list: &AlertList) -> String {
+    if list.alerts.is_empty() && list.escalations.is_empty() {
+        return "No alerts. `cresset alert send` sends one.".to_owned();
+    }
+    let mut out = String::new();
+    for entry in &list.alerts {
+        let severity = entry.alert.as_ref().map(|alert| format!("{}  ", alert.severity)).unwrap_or_default();
+        out += &format!(
+            "{}  {}  from {}  {severity}{}  {}\n",
+            entry.id,
+            time(entry.stored),
+            country(&entry.from),
+            entry.tlp,
+            state(entry)
+        );
+        out += &paragraph(&title(entry), 2);
+    }
+    out + &list.escalations.iter().map(escalation).collect::<String>()
+}
+
+pub(super) fn detail(detail: &AlertDetail) -> String {
+    let AlertDetail { entry, receipts, early_warnings, deliveries, messages } = detail;
+    let mut facts = Table::new(2);
+    facts.row(["id", &format!("{}, version {}", entry.id, entry.version)]);
+    facts.row(["from", &format!("{} {}, {}", country(&entry.from), entry.from.domain, time(entry.stored))]);
+    facts.row(["state", state(entry)]);
+    entry.acknowledged.iter().for_each(|at| facts.row(["acknowledged", &time(*at)]));
+    for warning in early_warnings {
+        facts
+            .row(["early warning", &format!("{} by {}, {}", warning.id, country(&warning.from), time(warning.stored))]);
+    }
+    deliveries
+        .iter()
+        .for_each(|delivery| facts.row(["delivered", &format!("{}, {}", delivery.channel, time(delivery.at))]));
+    let mut out = entry.alert.as_ref().map_or_else(|| facts.render(), |alert| content(alert, facts.clone()));
+    if !receipts.is_empty() {
+        let mut table = Table::headed(0, &["hub", "received", "acknowledged"]);
+        for Receipt { hub, received, acknowledged, overdue, .. } in receipts {
+            let when = |at: &Option<u64>, otherwise: &str| at.map_or(otherwise.to_owned(), time);
+            table.row([
+                country(hub),
+                &when(received, "not yet"),
+                &when(acknowledged, if *overdue { "OVERDUE" } else { "not yet" }),
+            ]);
+        }
+        out +=
+            &format!("\n{}{}", table.render(), receipts.iter().filter(|it| it.overdue).map(call).collect::<String>());
+    }
+    out + &messages.iter().map(|entry| format!("\n{}", message(entry))).collect::<String>()
+}
+
+pub(super) fn draft(draft: &EarlyWarningDraft) -> String {
+    let mut facts = Table::new(2);
+    let channels = draft.channels.iter().map(|name| format!("channel {name}"));
+    let to: Vec<String> =
+        draft.hubs.iter().map(|hub| format!("{} {}", hub.country, hub.domain)).chain(channels).collect();
+    facts.row(["to", &if to.is_empty() { "nobody".to_owned() } else { to.join(", ") }]);
+    facts.row(["since awareness", &span(draft.elapsed_s)]);
+    let next = draft.obstacle.as_ref().map_or_else(
+        || "Nothing was sent. Add --send to send it.\n".to_owned(),
+        |obstacle| paragraph(&format!("It cannot be sent: {obstacle}."), 0),
+    );
+    format!("{}\n{}{next}", content(&draft.warning, facts), warnings(&draft.withheld))
+}
+
+pub(super) fn messages(list: &MessageList) -> String {
+    if list.messages.is_empty() {
+        return "No messages. `cresset alert ask` sends a request for information.".to_owned();
+    }
+    list.messages.iter().map(message).collect::<Vec<_>>().join("\n")
+}
+
+pub(super) const fn message_name(kind: MessageKind) -> &'static str {
+    match kind {
+        MessageKind::Request => "Request",
+        MessageKind::Answer => "Answer",
+        MessageKind::FalsePositive => "False-positive report",
+        MessageKind::Receipt | MessageKind::Acknowledgement => "Acknowledgement",
+    }
+}
+
+fn message(entry: &MessageEntry) -> String {
+    let exercise = if entry.message.as_ref().is_some_and(|message| message.exercise) { BANNER } else { "" };
+    let (name, from) = (message_name(entry.kind), country(&entry.from));
+    let mut out = format!("{exercise}{name} {} from {from}, {}, {}\n", entry.id, time(entry.stored), entry.tlp);
+    out.extend(entry.about.as_ref().map(|about| format!("  about {about}\n")));
+    out.extend(entry.message.as_ref().and_then(|it| it.unit.as_ref()).map(|unit| format!("  unit {}\n", clean(unit))));
+    let text = entry
+        .message
+        .as_ref()
+        .map_or(format!("(open it with `cresset alert messages {}`)", entry.id), |it| it.text.clone());
+    out + &paragraph(&text, 4)
+}
+
+fn content(alert: &Alert, mut facts: Table) -> String {
+    let mut row = |name: &str, value: String| {
+        if !value.is_empty() {
+            facts.row([name, &value]);
+        }
+    };
+    row("severity", format!("{}, {}", alert.severity, alert.kind));
+    row("aware", alert.aware_at.map(time).unwrap_or_default());
+    row("acknowledge by", alert.acknowledge_by.map(time).unwrap_or_default());
+    row("sectors", alert.sectors.join(", "));
+    row("countries", alert.countries.join(", "));
+    row("related", alert.related.join(", "));
+    row("passes on", alert.warns_of.clone().unwrap_or_default());
+    if let Some(sensor) = &alert.sensor {
+        let centre = sensor.geometry.as_ref().and_then(|geometry| geometry.centre());
+        row("sensor", sensor.kind.clone());
+        row("asset", sensor.asset.clone());
+        row(
+            "position",
+            centre.map(|(east, north)| format!("latitude {north:.4}, longitude {east:.4}")).unwrap_or_default(),
+        );
+        row("imagery", sensor.imagery.join(", "));
+    }
+    let banner = if alert.exercise { BANNER } else { "" };
+    let mut out = format!("{banner}{}{}", paragraph(&format!("{}  {}", alert.tlp, headline(alert)), 0), facts.render());
+    for (name, text) in [("Description", &alert.description), ("Note", &alert.note)] {
+        out.extend((!text.is_empty()).then(|| format!("\n{name}\n{}", paragraph(text, 4))));
+    }
+    out
+}
+
+fn escalation(Escalation { entry, missing }: &Escalation) -> String {
+    let deadline = entry.acknowledge_by.map(time).unwrap_or_default();
+    let remedy =
+        if entry.own { missing.iter().map(call).collect() } else { format!("  cresset alert ack {}\n", entry.id) };
+    format!("\nNot acknowledged by {deadline}: {}\n{}{remedy}", entry.id, paragraph(&title(entry), 2))
+}
+
+fn call(receipt: &Receipt) -> String {
+    let hub = country(&receipt.hub);
+    let line = |DutyContact { role, name, phones, emails, hours }: &DutyContact| {
+        format!(
+            "  Call {hub}: {}\n",
+            clean(&format!("{name} ({role}, {hours}) {}", [phones.as_slice(), emails].concat().join(", ")))
+        )
+    };
+    if receipt.contacts.is_empty() {
+        format!("  Call {hub}: it has stated no duty contacts\n")
+    } else {
+        receipt.contacts.iter().map(line).collect()
+    }
+}
+
+fn title(entry: &AlertEntry) -> String {
+    let marks = [(entry.exercise, "[EXERCISE] "), (entry.early_warning, "[early warning] ")];
+    let marks: String = marks.into_iter().filter_map(|(has, mark)| has.then_some(mark)).collect();
+    marks + entry.alert.as_ref().map_or("(open it with `cresset alert show`)", headline)
+}
+
+fn headline(alert: &Alert) -> &str {
+    if alert.title.is_empty() { "(title withheld)" } else { &alert.title }
+}
+
+const fn state(entry: &AlertEntry) -> &'static str {
+    match entry {
+        AlertEntry { cleared: true, .. } => "all-clear",
+        AlertEntry { overdue: true, .. } => "OVERDUE",
+        AlertEntry { own: true, .. } => "open",
+        AlertEntry { acknowledged: Some(_), .. } => "acknowledged",
+        _ => "new",
+    }
+}
+
+fn country(hub: &HubName) -> &str {
+    if hub.country.is_empty() { "--" } else { &hub.country }
+}
+
+fn countries(hubs: &[HubName]) -> String {
+    hubs.iter().map(country).collect::<Vec<_>>().join(", ")
+}
+
+fn warnings(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| paragraph(&format!("Warning: {warning}"), 0)).collect()
+}
+
+/// Others' text, indented so that none of its lines passes for one of ours.
+fn paragraph(text: &str, indent: usize) -> String {
+    let lines = text.lines().flat_map(|line| wrap(&clean(&line.replace('\t', "    ")), COLUMNS - indent));
+    lines.map(|line| format!("{:indent$}{line}\n", "")).collect()
+}

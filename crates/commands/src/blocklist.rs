@@ -1,0 +1,95 @@
+//! `cresset blocklist`: the sources of the block lists, and decisions on their growth.
+
+use clap::{Args, Subcommand};
+use cresset_api::blocklist::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
+use cresset_api::client::{Client, Query};
+use cresset_feeds::{BlockListStatus, GrowthOrder};
+use cresset_hub::text::time;
+
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::output::table::Table;
+use crate::{CommandError, Outcome, block_on};
+
+#[derive(Debug, Subcommand)]
+pub enum BlocklistCommand {
+    /// Show each source's values and daily limit, and the objects that wait.
+    Status,
+    /// List the waiting values of a source.
+    Accept {
+        #[command(flatten)]
+        about: About,
+        /// Also list what was rejected earlier.
+        #[arg(long)]
+        rejected: bool,
+    },
+    /// Keep the waiting values of a source out of the block lists.
+    Reject(About),
+    /// Set how many new values a source may add within a day.
+    Limit {
+        #[command(flatten)]
+        about: About,
+        /// The number; without it, the automatic limit applies again.
+        values: Option<usize>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct About {
+    /// Country or domain of the hub that published the values.
+    source: String,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+}
+
+pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outcome {
+    let (about, order) = match command {
+        BlocklistCommand::Status => {
+            let status: BlockListStatus = block_on(client.get(ROUTE, Query::default()))?;
+            output.print(&status, text);
+            return Ok(ExitCode::Ok);
+        }
+        BlocklistCommand::Accept { about, rejected: false } => (about, GrowthOrder::Accept),
+        BlocklistCommand::Accept { about, rejected: true } => (about, GrowthOrder::AcceptRejected),
+        BlocklistCommand::Reject(about) => (about, GrowthOrder::Reject),
+        BlocklistCommand::Limit { about, values } => (about, GrowthOrder::Limit(*values)),
+    };
+    let request = GrowthRequest { source: about.source.clone(), order, reason: about.reason.clone() };
+    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+    let answer: GrowthAnswer = block_on(client.post(ROUTE, Query::default(), body))?;
+    output.print(&answer, |GrowthAnswer { source, values }| match order {
+        GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
+        GrowthOrder::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),
+        GrowthOrder::Limit(Some(limit)) => format!("{source} may add {limit} new values within a day.\n"),
+        GrowthOrder::Limit(None) => format!("{source} has the automatic limit.\n"),
+    });
+    Ok(ExitCode::Ok)
+}
+
+fn text(status: &BlockListStatus) -> String {
+    let mut sources = Table::headed(0, &["source", "values", "daily limit", "waiting", "rejected"]);
+    let mut objects = Table::headed(0, &["waiting object", "source", "stored", "new values"]);
+    for it in &status.sources {
+        let [values, limit, waiting, rejected] = [it.values, it.limit, it.waiting, it.rejected].map(|n| n.to_string());
+        sources.row([&it.source, &values, &limit, &waiting, &rejected]);
+        for object in &it.waiting_objects {
+            objects.row([&object.uuid, &it.source, &time(object.stored), &object.values.to_string()]);
+        }
+    }
+    let mut text = match status.in_use_since {
+        Some(_) => sources.render(),
+        None => "No block list with values has been fetched yet. Until then, growth is not limited.\n".to_owned(),
+    };
+    if status.sources.iter().any(|source| source.waiting > 0) {
+        text.push('\n');
+        text.push_str(&objects.render());
+        text.push_str(
+            "\nRead them with `cresset show UUID`. Then run `cresset blocklist accept SOURCE` or `reject SOURCE`.\n",
+        );
+    }
+    if status.withheld_by_pap {
+        text.push_str(&format!("\nwarning: {PAP_FINDING}\nhint: {PAP_REMEDY}\n"));
+    }
+    text
+}

@@ -1,0 +1,55 @@
+//! `cresset roster consent`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::consent::ConsentAnswer;
+use cresset_hub::text::time;
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use data_encoding::HEXLOWER;
+
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::{CommandError, Outcome, block_on, files};
+
+#[derive(Debug, Args)]
+pub struct RosterConsentArguments {
+    /// Unsigned roster from the new officers. `cresset-pki roster diff --body` shows what it changes.
+    pub body: PathBuf,
+    /// Its digest, obtained through a second channel such as the telephone.
+    #[arg(long, value_name = "HEX")]
+    pub digest: String,
+    /// Where to write the proof for the officers.
+    #[arg(long, short, value_name = "FILE")]
+    pub out: PathBuf,
+}
+
+pub fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) -> Outcome {
+    let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
+    let query = Query::default().with("digest", Some(&arguments.digest));
+    let answer: ConsentAnswer = block_on(client.post("/v1/roster/consent", query, body))?;
+    let Some(logged) = &answer.logged else {
+        output.print(&answer, |answer| {
+            format!(
+                "Recorded: user {} agrees to roster version {}.\nA second user must run the same command{}.\n",
+                answer.users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+                answer.version,
+                answer.until.map(|until| format!(" before {}", time(until))).unwrap_or_default()
+            )
+        });
+        return Ok(ExitCode::Pending);
+    };
+    let consent = HEXLOWER.decode(logged.consent.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
+    files::write(&arguments.out, &consent)?;
+    output.print(&answer, |answer| {
+        format!(
+            "This hub agrees to roster version {} without the old quorum (leaf {}).\nSend {} to the new officers; more than half of the \
+             active hubs and the root key have to agree.\n",
+            answer.version,
+            logged.index,
+            arguments.out.display()
+        )
+    });
+    Ok(ExitCode::Ok)
+}

@@ -1,0 +1,119 @@
+//! `cresset contacts`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
+use cresset_hub::text::{clean, time};
+use cresset_protocol::limits::CONTACTS_BYTES_MAX;
+use data_encoding::HEXLOWER;
+use serde::Deserialize;
+
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::output::table::Table;
+use crate::{CommandError, Outcome, block_on, files};
+
+#[derive(Debug, Args)]
+pub struct ContactsArguments {
+    #[command(subcommand)]
+    pub command: Option<ContactsCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ContactsCommand {
+    /// Set this hub's contacts and send them to all hubs. Replaces the previous ones.
+    State(ContactsStateArguments),
+    /// Confirm that this hub's contacts are still correct.
+    Renew,
+    /// Erase this hub's contacts, here and at every other hub.
+    Erase,
+    /// Export all contacts, encrypted for an associate member who may read them.
+    Copy(ContactsCopyArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct ContactsStateArguments {
+    /// TOML file with a `[[contact]]` for each person or desk.
+    pub file: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct ContactsCopyArguments {
+    /// Name of the associate in the roster.
+    #[arg(long, value_name = "NAME")]
+    pub to: String,
+    /// Where to write the file.
+    #[arg(long, short, value_name = "FILE")]
+    pub out: PathBuf,
+}
+
+/// The file that an operator writes.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ContactsFile {
+    contact: Vec<ContactEntry>,
+}
+
+pub fn run(client: &Client, arguments: &ContactsArguments, output: Output) -> Outcome {
+    let answer: ContactsAnswer = match &arguments.command {
+        None => block_on(client.get("/v1/contacts", Query::default()))?,
+        Some(ContactsCommand::State(arguments)) => {
+            order(client, &ContactsOrder::State { contacts: read(&arguments.file)? })?
+        }
+        Some(ContactsCommand::Renew) => order(client, &ContactsOrder::Renew)?,
+        Some(ContactsCommand::Erase) => order(client, &ContactsOrder::Erase)?,
+        Some(ContactsCommand::Copy(arguments)) => return copy(client, arguments, output),
+    };
+    output.print(&answer, text);
+    Ok(ExitCode::Ok)
+}
+
+fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
+    let text = files::read(path, CONTACTS_BYTES_MAX)?;
+    let file: Result<ContactsFile, _> = toml::from_str(&String::from_utf8_lossy(&text));
+    let file = file.map_err(|source| CommandError::Contacts { path: path.to_owned(), source: Box::new(source) })?;
+    Ok(file.contact)
+}
+
+fn order(client: &Client, order: &ContactsOrder) -> Result<ContactsAnswer, CommandError> {
+    let body = serde_json::to_vec(order).map_err(CommandError::Json)?;
+    block_on(client.post("/v1/contacts", Query::default(), body))
+}
+
+fn copy(client: &Client, arguments: &ContactsCopyArguments, output: Output) -> Outcome {
+    let query = Query::default().with("to", Some(&arguments.to));
+    let answer: CopyAnswer = block_on(client.get("/v1/contacts/copy", query))?;
+    let file = HEXLOWER.decode(answer.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
+    files::write(&arguments.out, &file)?;
+    output.print(&answer, |answer| {
+        format!(
+            "Contacts of {} hubs, encrypted to `{}`, are in {}: it opens them with `cresset-pki associate open`.\n",
+            answer.hubs,
+            clean(&answer.to),
+            arguments.out.display()
+        )
+    });
+    Ok(ExitCode::Ok)
+}
+
+fn text(answer: &ContactsAnswer) -> String {
+    let mut text: String = answer.hubs.iter().map(hub).collect();
+    if answer.hubs.is_empty() {
+        text.push_str("No hub has stated contacts.\n");
+    }
+    if answer.waiting > 0 {
+        text.push_str(&format!("This hub's newest contacts are on their way to {} hubs.\n", answer.waiting));
+    }
+    text
+}
+
+fn hub(hub: &HubContacts) -> String {
+    let mut table = Table::new(2);
+    for ContactEntry { role, name, phones, emails, hours, languages } in &hub.contacts {
+        let reached = [phones.as_slice(), emails].concat().join(", ");
+        table.row([role, name, hours, &languages.join(" "), &reached]);
+    }
+    format!("{} {}, confirmed {}\n{}", hub.country, clean(&hub.domain), time(hub.confirmed), table.render())
+}

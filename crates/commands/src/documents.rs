@@ -1,0 +1,341 @@
+//! The files and folders that `cresset publish` is given. All of them are checked before any is sent.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use cresset_hub::publish::file::import_with_columns;
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
+use cresset_interop::files::accept_uninspected;
+use cresset_interop::intake::{Context, IntakeError};
+use cresset_interop::{About, ColumnChoice, Formats, Layout, WithLayout, intake, misp};
+
+use crate::{CommandError, files, folder};
+
+/// Text that is sent in one request, and kept in memory between check and request; a larger file goes alone.
+const BATCH_BYTES: usize = 16 << 20;
+
+/// What the publisher says about the files.
+#[derive(Clone, Debug, Default, Args)]
+pub struct FileOptions {
+    /// Read the files as this format: misp, stix, csaf, intelmq, list, sigma, yara, or file to share them unchanged [default: by content].
+    #[arg(long, value_name = "FORMAT")]
+    pub format: Option<String>,
+    /// Title of a list, a rule file or a signed file [default: its file name].
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) title: Option<String>,
+    /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
+    #[arg(long, requires = "format")]
+    pub(crate) not_inspected: bool,
+    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
+    #[arg(long = "column", value_name = "NAME=MEANING", value_parser = column)]
+    pub(crate) columns: Vec<String>,
+}
+
+/// Checks a `--column`, and keeps its text for the commands that are suggested.
+fn column(text: &str) -> Result<String, String> {
+    text.parse::<ColumnChoice>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
+}
+
+/// Checked files, those of one format together.
+pub struct Documents {
+    formats: Formats,
+    options: FileOptions,
+    pub files: Vec<Document>,
+    /// Files that fail alone.
+    pub failed: Vec<CommandError>,
+}
+
+#[derive(Default)]
+pub struct Document {
+    pub path: PathBuf,
+    /// As `--format` names it.
+    pub format: &'static str,
+    /// As a request names it.
+    pub(super) media_type: Option<&'static str>,
+    pub objects: usize,
+    /// What of the file is left out.
+    pub(super) notes: Vec<String>,
+    /// What became of each column and line of a list.
+    pub(super) layout: Option<Layout>,
+    takes_sequence: bool,
+    bytes: usize,
+    /// Its text, unless it is read again when its turn comes.
+    text: Option<Vec<u8>>,
+}
+
+impl Document {
+    pub(super) fn is_misp(&self) -> bool {
+        self.format == "misp"
+    }
+}
+
+impl Documents {
+    /// Reads and checks each file, and each file in a folder. With MISP files one bad file stops all; otherwise it fails alone.
+    pub fn check(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
+        let mut all =
+            Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
+        let mut files = Vec::new();
+        for path in paths {
+            if path.is_dir() {
+                files.extend(folder::files_in(path, options.format.as_deref())?)
+            } else {
+                files.push(path.clone())
+            }
+        }
+        let (mut total, mut has_misp, mut has_other) = (0, false, false);
+        for path in files {
+            let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
+            let checked = all.import(file, &path).and_then(|imported| {
+                *if imported.0.name == "misp" { &mut has_misp } else { &mut has_other } = true;
+                checked(&path, imported)
+            });
+            match checked {
+                Ok(mut document) => {
+                    total += document.bytes;
+                    // A pipe cannot be read twice.
+                    let is_kept =
+                        all.files.is_empty() || total <= BATCH_BYTES || !path.is_file() || path == Path::new("-");
+                    document.text = document.text.filter(|_| is_kept);
+                    all.files.push(document);
+                }
+                Err(error) => all.failed.push(refused(&path, &error)),
+            }
+            if has_misp && !all.failed.is_empty() {
+                return Err(all.failed.remove(0));
+            }
+        }
+        if all.files.is_empty() && (all.failed.len() == 1 || (!has_other && !all.failed.is_empty())) {
+            return Err(all.failed.remove(0));
+        }
+        all.files.sort_by_key(|document| document.media_type);
+        Ok(all)
+    }
+
+    fn import(&self, file: Vec<u8>, path: &Path) -> Result<WithLayout<'_>, IntakeError> {
+        let columns = self.options.columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
+        let (mut imported, layout) = import_with_columns(&self.formats, file, about(&self.options, path), &columns)?;
+        if self.options.not_inspected {
+            imported.document = accept_uninspected(&imported.document)?;
+        }
+        Ok((imported, layout))
+    }
+
+    /// All files as the one request that a plan covers.
+    pub(super) fn one_batch(&mut self) -> Result<Range<usize>, CommandError> {
+        if !self.failed.is_empty() {
+            return Err(self.failed.remove(0));
+        }
+        match self
+            .files
+            .windows(2)
+            .find_map(|pair| pair.get(1).filter(|next| !pair.first().is_some_and(|it| joins(it, next))))
+        {
+            Some(other) => Err(CommandError::input(
+                &other.path,
+                "it cannot be in one plan with the other files",
+                "plan it by itself",
+            )),
+            None => Ok(0..self.files.len()),
+        }
+    }
+
+    /// The files of each request.
+    pub(super) fn batches(&self) -> Vec<Range<usize>> {
+        let (mut batches, mut bytes) = (Vec::<Range<usize>>::new(), 0);
+        for (at, document) in self.files.iter().enumerate() {
+            bytes += document.bytes;
+            match batches.last_mut() {
+                Some(batch)
+                    if bytes <= BATCH_BYTES && self.files.get(batch.start).is_some_and(|it| joins(it, document)) =>
+                {
+                    batch.end += 1;
+                }
+                _ => {
+                    batches.push(at..at + 1);
+                    bytes = document.bytes;
+                }
+            }
+        }
+        batches
+    }
+
+    /// Appends some files to the beginning of a request, as a sequence of JSON texts.
+    pub fn body(&self, mut body: Vec<u8>, batch: Range<usize>) -> Result<Vec<u8>, CommandError> {
+        let start = body.len();
+        for document in self.files.get(batch).unwrap_or_default() {
+            let path = &document.path;
+            body.extend((body.len() > start).then_some(b'\n'));
+            if body.len() - start + document.bytes > DOCUMENT_BYTES_MAX {
+                let cause = format!("with this file the plan would cover more than {DOCUMENT_BYTES_MAX} bytes");
+                return Err(CommandError::input(path, cause, "plan fewer files at a time"));
+            }
+            match &document.text {
+                Some(text) => body.extend(text),
+                None => {
+                    let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
+                    body.extend(imported.map_err(|error| refused(path, &error))?.0.document);
+                }
+            }
+        }
+        Ok(body)
+    }
+
+    pub fn path(&self, file: usize) -> &Path {
+        self.files.get(file).map_or(Path::new(""), |document| &document.path)
+    }
+
+    /// The media type of a request that begins with this file.
+    pub(super) fn media_type(&self, file: usize) -> Option<&'static str> {
+        self.files.get(file)?.media_type
+    }
+}
+
+fn joins(one: &Document, other: &Document) -> bool {
+    one.takes_sequence && one.media_type == other.media_type
+}
+
+fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
+    let file_name = path.file_name().and_then(|name| name.to_str()).filter(|name| *name != "-");
+    About { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
+}
+
+/// Passes a document through its format's intake, as the hub will.
+fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, IntakeError> {
+    let (media_type, format) = (imported.stated_media_type(), imported.format);
+    let objects = match media_type {
+        None => misp::intake::check(&imported.document)?,
+        Some(_) => {
+            let normalised = format.normalise(imported.document.clone(), &Context { secret: &[0; 32], groups: &[] })?;
+            format.summarise(&normalised.document)?.len()
+        }
+    };
+    Ok(Document {
+        path: path.to_owned(),
+        format: imported.name,
+        media_type,
+        objects,
+        notes: imported.notes,
+        layout,
+        takes_sequence: format.takes_sequence(),
+        bytes: imported.document.len(),
+        text: Some(imported.document),
+    })
+}
+
+/// The text of a file, however it was saved.
+pub(super) fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandError> {
+    intake::decode(bytes, DOCUMENT_BYTES_MAX).map_err(|error| refused(path, &error))
+}
+
+fn refused(path: &Path, error: &IntakeError) -> CommandError {
+    CommandError::input(path, error.to_string(), error.hint)
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum LaneArgument {
+    /// Signed at once.
+    Urgent,
+    /// Signed within about a second.
+    Normal,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn check(folder: &tempfile::TempDir, format: Option<&str>) -> Result<Documents, CommandError> {
+        Documents::check(
+            &[folder.path().to_owned()],
+            &FileOptions { format: format.map(str::to_owned), ..FileOptions::default() },
+        )
+    }
+
+    fn names(documents: &Documents) -> Vec<(&str, usize)> {
+        documents.files.iter().map(|it| (it.path.file_name().unwrap().to_str().unwrap(), it.objects)).collect()
+    }
+
+    fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        files.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
+        folder
+    }
+
+    #[test]
+    fn a_feed_folder_gives_its_events_and_not_its_index() {
+        let feed = folder(&[
+            ("b.JSON", "\u{feff}{\"info\":\"b\"}"),
+            ("a.jsonl", "{\"info\":\"a1\"}\r\n{\"info\":\"a2\"}\r\n"),
+            ("manifest.json", "{}"),
+            ("rule.yar", "rule a { condition: true }"),
+            ("hashes.csv", "x,y"),
+            ("._b.json", "\0\0"),
+        ]);
+        let documents = check(&feed, None).unwrap();
+        assert_eq!(names(&documents), [("a.jsonl", 2), ("b.JSON", 1)]);
+        assert_eq!(
+            (documents.batches().len(), misp::intake::check(&documents.body(Vec::new(), 0..2).unwrap())),
+            (1, Ok(3))
+        );
+    }
+
+    #[test]
+    fn one_bad_file_stops_all_and_is_named_with_line_and_column() {
+        let feed = folder(&[("a.json", "{\"info\":\"a\"}"), ("b.json", "{\n \"info\": \"b\",\n}")]);
+        let error = check(&feed, None).err().unwrap().to_string();
+        assert!(error.ends_with("b.json`: invalid JSON: unexpected `}` (line 3, column 1)"), "{error}");
+        let empty = folder(&[("notes.txt", "")]);
+        assert!(check(&empty, None).err().unwrap().to_string().contains("no event files"));
+    }
+
+    #[test]
+    fn a_bad_rule_file_fails_alone_and_formats_go_in_requests_of_their_own() {
+        let sigma = "title: T\nlogsource: {product: p}\ndetection: {a: [x], condition: a}\n";
+        let yara = "rule a { condition: true }";
+        let rules = folder(&[
+            ("a.yar", yara),
+            ("b.yml", sigma),
+            ("c.yar", "rule c {\n}"),
+            ("d.yar", yara),
+            ("e.txt", "a.example"),
+        ]);
+        let mut documents = check(&rules, None).unwrap();
+        assert_eq!(
+            (names(&documents), documents.batches()),
+            (vec![("b.yml", 1), ("a.yar", 1), ("d.yar", 1)], vec![0..1, 1..3])
+        );
+        let error = documents.one_batch().unwrap_err().to_string();
+        assert!(error.ends_with("c.yar`: invalid YARA: syntax error (line 2, column 1)"), "{error}");
+        assert_eq!(names(&check(&rules, Some("list")).unwrap()), [("e.txt", 1)]);
+    }
+
+    #[test]
+    fn a_classification_mark_in_a_comment_refuses_a_list() {
+        let lists = folder(&[("a.txt", "# RESTREINT UE/EU RESTRICTED\na.example\n")]);
+        assert!(check(&lists, Some("list")).err().unwrap().to_string().contains("classification mark"));
+    }
+
+    #[test]
+    fn not_inspected_is_recorded_in_signed_files_only() {
+        let files = folder(&[("a.yar", "rule a { condition: true }")]);
+        let check = |format: &str| {
+            let options =
+                FileOptions { format: Some(format.to_owned()), not_inspected: true, ..FileOptions::default() };
+            Documents::check(&[files.path().to_owned()], &options)
+        };
+        let body = check("file").unwrap().body(Vec::new(), 0..1).unwrap();
+        assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
+        assert!(check("yara").err().unwrap().to_string().contains("only a signed file"));
+    }
+
+    #[test]
+    fn batches_are_bounded_and_a_large_file_goes_alone() {
+        let document = |bytes| Document { bytes, takes_sequence: true, ..Document::default() };
+        let files = [1, BATCH_BYTES - 1, 1, 3 * BATCH_BYTES, 1, 1].map(document).into();
+        let documents =
+            Documents { formats: Formats::default(), options: FileOptions::default(), files, failed: Vec::new() };
+        assert_eq!(documents.batches(), [0..2, 2..3, 3..4, 4..6]);
+    }
+}

@@ -1,0 +1,51 @@
+//! `cresset export`: an audit bundle.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::export::{ExportAnswer, ExportRequest};
+use cresset_cli::period;
+use cresset_protocol::ids::UnixSeconds;
+
+use crate::exit_code::ExitCode;
+use crate::output::{Output, views};
+use crate::{CommandError, Outcome, block_on};
+
+#[derive(Debug, Args)]
+pub struct ExportArguments {
+    /// A new signed archive, if the name ends in `.tar`, else a new directory, which 0.1.0 can also audit. The running hub writes it, so it must be allowed to.
+    #[arg(value_name = "PATH")]
+    pub directory: PathBuf,
+    /// Export the private records of this earlier generation of the hub's log instead of the current one.
+    #[arg(long, value_name = "NUMBER")]
+    pub generation: Option<u32>,
+    /// Leave out private records before this time: 2026, 2026-03, 2026-03-31 (UTC), RFC 3339 or Unix time.
+    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    pub(crate) since: Option<UnixSeconds>,
+    /// Leave out private records after this time. A year, month or day counts in full.
+    #[arg(long, value_name = "TIME", value_parser = period::end)]
+    pub until: Option<UnixSeconds>,
+    /// Export only the private records that concern this hub: releases to it and receipts of its objects. Repeatable.
+    #[arg(long, value_name = "HUB", visible_alias = "concerning")]
+    pub hub: Vec<String>,
+}
+
+pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
+    let directory = &arguments.directory;
+    // The daemon has another working directory than the person who asks.
+    let absolute = std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?;
+    let request = ExportRequest {
+        directory: absolute.to_string_lossy().into_owned(),
+        generation: arguments.generation,
+        archive: directory.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")),
+        since: arguments.since.map(|time| time.0),
+        until: arguments.until.map(|time| time.0),
+        hubs: arguments.hub.clone(),
+    };
+    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+    let answer: ExportAnswer =
+        block_on(client.post("/v1/export", Query::default(), body)).map_err(CommandError::with_write_hint)?;
+    output.print(&answer, views::export);
+    Ok(ExitCode::Ok)
+}

@@ -1,0 +1,98 @@
+//! `cresset impact`.
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::impact::ImpactAnswer;
+use cresset_hub::text::time;
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::output::table::Table;
+use crate::{CommandError, Outcome, block_on};
+
+/// Releases that text shows; `--json` has all.
+const RELEASES_SHOWN: usize = 20;
+
+#[derive(Debug, Args)]
+pub struct ImpactArguments {
+    /// Country, domain or hub id.
+    pub hub: String,
+    /// Start date (2026-12-01) or time (2026-12-01T08:00:00Z), in UTC.
+    #[arg(long, value_name = "DATE", value_parser = moment)]
+    pub(crate) since: Option<u64>,
+}
+
+pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
+    output.print(&ask(client, &arguments.hub, arguments.since)?, text);
+    Ok(ExitCode::Ok)
+}
+
+/// What a hub was given since a moment.
+pub fn ask(client: &Client, hub: &str, since: Option<u64>) -> Result<ImpactAnswer, CommandError> {
+    let query = Query::default().with("hub", Some(hub)).with("since", since);
+    block_on(client.get("/v1/impact", query))
+}
+
+/// POSIX seconds of a day's beginning in UTC, or of a moment.
+pub(crate) fn moment(text: &str) -> Result<u64, String> {
+    let day = || text.parse::<Date>().and_then(|day| day.to_zoned(TimeZone::UTC)).map(|zoned| zoned.timestamp());
+    let moment = text.parse::<Timestamp>().or_else(|_| day());
+    let seconds = moment.ok().and_then(|moment| u64::try_from(moment.as_second()).ok());
+    seconds.ok_or_else(|| "a day (2026-12-01) or a moment (2026-12-01T08:00:00Z) since 1970".to_owned())
+}
+
+fn text(answer: &ImpactAnswer) -> String {
+    let (name, since) = (format!("{} {}", answer.country, answer.domain), time(answer.since));
+    let mut text = if answer.releases.is_empty() {
+        format!("No release to {name} since {since} is on record here.\n")
+    } else {
+        let mut classes = Table::headed(0, &["marking", "personal data of", "units", "releases"]);
+        for class in &answer.classes {
+            classes.row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
+        }
+        let mut releases = Table::headed(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
+        for one in answer.releases.iter().rev().take(RELEASES_SHOWN) {
+            let (version, units) = (one.version.to_string(), one.units.to_string());
+            releases.row([&time(one.at), &one.uuid, &version, &units, &one.tlp, &one.personal]);
+        }
+        format!(
+            "This hub released to {name} since {since}:\n{}\nThe newest of {} releases:\n{}",
+            classes.render(),
+            answer.releases.len(),
+            releases.render()
+        )
+    };
+    text.push_str(&gaps(answer));
+    text.push_str("What other hubs released to it, each of them can tell.\n");
+    text
+}
+
+/// What the figures leave open.
+pub(super) fn gaps(answer: &ImpactAnswer) -> String {
+    let mut text = String::new();
+    if answer.waiting > 0 {
+        text.push_str(&format!(
+            "{} deliveries still wait for it; `cresset peer block {}` keeps them here.\n",
+            answer.waiting, answer.country
+        ));
+    }
+    if answer.unreadable > 0 {
+        text.push_str(&format!("NOT COMPLETE: {} records are not here, each of which may have released more; `cresset recover` brings them back.\n", answer.unreadable));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_day_begins_at_midnight_utc_and_nonsense_is_refused() {
+        assert_eq!(moment("2026-09-21"), Ok(1_789_948_800));
+        assert_eq!(moment("2026-09-21T14:13:20Z"), Ok(1_790_000_000));
+        assert!(["yesterday", "1969-12-31", "2026-13-01", ""].iter().all(|text| moment(text).is_err()));
+    }
+}

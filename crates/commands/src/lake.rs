@@ -1,0 +1,83 @@
+//! `cresset lake`: Parquet tables of what an account may see.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use cresset_api::client::{Client, Query};
+use cresset_api::lake::LakeList;
+use cresset_hub::text::clean;
+use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
+
+use crate::exit_code::ExitCode;
+use crate::output::table::Table;
+use crate::output::{Output, views};
+use crate::{CommandError, Outcome, block_on};
+
+#[derive(Debug, Subcommand)]
+pub enum LakeCommand {
+    /// Write the tables to a directory, or bring an earlier export up to date.
+    Export {
+        /// Where the hub writes the tables.
+        directory: PathBuf,
+        /// Name or id of the account whose view is written.
+        #[arg(long, value_name = "NAME")]
+        account: String,
+        /// Write only what policy lets a model learn from.
+        #[arg(long)]
+        training: bool,
+    },
+    /// Show the rows, backlog and last error of each lake in the configuration.
+    Status,
+}
+
+pub fn run(client: &Client, command: &LakeCommand, output: Output) -> Outcome {
+    match command {
+        LakeCommand::Export { directory, account, training } => {
+            // The hub has another working directory.
+            let directory = std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?;
+            let request = ExportRequest { directory, account: account.clone(), training: *training };
+            let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+            let summary: Summary = block_on(client.post("/v1/lake/export", Query::default(), body))?;
+            output.print(&summary, |summary| exported(&request, summary));
+        }
+        LakeCommand::Status => {
+            let list: LakeList = block_on(client.get("/v1/lake", Query::default()))?;
+            output.print(&list, |list| match list.lakes.is_empty() {
+                true => "This hub keeps no lake. [[lake]] in its configuration names one.\n".to_owned(),
+                false => list.lakes.iter().map(status).collect::<Vec<_>>().join("\n"),
+            });
+        }
+    }
+    Ok(ExitCode::Ok)
+}
+
+fn exported(request: &ExportRequest, summary: &Summary) -> String {
+    let mut table = Table::headed(2, &["table", "rows"]);
+    summary.rows.iter().for_each(|(name, rows)| table.row([name, &rows.to_string()]));
+    format!(
+        "{} is up to date; {} files were written.\n{}Later withdrawals reach these files only when you export again.\n",
+        request.directory.display(),
+        summary.files_written,
+        table.render()
+    )
+}
+
+fn status(lake: &LakeStatus) -> String {
+    let account = clean(lake.account.as_deref().unwrap_or_default());
+    let content = match lake.content {
+        Content::Tables => format!("tables of the account {account}"),
+        Content::Training => format!("training tables of the account {account}"),
+        Content::Log => "this hub's log".to_owned(),
+    };
+    let mut table = Table::new(2);
+    table.row(["holds", &content]);
+    table.row(["state", &views::target(&lake.target)]);
+    for line in lake.target.error.iter().flat_map(|error| error.lines()) {
+        table.row(line.strip_prefix("hint: ").map_or(["error", line], |hint| ["hint", hint]));
+    }
+    // After a failure the files may hold fewer.
+    for (name, rows) in lake.summary.iter().filter(|_| lake.target.error.is_none()).flat_map(|summary| &summary.rows) {
+        table.row([name, &rows.to_string()]);
+    }
+    format!("{}: {}\n{}", clean(&lake.target.name), clean(&lake.location), table.render())
+}

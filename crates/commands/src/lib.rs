@@ -1,0 +1,61 @@
+//! The commands of `cresset` that need no more of a hub than its control API, with their arguments and output.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod account;
+pub mod alert;
+pub mod benign;
+pub mod blocklist;
+pub mod consent;
+pub mod console;
+pub mod contacts;
+pub mod contribution;
+pub mod documents;
+pub mod error;
+pub mod evidence;
+pub mod exit_code;
+pub mod export;
+pub mod files;
+mod folder;
+pub mod gate;
+pub mod generation;
+pub mod impact;
+pub mod lake;
+pub mod leaving;
+pub mod legal_hold;
+pub mod list;
+pub mod marking;
+pub mod misp;
+pub mod notify;
+pub mod orders;
+pub mod output;
+pub mod plan;
+pub mod policy;
+pub mod publish;
+pub mod query;
+pub mod renew;
+pub mod review;
+pub mod roster;
+pub mod search;
+pub mod siem;
+pub mod static_log;
+pub mod subject;
+pub mod taxii;
+pub mod withdraw;
+
+pub use self::error::CommandError;
+use self::exit_code::ExitCode;
+
+/// How a command ends.
+pub type Outcome = Result<ExitCode, CommandError>;
+
+/// Runs one conversation with the daemon.
+pub fn block_on<T, E>(future: impl Future<Output = Result<T, E>>) -> Result<T, CommandError>
+where
+    CommandError: From<E>,
+{
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CommandError::Runtime)?;
+    Ok(runtime.block_on(future)?)
+}

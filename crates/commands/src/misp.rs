@@ -1,0 +1,145 @@
+//! `cresset misp`: MISP servers that this hub exchanges events with.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::text::{clean, span, time};
+use cresset_misp::connector::{
+    ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
+};
+
+use crate::exit_code::ExitCode;
+use crate::output::table::Table;
+use crate::output::{Output, publish};
+use crate::publish::exit_code;
+use crate::{Outcome, block_on};
+
+#[derive(Debug, Subcommand)]
+pub enum MispCommand {
+    /// List the configured servers and feeds.
+    List,
+    /// Test the connection and show this hub's permissions on the server.
+    Test(MispArguments),
+    /// Fetch the server's published events now, and publish them.
+    Pull(MispArguments),
+    /// Send the server the events that your organisation may see, now.
+    Push(MispArguments),
+    /// Show the synchronisation state and the events that need attention.
+    Status(MispArguments),
+    /// Withdraw an event that was deleted on the server.
+    Withdraw(MispWithdrawArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct MispArguments {
+    /// The server's name in the configuration.
+    pub name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct MispWithdrawArguments {
+    #[command(flatten)]
+    pub server: MispArguments,
+    /// UUID of the event.
+    pub event: String,
+}
+
+pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
+    let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
+    let is_well = match command {
+        MispCommand::List => {
+            let answer: ConnectorList = block_on(client.get("/v1/misp", Query::default()))?;
+            output.print(&answer, |answer| servers(&answer.servers));
+            true
+        }
+        MispCommand::Status(server) => {
+            let answer: ConnectorStatus = block_on(client.get(&order(server, ""), Query::default()))?;
+            output.print(&answer, status);
+            true
+        }
+        MispCommand::Test(server) => {
+            let answer: ConnectionTest = block_on(client.post(&order(server, "/test"), Query::default(), Vec::new()))?;
+            output.print(&answer, tested);
+            answer.error.is_none()
+        }
+        MispCommand::Pull(server) | MispCommand::Push(server) => {
+            let what = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
+            let answer: SyncReport = block_on(client.post(&order(server, what), Query::default(), Vec::new()))?;
+            output.print(&answer, exchange);
+            answer.error.is_none()
+        }
+        MispCommand::Withdraw(MispWithdrawArguments { server, event }) => {
+            let order = order(server, &format!("/withdraw/{}", percent_encode(event)));
+            let answer: PublishAnswer = block_on(client.post(&order, Query::default(), Vec::new()))?;
+            output.print(&answer, publish::text);
+            return Ok(exit_code(&answer));
+        }
+    };
+    Ok(if is_well { ExitCode::Ok } else { ExitCode::Failure })
+}
+
+fn servers(servers: &[ConnectorInfo]) -> String {
+    if servers.is_empty() {
+        return "This hub exchanges events with no MISP server. [[misp]] in its configuration names one.\n".to_owned();
+    }
+    let mut table = Table::headed(0, &["name", "events", "every", "address"]);
+    for server in servers {
+        let events = match (server.pull, server.push) {
+            (true, true) => "both ways",
+            (true, false) => "from there",
+            (false, true) => "to there",
+            (false, false) => "none",
+        };
+        let every = if server.every_s == 0 { "by command".to_owned() } else { span(server.every_s) };
+        table.row([&server.name, events, &every, &server.url]);
+    }
+    table.render()
+}
+
+fn status(status: &ConnectorStatus) -> String {
+    let last = status.last.as_ref().map_or_else(
+        || "No exchange yet.\n".to_owned(),
+        |last| format!("Last {} at {}. {}", last.direction, time(last.finished), exchange(last)),
+    );
+    format!("{last}\nAll events so far: {}\n{}", counts(&status.outcomes), events(&status.events))
+}
+
+fn exchange(run: &SyncReport) -> String {
+    let mut text = counts(&run.outcomes);
+    if run.sightings > 0 {
+        text.push_str(&format!(" {} new sightings.", run.sightings));
+    }
+    text.push_str(&format!("\n{}", events(&run.events)));
+    text.push_str(&trouble(run.error.as_deref(), run.hint.as_deref()));
+    text
+}
+
+fn tested(test: &ConnectionTest) -> String {
+    let mut text = match &test.error {
+        None => format!("{} answers: {}.\n", clean(&test.server.url), clean(&test.version)),
+        Some(_) => trouble(test.error.as_deref(), test.hint.as_deref()),
+    };
+    test.warnings.iter().for_each(|warning| text.push_str(&format!("warning: {}\n", clean(warning))));
+    text
+}
+
+fn trouble(error: Option<&str>, hint: Option<&str>) -> String {
+    let error = error.map(|error| format!("It ended early: {}\n", clean(error)));
+    error.into_iter().chain(hint.map(|hint| format!("hint: {}\n", clean(hint)))).collect()
+}
+
+fn counts(outcomes: &BTreeMap<String, usize>) -> String {
+    if outcomes.is_empty() {
+        return "nothing new.".to_owned();
+    }
+    let counts = outcomes.iter().map(|(outcome, count)| format!("{count} {}", clean(outcome)));
+    format!("{}.", counts.collect::<Vec<_>>().join(", "))
+}
+
+fn events(events: &[EventOutcome]) -> String {
+    let mut table = Table::new(2);
+    events.iter().for_each(|event| table.row([&event.uuid, &event.outcome, &event.detail]));
+    table.render()
+}

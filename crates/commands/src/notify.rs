@@ -1,0 +1,57 @@
+//! `cresset notify`: the mail and webhook channels of the configuration.
+
+use clap::Subcommand;
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::notify::ChannelList;
+use cresset_hub::text::clean;
+use cresset_notify::ChannelStatus;
+
+use crate::exit_code::ExitCode;
+use crate::output::table::Table;
+use crate::output::{Output, views};
+use crate::{Outcome, block_on};
+
+#[derive(Debug, Subcommand)]
+pub enum NotifyCommand {
+    /// Show each channel's subscriptions, backlog and last error.
+    Status,
+    /// Send a test message through a channel.
+    Test {
+        /// The channel's name in the configuration.
+        name: String,
+    },
+}
+
+pub fn run(client: &Client, command: &NotifyCommand, output: Output) -> Outcome {
+    match command {
+        NotifyCommand::Status => {
+            let list: ChannelList = block_on(client.get("/v1/notify", Query::default()))?;
+            output.print(&list, |list| match list.channels.is_empty() {
+                true => "This hub notifies nobody. [[notify]] in its configuration adds a channel.\n".to_owned(),
+                false => list.channels.iter().map(text).collect::<Vec<_>>().join("\n"),
+            });
+            Ok(ExitCode::Ok)
+        }
+        NotifyCommand::Test { name } => {
+            let path = format!("/v1/notify/{}/test", percent_encode(name));
+            let channel: ChannelStatus = block_on(client.post(&path, Query::default(), Vec::new()))?;
+            output.print(&channel, |channel| match channel.target.error {
+                None => format!("The test message was accepted: {}\n", clean(&channel.destination)),
+                Some(_) => text(channel),
+            });
+            Ok(if channel.target.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
+        }
+    }
+}
+
+fn text(channel: &ChannelStatus) -> String {
+    let topics: Vec<String> = channel.topics.iter().map(ToString::to_string).collect();
+    let mut table = Table::new(2);
+    table.row(["reports", &topics.join(", ")]);
+    table.row(["content", &format!("up to {}", channel.ceiling)]);
+    table.row(["delivery", &views::target(&channel.target)]);
+    for line in channel.target.error.iter().flat_map(|error| error.lines()) {
+        table.row(line.strip_prefix("hint: ").map_or(["error", line], |hint| ["hint", hint]));
+    }
+    format!("{}: {}\n{}", clean(&channel.target.name), clean(&channel.destination), table.render())
+}

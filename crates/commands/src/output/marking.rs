@@ -1,0 +1,233 @@
+//! Labels of a document in words: what holds for it, which elements differ, what to put right.
+
+use std::collections::BTreeMap;
+
+use cresset_hub::text::{clean, time};
+use cresset_interop::labels::{MarkedDocument, MarkedElement};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
+use serde::Serialize;
+
+use super::table::Table;
+
+/// Answer of `cresset marking`.
+#[derive(Debug, Serialize)]
+pub struct MarkingAnswer {
+    documents: Vec<DocumentView>,
+}
+
+#[derive(Debug, Serialize)]
+struct DocumentView {
+    format: &'static str,
+    name: String,
+    /// Null where a document cannot have a marking and each element counts for itself.
+    marking: Option<MarkingView>,
+    elements: Vec<ElementView>,
+    warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct ElementView {
+    name: String,
+    marking: MarkingView,
+}
+
+#[derive(Debug, Serialize)]
+struct MarkingView {
+    tlp: &'static str,
+    pap: &'static str,
+    /// The whole marking in a line.
+    words: String,
+    /// Nobody stated a TLP.
+    is_default: bool,
+    /// Why a person has to look before it goes anywhere.
+    held: Option<&'static str>,
+    /// Null is no limit, an empty list is nobody outside the own organisation.
+    sharing_groups: Option<Vec<String>>,
+}
+
+impl MarkingAnswer {
+    pub fn new(documents: &[MarkedDocument]) -> Self {
+        Self { documents: documents.iter().map(DocumentView::new).collect() }
+    }
+}
+
+impl DocumentView {
+    fn new(document: &MarkedDocument) -> Self {
+        let element = |MarkedElement { name, marking }: &MarkedElement| {
+            let (name, marking) = (name.clone(), MarkingView::new(marking));
+            ElementView { name, marking }
+        };
+        Self {
+            format: document.format,
+            name: document.name.clone(),
+            marking: document.marking.as_ref().map(MarkingView::new),
+            elements: document.elements.iter().map(element).collect(),
+            warnings: document.warnings.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl MarkingView {
+    fn new(marking: &Marking) -> Self {
+        let uuid = |group: &cresset_protocol::ids::GroupId| ObjectUuid(group.0).hyphenated();
+        Self {
+            tlp: marking.tlp.label(),
+            pap: marking.pap.label(),
+            words: words(marking),
+            is_default: marking.tlp_is_default,
+            held: marking.held.map(reason_code),
+            sharing_groups: marking.groups.as_ref().map(|groups| groups.iter().map(uuid).collect()),
+        }
+    }
+}
+
+/// The answer for people: elements with equal markings stand together.
+pub fn text(answer: &MarkingAnswer) -> String {
+    answer.documents.iter().map(document).collect::<Vec<_>>().join("\n")
+}
+
+fn document(document: &DocumentView) -> String {
+    let own = document
+        .marking
+        .as_ref()
+        .map_or("no marking of its own, each member counts for itself", |own| own.words.as_str());
+    let mut out = format!("{} {}: {}\n", document.format, clean(&document.name), clean(own));
+    let mut alike: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for element in &document.elements {
+        alike.entry(&element.marking.words).or_default().push(&element.name);
+    }
+    let mut table = Table::new(2);
+    for (words, names) in &alike {
+        let is_own = document.marking.as_ref().is_some_and(|own| own.words == *words);
+        let words = if is_own { "the same" } else { *words };
+        table.row([&names.len().to_string(), &format!("{words}: {}", some_of(names))]);
+    }
+    out.push_str(&table.render());
+    if !document.warnings.is_empty() {
+        let mut warnings = Table::new(2);
+        document.warnings.iter().take(LINES_MAX).for_each(|warning| warnings.row(["!", warning]));
+        if document.warnings.len() > LINES_MAX {
+            warnings.row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
+        }
+        out.push_str(&warnings.render());
+    }
+    out
+}
+
+/// Warnings that a person reads at once.
+const LINES_MAX: usize = 20;
+
+/// Names that a person reads at once.
+const NAMES_MAX: usize = 4;
+
+fn some_of(names: &[&str]) -> String {
+    let shown = names.iter().take(NAMES_MAX).copied().collect::<Vec<_>>().join(", ");
+    match names.len().checked_sub(NAMES_MAX) {
+        None | Some(0) => shown,
+        Some(more) => format!("{shown} and {more} more"),
+    }
+}
+
+/// A marking in a line. What everybody expects is left out.
+fn words(marking: &Marking) -> String {
+    let mut parts = vec![match (marking.held, marking.tlp_is_default) {
+        (Some(reason), _) => format!("{}, held for review: {}", marking.tlp, reason_words(reason)),
+        (None, true) => format!("{} by default, nobody stated a label", marking.tlp),
+        _ => marking.tlp.to_string(),
+    }];
+    parts.push(marking.pap.to_string());
+    match &marking.groups {
+        Some(groups) if groups.is_empty() => parts.push("own organisation only".to_owned()),
+        Some(groups) => {
+            let uuids: Vec<_> = groups.iter().map(|group| ObjectUuid(group.0).hyphenated()).collect();
+            parts.push(format!("sharing group {} only", uuids.join(" or ")));
+        }
+        None => {}
+    }
+    let role = match marking.identifier_role {
+        None | Some(IdentifierRole::Attacker) => None,
+        Some(IdentifierRole::Unknown) => Some("may identify a person"),
+        Some(IdentifierRole::Bystander) => Some("identifies a bystander"),
+        Some(IdentifierRole::Victim) => Some("identifies a victim"),
+    };
+    parts.extend(role.map(str::to_owned));
+    parts.extend(marking.strip_attribution.then(|| "source not to be named".to_owned()));
+    parts.extend(marking.exercise.then(|| "exercise".to_owned()));
+    parts.extend(marking.not_before.map(|at| format!("not before {}", time(at.0))));
+    parts.extend(marking.destroy_by.map(|at| format!("destroy by {}", time(at.0))));
+    parts.extend(marking.licences.iter().map(|terms| format!("terms: {terms}")));
+    parts.join(", ")
+}
+
+fn reason_code(reason: HeldReason) -> &'static str {
+    match reason {
+        HeldReason::UnknownLabel => "unknown-label",
+        HeldReason::LookAlikeLabel => "look-alike-label",
+        HeldReason::Classified => "classified",
+        HeldReason::UnknownRole => "unknown-role",
+    }
+}
+
+fn reason_words(reason: HeldReason) -> &'static str {
+    match reason {
+        HeldReason::UnknownLabel => "a label that is not known",
+        HeldReason::LookAlikeLabel => "a label that only looks like one",
+        HeldReason::Classified => "a classification mark",
+        HeldReason::UnknownRole => "nobody stated whose identifier it is",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_interop::labels::read_labels;
+
+    use super::*;
+
+    fn shown(document: serde_json::Value) -> String {
+        text(&MarkingAnswer::new(&read_labels(document.to_string().as_bytes()).unwrap()))
+    }
+
+    #[test]
+    fn elements_with_one_marking_stand_in_one_line() {
+        let attribute = |number: u8, tag: &str| {
+            serde_json::json!({
+                "uuid": format!("0b1c2d3e-0000-4000-8000-0000000001{number:02x}"), "type": "domain", "value": "x",
+                "Tag": [{ "name": tag }],
+            })
+        };
+        let event = serde_json::json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "info": "x", "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [attribute(1, "tlp:clear"), attribute(2, "tlp:red"), attribute(3, "tlp:red")],
+        } });
+        let text = shown(event);
+        let mut lines = text.lines();
+        assert_eq!(lines.next().unwrap(), "MISP event 0b1c2d3e-0000-4000-8000-000000000001: TLP:GREEN, PAP:AMBER");
+        assert!(
+            text.contains("  2  TLP:RED, PAP:AMBER: attribute domain 0b1c2d3e-0000-4000-8000-000000000102,"),
+            "{text}"
+        );
+        assert!(!text.contains("!"), "{text}");
+    }
+
+    #[test]
+    fn a_label_that_only_looks_right_is_explained() {
+        let text = shown(serde_json::json!({ "source.ip": "192.0.2.1", "tlp": "gr\u{1b}een" }));
+        assert!(
+            text.starts_with("IntelMQ event: TLP:RED, held for review: a label that only looks like one"),
+            "{text}"
+        );
+        assert!(text.contains("  !  label `gr\\u{1b}een` of event is not written"), "{text}");
+    }
+
+    #[test]
+    fn a_bundle_says_that_each_object_counts_for_itself() {
+        let object = serde_json::json!({ "type": "domain-name", "id": "domain-name--x", "value": "x" });
+        let text = shown(serde_json::json!({ "type": "bundle", "objects": [object] }));
+        assert!(text.starts_with("STIX bundle of 1: no marking of its own"), "{text}");
+        assert!(
+            text.contains("1  TLP:AMBER+STRICT by default, nobody stated a label, PAP:AMBER: domain-name--x"),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,124 @@
+//! Files of policy cases: TOML, with what all cases of a file share written once at its top.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use cresset_policy::case::Case;
+use cresset_policy::source::{self, SourceError};
+use serde_json::{Map, Value};
+
+use crate::error::{CaseFault, CaseFileError};
+use crate::impact::moment;
+
+/// Text of one file.
+const CASE_FILE_BYTES_MAX: usize = 1 << 20;
+/// What a file may begin with: each case adds to it.
+const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
+
+/// Reads every `*.toml` file of a directory.
+pub(crate) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Vec<Case>)>, CaseFileError> {
+    source::files(directory, "toml")?.into_iter().map(|path| read(&path).map(|cases| (path, cases))).collect()
+}
+
+fn read(path: &Path) -> Result<Vec<Case>, CaseFileError> {
+    let cannot = |source| SourceError::Read { path: path.to_owned(), source };
+    let mut text = String::new();
+    let file = File::open(path).map_err(cannot)?;
+    file.take(CASE_FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(cannot)?;
+    parse(&text).map_err(|fault| CaseFileError::Fault { path: path.to_owned(), fault: Box::new(fault) })
+}
+
+fn parse(text: &str) -> Result<Vec<Case>, CaseFault> {
+    if text.len() > CASE_FILE_BYTES_MAX {
+        return Err(CaseFault::TooLong);
+    }
+    let mut shared = json(toml::Value::Table(text.parse::<toml::Table>()?));
+    let cases = shared.as_object_mut().and_then(|table| table.remove("case"));
+    let (Value::Object(shared), Some(Value::Array(cases))) = (shared, cases) else { return Err(CaseFault::Empty) };
+    if let Some(key) = shared.keys().find(|key| !SHARED.contains(&key.as_str())) {
+        return Err(CaseFault::Top(key.clone()));
+    }
+    let case = |(number, case): (usize, Value)| {
+        let mut whole = shared.clone();
+        if let Value::Object(own) = case {
+            add(&mut whole, own);
+        }
+        let what = whole.get("what").and_then(Value::as_str).unwrap_or_default().to_owned();
+        Case::read(&whole).map_err(|source| CaseFault::Case { number: number + 1, what, source: Box::new(source) })
+    };
+    cases.into_iter().enumerate().map(case).collect()
+}
+
+/// Puts a case's own keys over the shared ones, table by table.
+fn add(shared: &mut Map<String, Value>, own: Map<String, Value>) {
+    for (key, value) in own {
+        match (shared.get_mut(&key), value) {
+            (Some(Value::Object(table)), Value::Object(own)) => add(table, own),
+            (_, value) => drop(shared.insert(key, value)),
+        }
+    }
+}
+
+/// TOML as JSON; a date becomes the POSIX seconds that policies see, and one that is none stays text, which is refused by name.
+fn json(value: toml::Value) -> Value {
+    match value {
+        toml::Value::String(text) => text.into(),
+        toml::Value::Integer(number) => number.into(),
+        toml::Value::Float(number) => number.into(),
+        toml::Value::Boolean(flag) => flag.into(),
+        toml::Value::Datetime(time) => moment(&time.to_string()).map_or_else(|_| time.to_string().into(), Value::from),
+        toml::Value::Array(members) => members.into_iter().map(json).collect(),
+        toml::Value::Table(table) => Value::Object(table.into_iter().map(|(key, value)| (key, json(value))).collect()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::UnixSeconds;
+
+    use super::*;
+
+    #[test]
+    fn a_case_adds_to_what_the_file_begins_with() {
+        let cases = parse(
+            r#"
+context = { ownCountry = "AT", now = 2026-09-21T14:13:20Z }
+resource.tlp = "GREEN"
+
+[[case]]
+what = "green"
+principal.country = "EE"
+expect = "released"
+
+[[case]]
+what = "red"
+principal = { country = "EE", named = true }
+resource = { tlp = "RED", notBefore = 2026-12-24 }
+expect = "held by embargo"
+"#,
+        );
+        let cases = cases.unwrap();
+        assert_eq!(cases.iter().map(|case| case.what.as_str()).collect::<Vec<_>>(), ["green", "red"]);
+        let (green, red) = (&cases[0].input, &cases[1].input);
+        assert_eq!(green.situation.now, UnixSeconds(1_790_000_000));
+        assert_eq!((green.marking.not_before, red.marking.not_before), (None, Some(UnixSeconds(1_798_070_400))));
+        assert_eq!(green.situation, red.situation);
+    }
+
+    #[test]
+    fn a_mistake_names_its_case() {
+        let check = |text: &str, expected: &str| {
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        };
+        check("", "no [[case]]");
+        check("expect = \"held\"\n[[case]]", "`expect` belongs into a [[case]]");
+        check(
+            "[[case]]\nwhat = \"x\"\nexpect = \"held\"\ncontext.ownCountry = \"AT\"",
+            "case 1 (x): `resource.tlp` is missing",
+        );
+        check("[[case]", "expected");
+        check(&" ".repeat(CASE_FILE_BYTES_MAX + 1), "longer than");
+    }
+}

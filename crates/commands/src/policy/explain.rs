@@ -1,0 +1,39 @@
+//! `cresset policy explain` and `why-not`.
+
+use std::path::PathBuf;
+
+use clap::ValueEnum;
+use cresset_api::client::{Client, Query};
+use cresset_api::explain::ExplainAnswer;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::documents::Documents;
+use crate::exit_code::ExitCode;
+use crate::output::{Output, explain};
+use crate::policy::arguments::PolicyExplainArguments;
+use crate::{CommandError, Outcome, block_on};
+
+pub(super) fn explain(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
+    output.print(&ask(client, "/v1/explain", arguments)?, explain::reasons);
+    Ok(ExitCode::Ok)
+}
+
+pub(super) fn why_not(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
+    output.print(&ask(client, "/v1/why-not", arguments)?, explain::ways);
+    Ok(ExitCode::Ok)
+}
+
+fn ask(client: &Client, route: &str, arguments: &PolicyExplainArguments) -> Result<ExplainAnswer, CommandError> {
+    let query = Query::default()
+        .with("hub", Some(&arguments.hub))
+        .with("group", arguments.group.as_ref())
+        .with("to", arguments.to.as_ref())
+        .with("only", Some(arguments.only))
+        .with("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()));
+    if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
+        return block_on(client.get(route, query.with("object", Some(&arguments.object))));
+    }
+    let mut documents = Documents::check(&[PathBuf::from(&arguments.object)], &arguments.options)?;
+    let all = documents.one_batch()?;
+    block_on(client.post(route, query.with("media_type", documents.media_type(0)), documents.body(Vec::new(), all)?))
+}

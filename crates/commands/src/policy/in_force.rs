@@ -1,0 +1,52 @@
+//! `cresset policy adopt`, `show`, `history` and `rollback`.
+
+use cresset_api::client::{Client, Query};
+use cresset_api::policy::{AdoptRequest, BundleText, HistoryAnswer, PolicyAnswer, RollbackRequest};
+use cresset_policy::{Layer, Source};
+use serde::Serialize;
+
+use super::check;
+use crate::exit_code::ExitCode;
+use crate::output::{Output, policy};
+use crate::policy::arguments::{AdoptArguments, PolicyShowArguments, RollbackArguments};
+use crate::{CommandError, Outcome, block_on};
+
+pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output) -> Outcome {
+    let source = Source::read(&arguments.policies)?;
+    let request = AdoptRequest {
+        name: arguments.name.clone(),
+        version: arguments.version,
+        policies: source.text().to_owned(),
+        reason: arguments.reason.clone(),
+    };
+    order(client, "/v1/policy", &request, output).inspect_err(|_| check::point_out(client, &source))
+}
+
+pub(super) fn roll_back(client: &Client, arguments: &RollbackArguments, output: Output) -> Outcome {
+    order(client, "/v1/policy/rollback", &RollbackRequest { reason: arguments.reason.clone() }, output)
+}
+
+pub(super) fn show(client: &Client, arguments: &PolicyShowArguments, output: Output) -> Outcome {
+    let answer: PolicyAnswer = block_on(client.get("/v1/policy", Query::default()))?;
+    let Some(layer) = arguments.layer.map(Layer::from) else {
+        output.print(&answer, policy::in_force);
+        return Ok(ExitCode::Ok);
+    };
+    let is_it = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer.name());
+    let bundle = answer.bundles.iter().find(is_it).ok_or(CommandError::NoPolicy(layer.name()))?;
+    output.print(bundle, policy::text);
+    Ok(ExitCode::Ok)
+}
+
+pub(super) fn history(client: &Client, output: Output) -> Outcome {
+    let answer: HistoryAnswer = block_on(client.get("/v1/policy/history", Query::default()))?;
+    output.print(&answer, policy::history);
+    Ok(ExitCode::Ok)
+}
+
+fn order(client: &Client, path: &str, request: &impl Serialize, output: Output) -> Outcome {
+    let body = serde_json::to_vec(request).map_err(CommandError::Json)?;
+    let answer: PolicyAnswer = block_on(client.post(path, Query::default(), body))?;
+    output.print(&answer, policy::in_force);
+    Ok(if answer.second_word_until.is_some() { ExitCode::Pending } else { ExitCode::Ok })
+}

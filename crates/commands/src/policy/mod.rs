@@ -1,0 +1,36 @@
+//! `cresset policy`: write rules, put them in force, understand what was decided.
+
+pub mod arguments;
+pub(super) mod case_file;
+mod cases;
+pub mod check;
+mod explain;
+mod in_force;
+mod what_got;
+
+use cresset_api::client::Client;
+
+use self::arguments::PolicyCommand;
+use crate::CommandError;
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+
+/// Only the commands that ask the hub call `client`: the others need no configuration.
+pub fn run<E: From<CommandError>>(
+    command: &PolicyCommand,
+    client: impl FnOnce() -> Result<Client, E>,
+    output: Output,
+) -> Result<ExitCode, E> {
+    let outcome = match command {
+        PolicyCommand::Check(arguments) => check::run(arguments, output),
+        PolicyCommand::Test(arguments) => cases::run(arguments, output),
+        PolicyCommand::Adopt(arguments) => in_force::adopt(&client()?, arguments, output),
+        PolicyCommand::Show(arguments) => in_force::show(&client()?, arguments, output),
+        PolicyCommand::History => in_force::history(&client()?, output),
+        PolicyCommand::Rollback(arguments) => in_force::roll_back(&client()?, arguments, output),
+        PolicyCommand::Explain(arguments) => explain::explain(&client()?, arguments, output),
+        PolicyCommand::WhyNot(arguments) => explain::why_not(&client()?, arguments, output),
+        PolicyCommand::WhatGot(arguments) => what_got::run(&client()?, arguments, output),
+    };
+    Ok(outcome?)
+}

@@ -1,0 +1,41 @@
+//! `cresset policy what-got`: the answer of `cresset impact`, release by release.
+
+use std::collections::BTreeSet;
+
+use cresset_api::client::Client;
+use cresset_api::impact::ImpactAnswer;
+use cresset_hub::text::time;
+
+use super::check::counted;
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::output::table::Table;
+use crate::policy::arguments::WhatGotArguments;
+use crate::{Outcome, impact};
+
+pub(super) fn run(client: &Client, arguments: &WhatGotArguments, output: Output) -> Outcome {
+    let answer = impact::ask(client, &arguments.hub, arguments.since)?;
+    output.print(&answer, text);
+    Ok(ExitCode::Ok)
+}
+
+/// Every release, the newest first: an older one may have held what a newer one does not.
+fn text(answer: &ImpactAnswer) -> String {
+    let mut table = Table::headed(0, &["object", "version", "released", "units"]);
+    let mut releases: Vec<_> = answer.releases.iter().collect();
+    releases.sort_by_key(|one| std::cmp::Reverse(one.at));
+    for one in &releases {
+        let markings: Vec<String> = one.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
+        table.row([&one.uuid, &one.version.to_string(), &time(one.at), &markings.join(", ")]);
+    }
+    let objects = releases.iter().map(|one| &one.uuid).collect::<BTreeSet<_>>().len();
+    let (country, domain, since) = (&answer.country, &answer.domain, time(answer.since));
+    let mut text = if releases.is_empty() {
+        format!("{country} {domain} received nothing of this hub since {since}.\n")
+    } else {
+        let what = format!("{} in {}", counted(objects, "object"), counted(releases.len(), "release"));
+        format!("{country} {domain} received {what} of this hub since {since}.\n\n{}", table.render())
+    };
+    text.push_str(&impact::gaps(answer));
+    text
+}

@@ -1,0 +1,33 @@
+//! `cresset roster`: importing what the officers have signed.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::roster::RosterAnswer;
+
+use crate::consent::RosterConsentArguments;
+use crate::exit_code::ExitCode;
+use crate::output::{Output, views};
+use crate::{Outcome, block_on, files};
+
+#[derive(Debug, Subcommand)]
+pub enum RosterCommand {
+    /// Import a newer roster, a suspension or a policy bundle, and pass it on to the other hubs.
+    Import(RosterImportArguments),
+    /// Approve a roster when too few officers are left to sign it.
+    Consent(RosterConsentArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct RosterImportArguments {
+    /// Roster file, or a file from `cresset-pki suspend`, `reinstate` or `policy bundle`.
+    pub file: PathBuf,
+}
+
+pub fn import(client: &Client, file: &Path, output: Output) -> Outcome {
+    let bytes = files::read(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
+    let answer: RosterAnswer = block_on(client.post("/v1/roster", Query::default(), bytes))?;
+    output.print(&answer, views::roster);
+    Ok(ExitCode::Ok)
+}

@@ -1,0 +1,48 @@
+//! `cresset siem`: the streams of indicators to search engines and syslog servers.
+
+use clap::Subcommand;
+use cresset_api::client::{Client, Query};
+use cresset_hub::text::{clean, time};
+use cresset_siem::{StreamList, StreamStatus};
+
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::{Outcome, block_on};
+
+#[derive(Debug, Subcommand)]
+pub enum SiemCommand {
+    /// Show each stream's indicators, backlog and last error.
+    Status,
+}
+
+pub fn run(client: &Client, command: &SiemCommand, output: Output) -> Outcome {
+    let SiemCommand::Status = command;
+    let list: StreamList = block_on(client.get("/v1/siem", Query::default()))?;
+    output.print(&list, |list| match list.streams.is_empty() {
+        true => "This hub feeds no SIEM. [[siem]] in its configuration names one.\n".to_owned(),
+        false => list.streams.iter().map(text).collect::<Vec<_>>().join("\n"),
+    });
+    Ok(ExitCode::Ok)
+}
+
+fn text(stream: &StreamStatus) -> String {
+    let comparing = if stream.comparing { ", and a comparison of all objects" } else { "" };
+    let mut rows = vec![
+        ("account", stream.account.clone()),
+        ("indicators", stream.indicators.to_string()),
+        ("backlog", format!("{} changes{comparing}", stream.backlog)),
+        ("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), time)),
+    ];
+    match stream.problem() {
+        Some(problem) => rows.extend(problem.lines().map(|line| match line.strip_prefix("hint: ") {
+            Some(hint) => ("hint", hint.to_owned()),
+            None => ("error", line.to_owned()),
+        })),
+        None if stream.indicators == 0 && stream.backlog == 0 && !stream.comparing => {
+            rows.push(("hint", "only PAP:GREEN and PAP:CLEAR are sent; see [national.default_pap]".to_owned()));
+        }
+        None => {}
+    }
+    let rows: String = rows.iter().map(|(name, value)| format!("  {name:<12}  {}\n", clean(value))).collect();
+    format!("{}: {}\n{rows}", clean(&stream.name), clean(&stream.destination))
+}

@@ -1,0 +1,62 @@
+//! `cresset log export-tiles` and `cresset log prove`.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::log::{ProofAnswer, TilesAnswer, TilesRequest};
+
+use crate::exit_code::ExitCode;
+use crate::output::{Output, disk};
+use crate::{CommandError, Outcome, block_on, files};
+
+#[derive(Debug, Args)]
+pub struct ExportTilesArguments {
+    /// Where to write the files.
+    pub directory: PathBuf,
+    /// Country, domain or origin of the log [default: this hub's log].
+    #[arg(long, value_name = "LOG")]
+    pub log: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ProveArguments {
+    /// Index of the log entry.
+    pub(crate) index: u64,
+    /// Country, domain or origin of the log [default: this hub's log].
+    #[arg(long, value_name = "LOG")]
+    pub log: Option<String>,
+    /// Where to write the proof [default: standard output].
+    #[arg(long, short, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+}
+
+pub fn export(client: &Client, arguments: &ExportTilesArguments, output: Output) -> Outcome {
+    // The daemon has another working directory than the person who asks.
+    let absolute = std::path::absolute(&arguments.directory);
+    let directory = absolute.map_err(|source| CommandError::file(&arguments.directory, source))?;
+    let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
+    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+    let answer: TilesAnswer =
+        block_on(client.post("/v1/tiles", Query::default(), body)).map_err(CommandError::with_write_hint)?;
+    output.print(&answer, disk::tiles);
+    Ok(ExitCode::Ok)
+}
+
+pub fn prove(client: &Client, arguments: &ProveArguments) -> Outcome {
+    let proof = proof(client, arguments.log.as_deref(), arguments.index)?;
+    match &arguments.out {
+        Some(file) => files::write(file, proof.as_bytes())?,
+        // A reader that has gone away is no fault of ours.
+        None => drop(std::io::stdout().lock().write_all(proof.as_bytes())),
+    }
+    Ok(ExitCode::Ok)
+}
+
+/// The proof file of a leaf.
+pub(super) fn proof(client: &Client, log: Option<&str>, index: u64) -> Result<String, CommandError> {
+    let query = Query::default().with("index", Some(index)).with("origin", log);
+    let answer: ProofAnswer = block_on(client.get("/v1/proof", query))?;
+    Ok(answer.proof)
+}

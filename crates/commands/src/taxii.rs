@@ -1,0 +1,61 @@
+//! `cresset taxii`: collections of other servers that this hub polls.
+
+use clap::Subcommand;
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_hub::text::{clean, span, time};
+use cresset_taxii::client::{PollState, SourceList, SourceStatus};
+
+use crate::exit_code::ExitCode;
+use crate::output::Output;
+use crate::{Outcome, block_on};
+
+#[derive(Debug, Subcommand)]
+pub enum TaxiiCommand {
+    /// Show each collection's progress, rejected objects and last error.
+    Status,
+    /// Fetch what a collection has gained, now, and publish it.
+    Poll {
+        /// The collection's name in the configuration.
+        name: String,
+        /// Read the whole collection again. What this hub has already is not published again.
+        #[arg(long)]
+        from_start: bool,
+    },
+}
+
+pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
+    match command {
+        TaxiiCommand::Status => {
+            let list: SourceList = block_on(client.get("/v1/taxii", Query::default()))?;
+            output.print(&list, |list| match list.sources.is_empty() {
+                true => "This hub polls no TAXII server. [[taxii]] in its configuration names one.\n".to_owned(),
+                false => list.sources.iter().map(text).collect::<Vec<_>>().join("\n"),
+            });
+            Ok(ExitCode::Ok)
+        }
+        TaxiiCommand::Poll { name, from_start } => {
+            let (path, query) = (format!("/v1/taxii/{}/poll", percent_encode(name)), Query::default());
+            let source: SourceStatus =
+                block_on(client.post(&path, query.with("from_start", Some(from_start)), Vec::new()))?;
+            output.print(&source, text);
+            Ok(if source.state.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
+        }
+    }
+}
+
+fn text(source: &SourceStatus) -> String {
+    let PollState { url, added_after, polled, error, added, known, rejected, rejections, .. } = &source.state;
+    let every = if source.every_s == 0 { "by command".to_owned() } else { format!("every {}", span(source.every_s)) };
+    let mut rows = vec![
+        ("polled", format!("{}, {every}", polled.map_or_else(|| "never".to_owned(), time))),
+        ("objects", format!("{added} added, {known} known, {rejected} rejected")),
+    ];
+    rows.extend(added_after.iter().map(|time| ("read up to", time.clone())));
+    rows.extend(rejections.iter().map(|line| ("rejected", line.clone())));
+    rows.extend(error.iter().flat_map(|error| error.lines()).map(|line| match line.strip_prefix("hint: ") {
+        Some(hint) => ("hint", hint.to_owned()),
+        None => ("error", line.to_owned()),
+    }));
+    let rows: String = rows.iter().map(|(name, value)| format!("  {name:<10}  {}\n", clean(value))).collect();
+    format!("{}: {}\n{rows}", clean(&source.name), clean(url))
+}

@@ -1,0 +1,55 @@
+//! What the publisher is told about hubs that are sent no withdrawal.
+
+use cresset_api::orders::BrakeOrder;
+use cresset_api::withdrawals::WithdrawRequest;
+use cresset_commands::output::withdrawals::{list, one, withdrawn};
+use cresset_control::socket::Caller;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::withdrawal::Exclusion;
+use cresset_protocol::membership::chain::RosterFile;
+use cresset_protocol::membership::roster::HubStatus;
+use serde_json::json;
+
+use crate::startup::fixture::TestNode;
+
+const OPERATOR: Caller = Caller { uid: Some(1_001) };
+const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
+    let hub = TestNode::start(|_| ()).await;
+    let (control, log) = (&hub.node.control, &hub.node.services.log);
+    let event =
+        json!({ "Event": { "uuid": EVENT, "info": "Beacon", "timestamp": "1", "Tag": [{ "name": "tlp:green" }] }});
+    control.publishing.publish(OPERATOR, event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
+    control.orders.brake(OPERATOR, BrakeOrder::Block { hub: "EE".into(), reason: "a stolen key".into() }).unwrap();
+
+    let request = WithdrawRequest { object: EVENT.into(), class: "error".into(), reason: "wrong".into(), now: false };
+    let answer = tokio::task::block_in_place(|| control.recalls.withdraw(OPERATOR, request)).unwrap();
+    assert_eq!(
+        json!(answer.undelivered),
+        json!([{ "country": "EE", "domain": "ee.hub.example", "reason": "blocked" }])
+    );
+    assert!(withdrawn(&answer).contains("EE ee.hub.example: blocked here"));
+
+    let mut roster = log.membership.snapshot().roster.body().clone();
+    roster.version.0 += 1;
+    roster.predecessors = vec![log.membership.snapshot().roster.digest()];
+    roster.hubs.iter_mut().find(|hub| hub.country.as_str() == "LU").unwrap().status = HubStatus::Suspended;
+    log.membership.accept(&RosterFile::from_bytes(&hub.signed_roster(&roster)).unwrap().rosters, log.now()).unwrap();
+    let listed = control.recalls.list(None, 10).await.unwrap();
+    let reasons: Vec<_> = listed.own[0].hubs.iter().map(|hub| hub.undelivered).collect();
+    assert_eq!(reasons, [Some(Exclusion::Blocked), Some(Exclusion::Suspended)]);
+    assert!(list(&listed).contains("2 undelivered") && !one(&listed).contains("complies when it reconnects"));
+
+    let recall = hub.node.services.withdrawals.recalls().unwrap().remove(0);
+    let snapshot = log.membership.snapshot();
+    let mut departed = snapshot.roster.find("LU").unwrap().clone();
+    for (status, reason) in [(HubStatus::Removed, Exclusion::Removed), (HubStatus::Left, Exclusion::Left)] {
+        departed.status = status;
+        assert_eq!(recall.exclusion(&snapshot, &departed), Some(reason));
+    }
+
+    control.orders.brake(OPERATOR, BrakeOrder::Unblock { hub: "EE".into(), reason: "resolved".into() }).unwrap();
+    assert_eq!(control.recalls.list(None, 10).await.unwrap().own[0].hubs[0].undelivered, None);
+}
