@@ -28,7 +28,7 @@ pub(super) fn below(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle
 }
 
 /// Says on stderr where the mistakes are that a hub refuses national policies for: it sees their text, and not their files.
-pub(in cresset_node::cli) fn point_out(client: &Client, source: &Source) {
+pub(crate) fn point_out(client: &Client, source: &Source) {
     let below: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(agreed(client)).collect();
     if let Ok(checked) = check(source, Layer::National, &below)
         && !checked.is_ok()
