@@ -4,8 +4,6 @@
 //! hub that answers the gate has; the same with its fence while any answer could come from a hub that is behind; and an
 //! operator who ends a second process before others have its leaves. `protocol-spec/08-storage.md` says so.
 
-use std::collections::BTreeSet;
-
 use cresset_protocol::log::writer::answers_needed;
 
 use super::archive::BranchNo;
