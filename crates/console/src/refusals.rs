@@ -1,6 +1,7 @@
 //! Refusals of the hub as errors of a form.
 
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 
 use crate::frame::{Fields, PageError};
@@ -8,11 +9,10 @@ use crate::frame::{Fields, PageError};
 impl Fields {
     /// Records why the hub refused, so that the form comes back as it was typed. What is absent, and faults, get a page of their own.
     pub(crate) fn refuse(&mut self, name: &str, error: ServiceError) -> Result<(), PageError> {
-        if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Internal) {
+        if matches!(error.kind, ErrorKind::NotFound | ErrorKind::ReadOnly | ErrorKind::Internal) {
             return Err(error.into());
         }
-        let message = error.message.replace("\nhint: ", "; ");
-        self.reject(name, error.hint.iter().fold(message, |message, hint| format!("{message}; {hint}")));
+        self.reject(name, error.problem().one_line());
         Ok(())
     }
 

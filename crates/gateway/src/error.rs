@@ -9,12 +9,13 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::StoreError;
-use cresset_provenance::postgres::PostgresError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 const UNAUTHENTICATED: &str = "Authentication failed. Please make sure you pass the API key of an API enabled user along in the Authorization header.";
+const SERVER_FAULT: &str = "This server cannot answer at the moment. Its operator finds the reason in its log.";
 
 /// How a protocol writes its errors, including those of authentication, limits and unknown routes.
 #[derive(Clone, Copy)]
@@ -45,6 +46,7 @@ pub struct HttpError {
     status: StatusCode,
     message: String,
     location: Option<String>,
+    is_unauthenticated: bool,
 }
 
 /// Why a request failed, and what to do about it.
@@ -64,7 +66,7 @@ pub(crate) struct ErrorBody {
 impl HttpError {
     /// The client reads `message`.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), location: None }
+        Self { status, message: message.into(), location: None, is_unauthenticated: false }
     }
 
     /// Status 400.
@@ -79,12 +81,16 @@ impl HttpError {
 
     /// A fault of the hub. The cause is logged for the operator; the client gets the status only.
     pub fn server_fault(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
-        let cause = cause.to_string();
-        // A gateway process passes such a request to the writer, so nothing has failed. The layers between keep only the error's text.
-        if !PostgresError::ReadOnly.to_string().lines().next().is_some_and(|read_only| cause.contains(read_only)) {
-            tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
+        tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
+        Self::new(status, SERVER_FAULT)
+    }
+
+    fn of_service(error: &ServiceError) -> Self {
+        match error.kind {
+            // A gateway process passes such a request to the writer, so nothing has failed.
+            ErrorKind::ReadOnly => Self::new(status_of(error.kind), SERVER_FAULT),
+            kind => Self::server_fault(status_of(kind), error),
         }
-        Self::new(status, "This server cannot answer at the moment. Its operator finds the reason in its log.")
     }
 
     /// Status 500, as [`Self::server_fault`].
@@ -104,12 +110,12 @@ impl HttpError {
 
     /// The same whether a credential is unknown, expired or disabled.
     pub(crate) fn unauthenticated() -> Self {
-        Self::forbidden(UNAUTHENTICATED)
+        Self { is_unauthenticated: true, ..Self::forbidden(UNAUTHENTICATED) }
     }
 
     /// Whether the caller is unknown. The status is 403, which some protocols replace with 401.
     pub fn is_unauthenticated(&self) -> bool {
-        self.message == UNAUTHENTICATED
+        self.is_unauthenticated
     }
 
     /// The HTTP status.
@@ -135,8 +141,7 @@ impl HttpError {
 
 impl From<StoreError> for HttpError {
     fn from(error: StoreError) -> Self {
-        let error = ServiceError::from(error);
-        Self::server_fault(status_of(error.kind), &error)
+        Self::of_service(&error.into())
     }
 }
 
@@ -144,9 +149,9 @@ impl From<ServiceError> for HttpError {
     fn from(error: ServiceError) -> Self {
         match status_of(error.kind) {
             // Hints name commands, which only operators can run.
-            StatusCode::BAD_REQUEST => Self::bad_request(error.message.lines().next().unwrap_or_default()),
+            StatusCode::BAD_REQUEST => Self::bad_request(error.problem().message),
             StatusCode::NOT_FOUND => Self::new(StatusCode::NOT_FOUND, error.message),
-            status => Self::server_fault(status, &error),
+            _ => Self::of_service(&error),
         }
     }
 }
@@ -159,7 +164,7 @@ pub fn status_of(kind: ErrorKind) -> StatusCode {
         ErrorKind::Busy => StatusCode::SERVICE_UNAVAILABLE,
         ErrorKind::Integrity => StatusCode::UNPROCESSABLE_ENTITY,
         ErrorKind::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
-        ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+        ErrorKind::ReadOnly | ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

@@ -42,4 +42,4 @@ pub use reading::{read_as, read_as_public};
 pub use router::{describe, router};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
 pub use services::{Gateway, GatewayContext};
-pub use targets::{Direction, TargetStatus};
+pub use targets::{Direction, TargetStatus, problem_text};

@@ -1,6 +1,10 @@
 //! The error that services return to their callers: a kind to act on, a message and a hint for people.
 
+use std::fmt::Display;
+
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
+use cresset_provenance::postgres::PostgresError;
 
 /// What a caller can do about a [`ServiceError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +19,8 @@ pub enum ErrorKind {
     Integrity,
     /// The disk is full.
     DiskFull,
+    /// This process cannot write. A gateway process passes the request on to the writer.
+    ReadOnly,
     /// A fault of the hub.
     Internal,
 }
@@ -29,15 +35,29 @@ pub struct ServiceError {
     pub message: String,
     /// What to do next.
     pub hint: Option<String>,
+    /// The parts of a `message` that ends with a hint.
+    parts: Option<Box<Problem>>,
 }
 
 impl ServiceError {
-    fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), hint: None }
+    fn new(kind: ErrorKind, message: impl Display) -> Self {
+        Self::of(kind, &Problem::new(message))
+    }
+
+    /// With the message and the hint of another error.
+    pub fn of(kind: ErrorKind, error: &impl Diagnostic) -> Self {
+        let Problem { message, hint } = error.problem();
+        Self { kind, message, hint, parts: None }
+    }
+
+    /// With the hint as the last line of the message, which is how the APIs report a refused publish.
+    pub(crate) fn with_hint_in_message(kind: ErrorKind, error: &impl Diagnostic) -> Self {
+        let problem = error.problem();
+        Self { kind, message: problem.to_string(), hint: None, parts: Some(Box::new(problem)) }
     }
 
     /// The request is wrong or not allowed.
-    pub fn usage(message: impl Into<String>) -> Self {
+    pub fn usage(message: impl Display) -> Self {
         Self::new(ErrorKind::Invalid, message)
     }
 
@@ -47,7 +67,7 @@ impl ServiceError {
     }
 
     /// [`Self::not_found`] with a whole message.
-    pub fn not_found_text(message: impl Into<String>) -> Self {
+    pub fn not_found_text(message: impl Display) -> Self {
         Self::new(ErrorKind::NotFound, message)
     }
 
@@ -57,17 +77,17 @@ impl ServiceError {
     }
 
     /// The request may succeed later.
-    pub fn not_yet(message: impl Into<String>) -> Self {
+    pub fn not_yet(message: impl Display) -> Self {
         Self::new(ErrorKind::Busy, message)
     }
 
     /// Data does not verify.
-    pub fn integrity(message: impl Into<String>) -> Self {
+    pub fn integrity(message: impl Display) -> Self {
         Self::new(ErrorKind::Integrity, message)
     }
 
     /// A fault of the hub.
-    pub fn internal(message: impl Into<String>) -> Self {
+    pub fn internal(message: impl Display) -> Self {
         Self::new(ErrorKind::Internal, message)
     }
 
@@ -75,6 +95,13 @@ impl ServiceError {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+}
+
+impl Diagnostic for ServiceError {
+    fn problem(&self) -> Problem {
+        let parts = self.parts.as_deref().cloned().unwrap_or_else(|| Problem::new(&self.message));
+        Problem { hint: self.hint.clone().or(parts.hint), message: parts.message }
     }
 }
 
@@ -86,20 +113,38 @@ impl From<StoreError> for ServiceError {
 
 impl From<&StoreError> for ServiceError {
     fn from(error: &StoreError) -> Self {
-        let text = error.with_causes();
-        let (message, hint) =
-            text.split_once("\nhint: ").map_or((text.as_str(), None), |(text, hint)| (text, Some(hint)));
-        let refusal = match error {
-            StoreError::UnknownLog { .. } => Self::not_found("the log"),
+        let kind = match error {
+            StoreError::UnknownLog { .. } => return Self::not_found("the log"),
             StoreError::Inconsistent { .. }
             | StoreError::RootMismatch { .. }
             | StoreError::Damaged { .. }
-            | StoreError::DataKeys { .. } => Self::integrity(message),
-            StoreError::DiskFull { .. } => Self::new(ErrorKind::DiskFull, message),
-            StoreError::Gap { .. } => Self::not_yet(message),
-            StoreError::Closed => Self::usage(message),
-            _ => Self::internal(message),
+            | StoreError::DataKeys { .. } => ErrorKind::Integrity,
+            StoreError::DiskFull { .. } => ErrorKind::DiskFull,
+            StoreError::Gap { .. } => ErrorKind::Busy,
+            StoreError::Closed => ErrorKind::Invalid,
+            StoreError::Postgres(PostgresError::ReadOnly) => ErrorKind::ReadOnly,
+            _ => ErrorKind::Internal,
         };
-        Self { hint: hint.map(str::to_owned), ..refusal }
+        Self::of(kind, error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_the_store_keeps_its_kind_and_hint() {
+        let error = ServiceError::from(StoreError::from(PostgresError::ReadOnly));
+        assert_eq!(error.kind, ErrorKind::ReadOnly);
+        assert_eq!(error.message, "the database refused: this process only reads the store");
+        assert_eq!(error.hint.as_deref(), Some("send the request to the writer"));
+    }
+
+    #[test]
+    fn quoted_text_becomes_neither_a_kind_nor_a_hint() {
+        let error = ServiceError::from(StoreError::Damaged { detail: PostgresError::ReadOnly.to_string() });
+        assert_eq!(error.kind, ErrorKind::Integrity);
+        assert!(error.hint.unwrap().starts_with("stop the node"));
     }
 }

@@ -7,12 +7,14 @@ use std::time::Duration;
 use cresset_gateway::connector::{Failure, PinError};
 use cresset_gateway::outbound::{OutboundError, SecretError};
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
 use parquet::errors::ParquetError;
 use thiserror::Error;
 
 /// Status and `doctor` show these messages, so they hold no content and no secret.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 pub(crate) enum LakeError {
     #[error("{0}")]
     Setting(&'static str),
@@ -20,30 +22,60 @@ pub(crate) enum LakeError {
     Secret(#[from] SecretError),
     #[error(transparent)]
     Outbound(#[from] OutboundError),
-    #[error("the S3 server answers {status} {code} to {method}{}", s3_hint(*.status, .code))]
-    S3 { method: &'static str, status: u16, code: String, retry_after: Option<Duration> },
-    #[error(
-        "the server's response is not that of an S3 bucket\nhint: `url` names the bucket: https://s3.example/BUCKET"
-    )]
+    S3 {
+        method: &'static str,
+        status: u16,
+        code: String,
+        retry_after: Option<Duration>,
+    },
     NotS3,
-    #[error(
-        "the bucket has or had versioning, which keeps withdrawn and erased data\nhint: delete it, and use a bucket without versioning"
-    )]
     Versioned,
-    #[error("cannot use `{}`: {cause}{}", path.display(), file_hint(.cause))]
-    File { path: PathBuf, cause: io::Error },
-    #[error("the location holds {0}\nhint: empty it, or choose another one")]
+    File {
+        path: PathBuf,
+        cause: io::Error,
+    },
     Foreign(&'static str),
     #[error(transparent)]
     Account(#[from] PinError),
-    #[error("{}", .0.with_causes())]
     Store(#[from] StoreError),
     #[error("cannot encode a table: {0}")]
     Parquet(#[from] ParquetError),
-    #[error("the policy or the account changed during the export\nhint: export again")]
     Outdated,
-    #[error("the export was interrupted\nhint: export again; it continues where it stopped")]
     Interrupted,
+}
+
+impl Diagnostic for LakeError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Outbound(error) => error.problem(),
+            Self::S3 { method, status, code, .. } => Problem {
+                message: format!("the S3 server answers {status} {code} to {method}"),
+                hint: s3_hint(*status, code).map(str::to_owned),
+            },
+            Self::NotS3 => Problem::hinted(
+                "the server's response is not that of an S3 bucket",
+                "`url` names the bucket: https://s3.example/BUCKET",
+            ),
+            Self::Versioned => Problem::hinted(
+                "the bucket has or had versioning, which keeps withdrawn and erased data",
+                "delete it, and use a bucket without versioning",
+            ),
+            Self::File { path, cause } => Problem {
+                message: format!("cannot use `{}`: {cause}", path.display()),
+                hint: file_hint(cause).map(str::to_owned),
+            },
+            Self::Foreign(what) => {
+                Problem::hinted(format!("the location holds {what}"), "empty it, or choose another one")
+            }
+            Self::Account(error) => error.problem(),
+            Self::Store(error) => error.problem(),
+            Self::Outdated => Problem::hinted("the policy or the account changed during the export", "export again"),
+            Self::Interrupted => {
+                Problem::hinted("the export was interrupted", "export again; it continues where it stopped")
+            }
+            Self::Setting(..) | Self::Secret(..) | Self::Parquet(..) => Problem::new(self),
+        }
+    }
 }
 
 impl LakeError {
@@ -67,31 +99,29 @@ impl From<LakeError> for ServiceError {
             LakeError::Parquet(_) => ErrorKind::Internal,
             _ => ErrorKind::Invalid,
         };
-        let text = error.to_string();
-        let (message, hint) = text.split_once("\nhint: ").map_or((&*text, None), |(text, hint)| (text, Some(hint)));
-        Self { kind, message: message.to_owned(), hint: hint.map(str::to_owned) }
+        Self::of(kind, &error)
     }
 }
 
-fn s3_hint(status: u16, code: &str) -> &'static str {
-    match (status, code) {
-        (_, "InvalidAccessKeyId") => "\nhint: the server does not know `access_key`",
-        (_, "SignatureDoesNotMatch") => "\nhint: check the secret in `key_file`, and `region`",
-        (_, "AuthorizationQueryParametersError") => "\nhint: check `region`",
-        (_, "RequestTimeTooSkewed") => "\nhint: check the clocks of both machines",
-        (_, "NoSuchBucket") => "\nhint: create the bucket that `url` names",
+fn s3_hint(status: u16, code: &str) -> Option<&'static str> {
+    Some(match (status, code) {
+        (_, "InvalidAccessKeyId") => "the server does not know `access_key`",
+        (_, "SignatureDoesNotMatch") => "check the secret in `key_file`, and `region`",
+        (_, "AuthorizationQueryParametersError") => "check `region`",
+        (_, "RequestTimeTooSkewed") => "check the clocks of both machines",
+        (_, "NoSuchBucket") => "create the bucket that `url` names",
         (401 | 403, _) => {
-            "\nhint: the key must be allowed to list, read, write and delete, and to read the bucket's versioning"
+            "the key must be allowed to list, read, write and delete, and to read the bucket's versioning"
         }
-        _ => "",
-    }
+        _ => return None,
+    })
 }
 
-fn file_hint(cause: &io::Error) -> &'static str {
-    match cause.kind() {
+fn file_hint(cause: &io::Error) -> Option<&'static str> {
+    Some(match cause.kind() {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            "\nhint: the hub writes the files itself; under systemd, use /var/spool/cresset or extend ReadWritePaths"
+            "the hub writes the files itself; under systemd, use /var/spool/cresset or extend ReadWritePaths"
         }
-        _ => "",
-    }
+        _ => return None,
+    })
 }

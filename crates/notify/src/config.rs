@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use cresset_alerts::{Alert, SECTORS, Severity};
 use cresset_gateway::outbound_section;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::object::marking::Tlp;
 use lettre::message::Mailbox;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -105,11 +106,17 @@ pub(crate) struct MailRoute {
 
 /// An unusable setting.
 #[derive(Debug, Error)]
-#[error("[[notify]] `{channel}`: `{key}`: {reason}")]
+#[error("{}", self.problem())]
 pub struct ConfigError {
     channel: String,
     key: &'static str,
-    reason: String,
+    reason: Problem,
+}
+
+impl Diagnostic for ConfigError {
+    fn problem(&self) -> Problem {
+        self.reason.clone().context(format!("[[notify]] `{}`: `{}`", self.channel, self.key))
+    }
 }
 
 /// Checks all settings that need no file.
@@ -150,7 +157,11 @@ impl ChannelConfig {
     }
 
     pub(crate) fn error(&self, key: &'static str, reason: impl ToString) -> ConfigError {
-        ConfigError { channel: self.name.clone(), key, reason: reason.to_string() }
+        self.unusable(key, &Problem::new(reason.to_string()))
+    }
+
+    pub(crate) fn unusable(&self, key: &'static str, error: &impl Diagnostic) -> ConfigError {
+        ConfigError { channel: self.name.clone(), key, reason: error.problem() }
     }
 
     fn require(&self, holds: bool, key: &'static str, reason: impl ToString) -> Result<(), ConfigError> {

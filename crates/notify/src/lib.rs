@@ -82,7 +82,7 @@ impl Notifier {
             ServiceError::not_found_text(format!("no [[notify]] entry is named `{name}`"))
                 .hint("`cresset notify status` lists them")
         })?;
-        let error = sender::test(channel).await.err().map(|failure| failure.message);
+        let error = sender::test(channel).await.err().map(|failure| failure.problem);
         let status = channel.status();
         Ok(ChannelStatus { target: TargetStatus { error, ..status.target }, ..status })
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::connector::{self, Connector, Progress, Trigger};
+use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::task::block_in_place;
 use tokio::time::Instant;
@@ -57,7 +58,7 @@ impl Sender {
                         "a notification is rejected; trying again later"
                     );
                     block_in_place(|| outbox.defer(&entry))?;
-                    channel.handle.set_problem(Some(error));
+                    channel.handle.set_problem(Some(Problem::new(error)));
                 }
                 Err(failure) => return Err(failure),
             }

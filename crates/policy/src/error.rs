@@ -1,10 +1,12 @@
 //! Why bundles are refused.
 
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use thiserror::Error;
 
 /// Why bundles do not make an engine.
 #[derive(Debug, Error)]
 #[non_exhaustive]
+#[error("{}", self.problem())]
 pub enum EngineError {
     /// Not exactly one baseline first, then ascending layers.
     #[error("bundles must be one baseline, then at most one consortium and one national bundle")]
@@ -50,7 +52,6 @@ pub enum EngineError {
         policy: String,
     },
     /// A comparison that never holds: a `forbid` with it would hold nothing.
-    #[error("bundle `{bundle}`, policy `{policy}`: `{attribute}` is never `{word}`\nhint: it is {known}")]
     Word {
         /// The bundle.
         bundle: String,
@@ -69,6 +70,25 @@ pub enum EngineError {
     /// An input that Cedar does not take.
     #[error("cedar refused an input: {0}")]
     Input(String),
+}
+
+impl Diagnostic for EngineError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Word { bundle, policy, attribute, word, known } => Problem::hinted(
+                format!("bundle `{bundle}`, policy `{policy}`: `{attribute}` is never `{word}`"),
+                format!("it is {known}"),
+            ),
+            Self::Layers
+            | Self::Baseline
+            | Self::Text { .. }
+            | Self::Annotation { .. }
+            | Self::Widens { .. }
+            | Self::Withdrawal { .. }
+            | Self::Thread(..)
+            | Self::Input(..) => Problem::new(self),
+        }
+    }
 }
 
 impl EngineError {

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use cresset_gateway::connector::Failure;
 use cresset_gateway::outbound::{OutboundError, SecretError};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
 use reqwest::StatusCode;
 use thiserror::Error;
 
 /// Why a stream does not deliver. It never quotes an indicator.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 pub enum SiemError {
     /// A setting is invalid.
     #[error("{0}")]
@@ -24,16 +26,10 @@ pub enum SiemError {
     #[error(transparent)]
     Outbound(#[from] OutboundError),
     /// The hub's database failed.
-    #[error("the hub's database failed: {0}")]
     Store(#[from] StoreError),
     /// The account is unknown, disabled, removed or ambiguous.
-    #[error(
-        "`{0}` does not name exactly one enabled account, or its account was removed, so all indicators are withdrawn\n\
-         hint: set `account` to an id from `cresset account list`"
-    )]
     Account(String),
     /// The search engine refused a request.
-    #[error("cannot {action}: HTTP {status}{}{}", .kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default(), hint(*.status))]
     Refused {
         /// What was tried.
         action: &'static str,
@@ -45,16 +41,45 @@ pub enum SiemError {
         retry_after: Option<Duration>,
     },
     /// The index exists with field types on which rules do not match.
-    #[error(
-        "the index has another mapping, so rules can miss indicators: {0}\nhint: delete the index, and the hub creates and fills it again"
-    )]
     Mapping(String),
     /// The response is not one of OpenSearch or Elasticsearch.
-    #[error("invalid response\nhint: `url` must be the REST API of OpenSearch or Elasticsearch, usually port 9200")]
     Response,
     /// The syslog server did not read to the end.
-    #[error("the syslog server ended the connection early: {0}\nhint: it may want a client `certificate`")]
     Interrupted(String),
+}
+
+impl Diagnostic for SiemError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Outbound(error) => error.problem(),
+            Self::Store(error) => error.problem().context("the hub's database failed"),
+            Self::Account(name) => Problem::hinted(
+                format!(
+                    "`{name}` does not name exactly one enabled account, or its account was removed, so all \
+                 indicators are withdrawn"
+                ),
+                "set `account` to an id from `cresset account list`",
+            ),
+            Self::Refused { action, status, kind, .. } => {
+                let kind = kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default();
+                let hint = hint(*status).map(str::to_owned);
+                Problem { message: format!("cannot {action}: HTTP {status}{kind}"), hint }
+            }
+            Self::Mapping(difference) => Problem::hinted(
+                format!("the index has another mapping, so rules can miss indicators: {difference}"),
+                "delete the index, and the hub creates and fills it again",
+            ),
+            Self::Response => Problem::hinted(
+                "invalid response",
+                "`url` must be the REST API of OpenSearch or Elasticsearch, usually port 9200",
+            ),
+            Self::Interrupted(cause) => Problem::hinted(
+                format!("the syslog server ended the connection early: {cause}"),
+                "it may want a client `certificate`",
+            ),
+            Self::Setting(..) | Self::Duplicate(..) | Self::Secret(..) => Problem::new(self),
+        }
+    }
 }
 
 impl SiemError {
@@ -67,14 +92,12 @@ impl SiemError {
     }
 }
 
-fn hint(status: StatusCode) -> &'static str {
-    match status {
-        StatusCode::UNAUTHORIZED => "\nhint: check `user` and `key_file`",
-        StatusCode::FORBIDDEN => {
-            "\nhint: the user must be allowed to write and manage the index, and to add its template"
-        }
-        StatusCode::CONFLICT => "\nhint: only one stream may write to an index, and the hub's clock must be right",
-        StatusCode::TOO_MANY_REQUESTS => "\nhint: the server is overloaded, or its disk is full",
-        _ => "",
-    }
+fn hint(status: StatusCode) -> Option<&'static str> {
+    Some(match status {
+        StatusCode::UNAUTHORIZED => "check `user` and `key_file`",
+        StatusCode::FORBIDDEN => "the user must be allowed to write and manage the index, and to add its template",
+        StatusCode::CONFLICT => "only one stream may write to an index, and the hub's clock must be right",
+        StatusCode::TOO_MANY_REQUESTS => "the server is overloaded, or its disk is full",
+        _ => return None,
+    })
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_gateway::connector::{Handle, Schedule};
 use cresset_gateway::{Direction, HubInfo};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +41,8 @@ pub struct StreamStatus {
     /// When the target last accepted something or was found up to date, in POSIX seconds.
     pub last_success: Option<u64>,
     /// Why the last attempt failed.
-    pub error: Option<String>,
+    #[serde(default, with = "cresset_gateway::problem_text")]
+    pub error: Option<Problem>,
     /// The fields that the index maps so that rules cannot match them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mapping: Option<String>,
@@ -56,14 +58,12 @@ pub(crate) struct SharedStatus {
 
 impl StreamStatus {
     /// What needs the operator's attention.
-    pub fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<Problem> {
         let rejected = || {
-            format!(
-                "the mapping of the index rejects {} indicators\nhint: delete the index, and the hub creates and fills it again",
-                self.rejected
-            )
+            let message = format!("the mapping of the index rejects {} indicators", self.rejected);
+            Problem::hinted(message, "delete the index, and the hub creates and fills it again")
         };
-        let mapping = || Some(SiemError::Mapping(self.mapping.clone()?).to_string());
+        let mapping = || Some(SiemError::Mapping(self.mapping.clone()?).problem());
         self.error.clone().or_else(|| (self.rejected > 0).then(rejected)).or_else(mapping)
     }
 }

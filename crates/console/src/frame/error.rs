@@ -91,7 +91,7 @@ impl From<HttpError> for PageError {
 impl From<ServiceError> for PageError {
     fn from(error: ServiceError) -> Self {
         match error.kind {
-            ErrorKind::Internal => Self::internal(&error),
+            ErrorKind::ReadOnly | ErrorKind::Internal => HttpError::from(error).into(),
             kind => Self { status: status_of(kind), message: error.message, hint: error.hint },
         }
     }

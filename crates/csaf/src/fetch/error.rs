@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cresset_gateway::outbound::OutboundError;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
@@ -19,6 +20,16 @@ pub(crate) enum FetchError {
     Paused(String),
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl Diagnostic for FetchError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Outbound(error) => error.problem(),
+            Self::Store(error) => error.problem(),
+            _ => Problem::new(self),
+        }
+    }
 }
 
 impl FetchError {

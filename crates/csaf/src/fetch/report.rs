@@ -1,5 +1,6 @@
 //! What a run did, and what it left out.
 
+use cresset_protocol::diagnostic::Problem;
 use url::Url;
 
 /// Faults of a run that are logged one by one.
@@ -51,14 +52,15 @@ impl Report {
     }
 
     /// The faults for the status.
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<Problem> {
         let rest = match self.faults - self.named.len() {
             0 => String::new(),
             more => format!("; and {more} more"),
         };
         let named = self.named.join("; ");
-        (self.faults > 0)
-            .then(|| format!("not taken: {named}{rest}\nhint: the rest was fetched; the hub's log has the details"))
+        (self.faults > 0).then(|| {
+            Problem::hinted(format!("not taken: {named}{rest}"), "the rest was fetched; the hub's log has the details")
+        })
     }
 
     /// Returns whether to log it.

@@ -20,7 +20,7 @@ use crate::{CsafGateway, ProviderConfig, SourceConfig};
 async fn problem(hub: &TestGateway, source: SourceConfig) -> String {
     let mut fetcher = Fetcher::new(&hub.context, source);
     fetcher.step(Trigger::Schedule).await.unwrap();
-    fetcher.handle.status().error.unwrap_or_default()
+    fetcher.handle.status().error.unwrap_or_default().to_string()
 }
 
 async fn counts(hub: &TestGateway, source: SourceConfig) -> (usize, usize, usize) {

@@ -38,7 +38,8 @@ impl From<AccountError> for ServiceError {
     fn from(error: AccountError) -> Self {
         let message = error.to_string();
         match error {
-            AccountError::File(_) | AccountError::Randomness(_) => Self::internal(message),
+            AccountError::File(error) => error.into(),
+            AccountError::Randomness(_) => Self::internal(message),
             AccountError::NotFound => Self::not_found_text(message).hint("`cresset account list` shows their ids"),
             AccountError::UnknownGroup(_) => Self::usage(message).hint("`cresset status` lists its groups"),
             AccountError::ConstituentPublishes => Self::usage(message)

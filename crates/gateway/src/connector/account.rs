@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use thiserror::Error;
 
 use crate::accounts::{Account, AccountIndex};
@@ -20,16 +21,33 @@ pub struct AccountPin {
 
 /// Why an `account` setting selects no account.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("{}", self.problem())]
 pub enum PinError {
     /// Nothing matches.
-    #[error("no enabled account has the name or id `{0}`\nhint: `cresset account list` shows the accounts")]
     Unknown(String),
     /// Several accounts match, and none of them is in use.
-    #[error("several accounts are named `{0}`\nhint: use the id that `cresset account list` shows")]
     Ambiguous(String),
     /// The pinned account no longer exists.
-    #[error("the account that `{0}` named was removed\nhint: set `account` to an id from `cresset account list`")]
     Removed(String),
+}
+
+impl Diagnostic for PinError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Unknown(name) => Problem::hinted(
+                format!("no enabled account has the name or id `{name}`"),
+                "`cresset account list` shows the accounts",
+            ),
+            Self::Ambiguous(name) => Problem::hinted(
+                format!("several accounts are named `{name}`"),
+                "use the id that `cresset account list` shows",
+            ),
+            Self::Removed(name) => Problem::hinted(
+                format!("the account that `{name}` named was removed"),
+                "set `account` to an id from `cresset account list`",
+            ),
+        }
+    }
 }
 
 impl AccountPin {

@@ -3,6 +3,7 @@
 use std::fmt::{self, Display};
 use std::time::Duration;
 
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
 use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
@@ -10,19 +11,19 @@ use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 /// The longest `Retry-After` that is obeyed, so that one wrong header cannot stop a connector for good.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// Why a step failed. `?` converts any error.
+/// Why a step failed. `?` converts any [`Diagnostic`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The cause, optionally followed by `\nhint: ` and a remedy. Operators see it, so it holds no content and no secret.
-    pub message: String,
+    /// Operators see it, so it holds no content and no secret.
+    pub problem: Problem,
     /// How long the peer asks not to be contacted.
     pub retry_after: Option<Duration>,
 }
 
 impl Failure {
     /// A failure that is retried with the usual back-off.
-    pub fn new(message: impl Display) -> Self {
-        Self { message: message.to_string(), retry_after: None }
+    pub fn new(cause: &impl Diagnostic) -> Self {
+        Self { problem: cause.problem(), retry_after: None }
     }
 
     /// With the pause that [`retry_after`] found in the response.
@@ -32,19 +33,19 @@ impl Failure {
     }
 
     pub(super) fn panic() -> Self {
-        Self::new("internal error\nhint: the hub's log has the details; please report them as a bug")
+        Problem::hinted("internal error", "the hub's log has the details; please report them as a bug").into()
     }
 }
 
 impl Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.message)
+        self.problem.fmt(formatter)
     }
 }
 
-impl<E: std::error::Error> From<E> for Failure {
+impl<E: Diagnostic> From<E> for Failure {
     fn from(error: E) -> Self {
-        Self::new(error)
+        Self::new(&error)
     }
 }
 

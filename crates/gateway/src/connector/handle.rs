@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_network::transport::Clock;
+use cresset_protocol::diagnostic::Problem;
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Notify};
 use tokio::time::Instant;
@@ -30,7 +31,7 @@ struct State {
     timer: Timer,
     /// Its error is that of the last step or command.
     status: TargetStatus,
-    problem: Option<String>,
+    problem: Option<Problem>,
 }
 
 impl Handle {
@@ -58,7 +59,7 @@ impl Handle {
     }
 
     /// Why the last step or command failed.
-    pub fn failure(&self) -> Option<String> {
+    pub fn failure(&self) -> Option<Problem> {
         self.0.state.lock().status.error.clone()
     }
 
@@ -68,7 +69,7 @@ impl Handle {
     }
 
     /// Sets or clears a fault of single items. It is reported like a failure, but causes no back-off, and a success does not clear it.
-    pub fn set_problem(&self, problem: Option<String>) {
+    pub fn set_problem(&self, problem: Option<Problem>) {
         self.0.state.lock().problem = problem;
     }
 
@@ -136,11 +137,11 @@ impl State {
     /// Logs changes only, so that an outage is one line.
     fn record(&mut self, failure: Option<&Failure>, now: u64) {
         let status = &mut self.status;
-        let error = failure.map(|failure| failure.message.clone());
+        let error = failure.map(|failure| failure.problem.clone());
         if error != status.error {
             let (kind, connector) = (status.kind.as_str(), status.name.as_str());
-            match error.as_deref() {
-                Some(error) => tracing::warn!(kind, connector, error, "a connector fails"),
+            match &error {
+                Some(error) => tracing::warn!(kind, connector, error = error.to_string(), "a connector fails"),
                 None => tracing::info!(kind, connector, "a connector works again"),
             }
         }

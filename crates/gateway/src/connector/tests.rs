@@ -1,6 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::UnixSeconds;
 use reqwest::header::{DATE, HeaderMap, HeaderValue, RETRY_AFTER};
 use tokio::sync::mpsc;
@@ -108,7 +109,7 @@ impl Connector for Scripted {
 async fn failures_and_panics_show_in_the_health_until_a_success() {
     let (seen, mut reports) = mpsc::unbounded_channel();
     let postponed = Some(Ok(Progress::Postponed(Duration::ZERO)));
-    let script = vec![Some(Err(Failure::new("refused"))), postponed, None, Some(Ok(Progress::More))];
+    let script = vec![Some(Err(Problem::new("refused").into())), postponed, None, Some(Ok(Progress::More))];
     let scripted =
         |handle: Handle| (handle.clone(), Scripted { handle, script: script.clone().into_iter(), seen: seen.clone() });
     let (stop, manual) = (CancellationToken::new(), handle(0));
@@ -116,7 +117,7 @@ async fn failures_and_panics_show_in_the_health_until_a_success() {
     let mut health = Vec::new();
     for _ in 0..5 {
         let status = reports.recv().await.unwrap();
-        let cause = status.error.unwrap_or_default().lines().next().unwrap_or_default().to_owned();
+        let cause = status.error.unwrap_or_default().message;
         health.push((cause, status.failing_since, status.last_success));
     }
     let failing = |cause: &str| (cause.to_owned(), Some(1_000), None);
@@ -131,9 +132,9 @@ async fn failures_and_panics_show_in_the_health_until_a_success() {
 #[tokio::test]
 async fn commands_count_in_the_health_and_a_problem_outlasts_a_success() {
     let handle = handle(0);
-    handle.set_problem(Some("one item is rejected".to_owned()));
-    assert!(handle.run_now(async { Err::<(), _>(Failure::new("refused")) }).await.is_err());
-    assert_eq!(handle.status().error.as_deref(), Some("refused"));
+    handle.set_problem(Some(Problem::new("one item is rejected")));
+    assert!(handle.run_now(async { Err::<(), _>(Problem::new("refused").into()) }).await.is_err());
+    assert_eq!(handle.status().error, Some(Problem::new("refused")));
     assert_eq!(handle.run_now(async { Ok(7) }).await, Ok(7));
-    assert_eq!((handle.status().error.as_deref(), handle.failure()), (Some("one item is rejected"), None));
+    assert_eq!((handle.status().error, handle.failure()), (Some(Problem::new("one item is rejected")), None));
 }

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use reqwest::header::{HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Proxy, RequestBuilder, StatusCode};
@@ -241,6 +242,7 @@ fn proxy(address: &str) -> Result<Url, OutboundError> {
 
 /// Why there is no response.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 pub enum OutboundError {
     /// The server's URL is invalid.
     #[error("`{0}` is no address like https://misp.example, without user, `?` and `#`")]
@@ -261,21 +263,16 @@ pub enum OutboundError {
     #[error("`certificate` and `key` need each other")]
     IncompleteIdentity,
     /// The address is not on the allow-list.
-    #[error(
-        "`{0}` is not on the public internet\nhint: if that is right, name its network in `networks` of this connection"
-    )]
     Blocked(String),
     /// The file of certificates is unusable.
     #[error("`{}` holds no usable certificate in PEM", .0.display())]
     Authority(PathBuf),
     /// There is no trust anchor.
-    #[error("this system has no list of certificate authorities\nhint: name one in `ca` of this connection")]
     NoAuthorities,
     /// TLS cannot be set up.
     #[error("TLS cannot be set up for outbound calls")]
     Tls(#[from] rustls::Error),
     /// The server's certificate is not accepted.
-    #[error("{0}\nhint: set `ca` to the server's authority, or to its own certificate")]
     Untrusted(rustls::Error),
     /// The server took too long.
     #[error("the server did not answer in time")]
@@ -284,11 +281,43 @@ pub enum OutboundError {
     #[error("the answer has more than {0} bytes")]
     TooLarge(usize),
     /// The server redirects.
-    #[error("the server redirects to `{0}`, which is not followed\nhint: use the address that it is really at")]
     Redirect(String),
     /// The connection failed.
     #[error("no answer: {0}")]
     Connection(String),
+}
+
+impl Diagnostic for OutboundError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Blocked(host) => Problem::hinted(
+                format!("`{host}` is not on the public internet"),
+                "if that is right, name its network in `networks` of this connection",
+            ),
+            Self::NoAuthorities => Problem::hinted(
+                "this system has no list of certificate authorities",
+                "name one in `ca` of this connection",
+            ),
+            Self::Untrusted(error) => {
+                Problem::hinted(error, "set `ca` to the server's authority, or to its own certificate")
+            }
+            Self::Redirect(url) => Problem::hinted(
+                format!("the server redirects to `{url}`, which is not followed"),
+                "use the address that it is really at",
+            ),
+            Self::Address(..)
+            | Self::Proxy(..)
+            | Self::Host(..)
+            | Self::ProxyUnsupported
+            | Self::Identity(..)
+            | Self::IncompleteIdentity
+            | Self::Authority(..)
+            | Self::Tls(..)
+            | Self::Timeout
+            | Self::TooLarge(..)
+            | Self::Connection(..) => Problem::new(self),
+        }
+    }
 }
 
 impl OutboundError {

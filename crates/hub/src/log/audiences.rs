@@ -12,6 +12,7 @@ use cresset_crypto::envelope::{
     AudienceKey, Draft, EncryptError, KeyDerivationError, Recipient, RosterTerms, encrypt_grant,
 };
 use cresset_protocol::codec;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::envelope::{KeyGrantShare, Relay};
 use cresset_protocol::ids::{GrantSerial, HubId, KeyPeriod, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::{AUDIENCE_ENVELOPES_MAX, GRANTS_PER_HOUR_MAX};
@@ -227,9 +228,9 @@ fn grant_leaf(
 
 /// Why there is no audience key.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 pub enum AudienceError {
     /// The hourly limit on grants is reached.
-    #[error("more than {GRANTS_PER_HOUR_MAX} audiences in an hour\nhint: publish to fewer different sets of hubs")]
     TooManyGrants,
     /// A hub without a key in force.
     #[error("the roster holds no encryption key in force for hub `{0}`")]
@@ -246,4 +247,17 @@ pub enum AudienceError {
     /// The database.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl Diagnostic for AudienceError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::TooManyGrants => Problem::hinted(
+                format!("more than {GRANTS_PER_HOUR_MAX} audiences in an hour"),
+                "publish to fewer different sets of hubs",
+            ),
+            Self::Store(error) => error.problem(),
+            Self::NoKey(..) | Self::Encrypt(..) | Self::Derivation(..) | Self::Randomness(..) => Problem::new(self),
+        }
+    }
 }

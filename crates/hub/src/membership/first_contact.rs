@@ -37,6 +37,6 @@ impl FirstContact {
                 .hint("the hub goes on by itself once it is connected with enough others; `cresset peers` shows them")
         })?;
         tracing::info!(hubs = named_by.len(), "a majority of the hubs names this roster");
-        self.membership.data_dir.end_first_contact().map_err(|error| ServiceError::internal(error.to_string()))
+        self.membership.data_dir.end_first_contact().map_err(ServiceError::from)
     }
 }

@@ -3,12 +3,12 @@
 
 use cresset_network::{NetworkHandle, Refusal, RosterRequest, RosterResponse};
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::PolicyDigest;
 use cresset_provenance::{Store, StoreError};
 
 use super::{Policy, selection};
-use crate::error::ServiceError;
-use crate::policy::error::refusal;
+use crate::error::{ErrorKind, ServiceError};
 
 /// Asks connected hubs in turn. Returns whether the bundle was fetched.
 pub(super) async fn fetch(policy: &Policy, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
@@ -61,9 +61,9 @@ pub fn import(policy: &Policy, bundle: &PolicyBundle) -> Result<PolicyDigest, Im
 
 /// Why a bundle is not imported.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.problem())]
 pub enum ImportError {
     /// Not the officers'.
-    #[error("this is no bundle of a consortium\nhint: `cresset policy adopt` takes national policies")]
     Layer,
     /// It does not load.
     #[error(transparent)]
@@ -73,11 +73,23 @@ pub enum ImportError {
     Store(#[from] StoreError),
 }
 
+impl Diagnostic for ImportError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Layer => {
+                Problem::hinted("this is not a consortium bundle", "`cresset policy adopt` takes national policies")
+            }
+            Self::Engine(error) => error.problem(),
+            Self::Store(error) => error.problem(),
+        }
+    }
+}
+
 impl From<ImportError> for ServiceError {
     fn from(fault: ImportError) -> Self {
         match fault {
             ImportError::Store(fault) => fault.into(),
-            fault => refusal(&fault),
+            fault => Self::of(ErrorKind::Invalid, &fault),
         }
     }
 }

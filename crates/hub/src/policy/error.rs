@@ -3,60 +3,76 @@
 use std::sync::Arc;
 
 use cresset_policy::EngineError;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::PolicyDigest;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use crate::error::ServiceError;
+use crate::error::{ErrorKind, ServiceError};
 
 /// What is wrong with the policy, with what to do.
 #[derive(Clone, Debug, Error)]
+#[error("{}", self.problem())]
 pub enum PolicyError {
     /// The roster names a bundle that has not come yet.
-    #[error(
-        "the roster puts policy bundle `{0}` in force, which this hub does not have yet\nhint: nothing is released without it; it is \
-         fetched from the other hubs, or import the officers' file with `cresset roster import`"
-    )]
     ConsortiumMissing(PolicyDigest),
     /// The log names a national bundle that this disk has lost.
-    #[error(
-        "national policy bundle `{0}` was in force, and this disk does not have it any more\nhint: nothing is released without it; adopt \
-         your national policy again with `cresset policy adopt`"
-    )]
     NationalMissing(PolicyDigest),
     /// The roster names a bundle of another layer.
-    #[error(
-        "the roster puts policy bundle `{0}` in force, which is not a consortium's\nhint: nothing is released until the officers name \
-         another in the next roster"
-    )]
     NotTheConsortiums(PolicyDigest),
     /// The generation before this log is not on this disk, and nothing has been adopted since.
-    #[error(
-        "this disk has lost log `{0}`, which says what national policy was in force\nhint: nothing is released without it; adopt your \
-         national policy again with `cresset policy adopt`, or an empty file if you had none"
-    )]
     HistoryMissing(String),
     /// A bundle does not load.
-    #[error(
-        "the policy that should be in force does not load: {0}\nhint: nothing is released without it; is this program up to date?"
-    )]
     Unusable(Arc<EngineError>),
     /// The roster has just changed.
-    #[error("another policy is coming into force\nhint: nothing was released; try again in a second")]
     Changing,
     /// The policy is not logged yet.
-    #[error(
-        "the policy in force must be logged first, and this log takes no leaf now\nhint: nothing was released; `cresset status` says why"
-    )]
     NotLogged,
     /// It is unknown whether a POLICY leaf was appended.
-    #[error(
-        "the disk was too slow for a change of the policy\nhint: nothing was released; it goes on by itself when the disk answers"
-    )]
     Unsure,
     /// The log cannot be read.
-    #[error("this hub's log does not say which policy was in force: {0}")]
     Unreadable(Arc<StoreError>),
+}
+
+impl Diagnostic for PolicyError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::ConsortiumMissing(bundle) => Problem::hinted(
+                format!("the roster puts policy bundle `{bundle}` in force, which this hub does not have yet"),
+                "nothing is released without it; it is fetched from the other hubs, or import the officers' \
+                 file with `cresset roster import`",
+            ),
+            Self::NationalMissing(bundle) => Problem::hinted(
+                format!("national policy bundle `{bundle}` was in force, and this disk does not have it any more"),
+                "nothing is released without it; adopt your national policy again with `cresset policy adopt`",
+            ),
+            Self::NotTheConsortiums(bundle) => Problem::hinted(
+                format!("the roster puts policy bundle `{bundle}` in force, which is not a consortium's"),
+                "nothing is released until the officers name another in the next roster",
+            ),
+            Self::HistoryMissing(log) => Problem::hinted(
+                format!("this disk has lost log `{log}`, which says what national policy was in force"),
+                "nothing is released without it; adopt your national policy again with `cresset policy \
+                 adopt`, or an empty file if you had none",
+            ),
+            Self::Unusable(error) => Problem::hinted(
+                format!("the policy that should be in force does not load: {error}"),
+                "nothing is released without it; is this program up to date?",
+            ),
+            Self::Changing => {
+                Problem::hinted("another policy is coming into force", "nothing was released; try again in a second")
+            }
+            Self::NotLogged => Problem::hinted(
+                "the policy in force must be logged first, and this log takes no leaf now",
+                "nothing was released; `cresset status` says why",
+            ),
+            Self::Unsure => Problem::hinted(
+                "the disk was too slow for a change of the policy",
+                "nothing was released; it goes on by itself when the disk answers",
+            ),
+            Self::Unreadable(error) => error.problem().context("this hub's log does not say which policy was in force"),
+        }
+    }
 }
 
 impl From<StoreError> for PolicyError {
@@ -71,20 +87,11 @@ impl From<EngineError> for PolicyError {
     }
 }
 
-/// Splits an error's message from its hint.
-pub(super) fn refusal(fault: &dyn std::error::Error) -> ServiceError {
-    let text = fault.to_string();
-    match text.split_once("\nhint: ") {
-        Some((message, hint)) => ServiceError::usage(message).hint(hint),
-        None => ServiceError::usage(text),
-    }
-}
-
 impl From<PolicyError> for ServiceError {
     fn from(fault: PolicyError) -> Self {
         match fault {
             PolicyError::Unreadable(fault) => Self::from(&*fault),
-            fault => refusal(&fault),
+            fault => Self::of(ErrorKind::Invalid, &fault),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
 use cresset_provenance::StoreError;
 use thiserror::Error;
@@ -10,9 +11,9 @@ use super::Policy;
 use super::change::log_and_enact;
 use super::history::{self, Generations};
 use super::selection::{self, Selection, stored};
-use crate::error::ServiceError;
+use crate::error::{ErrorKind, ServiceError};
 use crate::log::two_person::{Consent, OperatorApproval, SignInMethod};
-use crate::policy::error::{PolicyError, refusal};
+use crate::policy::error::PolicyError;
 
 /// Policies that an operator wants in force.
 pub struct Proposal {
@@ -132,11 +133,9 @@ fn adopted(policy: &Policy) -> Result<(Vec<Option<PolicyDigest>>, Option<String>
 
 /// Why a national bundle cannot be adopted or rolled back.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 pub enum AdoptionError {
     /// An older version than one that was in force.
-    #[error(
-        "version {version} is not newer than {newest}, which was in force\nhint: `cresset policy rollback` goes back by one"
-    )]
     Old {
         /// The version offered.
         version: u64,
@@ -150,10 +149,6 @@ pub enum AdoptionError {
     #[error("the policies make a bundle of {0} bytes, where {BUNDLE_BYTES_MAX} are allowed")]
     TooLarge(usize),
     /// It lifts a second-person rule, and the configuration does not let Unix users approve that.
-    #[error(
-        "this drops or changes a rule that requires a second person, and Unix users do not count as two people here\nhint: set \
-         `second_person = \"any\"` in [policy] and reload the hub; two operators can then order the change"
-    )]
     UnixUsersDoNotCount,
     /// There is none.
     #[error("no national policy is in force")]
@@ -169,12 +164,33 @@ pub enum AdoptionError {
     Store(#[from] StoreError),
 }
 
+impl Diagnostic for AdoptionError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Old { version, newest } => Problem::hinted(
+                format!("version {version} is not newer than {newest}, which was in force"),
+                "`cresset policy rollback` goes back by one",
+            ),
+            Self::UnixUsersDoNotCount => Problem::hinted(
+                "this drops or changes a rule that requires a second person, and Unix users do not count as \
+                 two people here",
+                "set `second_person = \"any\"` in [policy] and reload the hub; two operators can then order \
+                 the change",
+            ),
+            Self::Policy(error) => error.problem(),
+            Self::Engine(error) => error.problem(),
+            Self::Store(error) => error.problem(),
+            Self::Same | Self::TooLarge(..) | Self::NothingToTakeBack => Problem::new(self),
+        }
+    }
+}
+
 impl From<AdoptionError> for ServiceError {
     fn from(fault: AdoptionError) -> Self {
         match fault {
             AdoptionError::Store(fault) => fault.into(),
             AdoptionError::Policy(fault) => fault.into(),
-            fault => refusal(&fault),
+            fault => Self::of(ErrorKind::Invalid, &fault),
         }
     }
 }

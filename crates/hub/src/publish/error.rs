@@ -9,6 +9,7 @@ use cresset_policy::plan::PlanError;
 use cresset_policy::plan::approval::ApprovalError;
 use cresset_policy::plan::file::{Changed, PlanFileError};
 use cresset_policy::release::ReleaseError;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::envelope::ContentError;
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
@@ -19,7 +20,7 @@ use thiserror::Error;
 
 use super::hold::HOLDS_MAX;
 use super::make::DELIVERY_BYTES_MAX;
-use crate::error::ServiceError;
+use crate::error::{ErrorKind, ServiceError};
 use crate::log::audiences::AudienceError;
 use crate::policy::PolicyError;
 use crate::review::NoteError;
@@ -27,9 +28,9 @@ use crate::suppression::Cause;
 
 /// Why nothing was published.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 pub enum PublishError {
     /// The file.
-    #[error("{0}\nhint: {hint}", hint = .0.hint)]
     Intake(IntakeError),
     /// The document.
     #[error(transparent)]
@@ -65,30 +66,16 @@ pub enum PublishError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A view exceeds the object size limit.
-    #[error("a view of it has {0} bytes, an envelope takes {OBJECT_BYTES_MAX}\nhint: publish it in parts")]
     TooLarge(u64),
     /// A TLP:RED view exceeds the size limit of a direct delivery.
-    #[error(
-        "a view with TLP:RED makes an envelope of {0} bytes, a delivery takes {DELIVERY_BYTES_MAX}\nhint: publish it in parts"
-    )]
     DirectTooLarge(usize),
     /// This hub's operators stopped all releases.
-    #[error(
-        "releases are stopped by {0}\nhint: nothing was released; `cresset release start` ends it, then publish again"
-    )]
     Stopped(String),
     /// The roster or a recipient's status changed between plan and execution.
-    #[error("the membership changed while this was being published\nhint: publish it again; it was not released")]
     RosterChanged,
     /// Another policy came into force between plan and execution.
-    #[error("the policy changed while this was being published\nhint: publish it again; it was not released")]
     PolicyChanged,
     /// Policy requires a second person.
-    #[error(
-        "{fault} ({})\nhint: `cresset publish FILE --dry-run --plan-out PLAN`, then somebody else runs `cresset plan approve PLAN FILE`, then \
-         `cresset publish --plan PLAN FILE`",
-        rules.join("; ")
-    )]
     SecondPerson {
         /// What is missing.
         fault: ApprovalError,
@@ -96,23 +83,15 @@ pub enum PublishError {
         rules: Vec<String>,
     },
     /// It lacks something that this hub's operator requires.
-    #[error("it lacks {0}\nhint: add it and publish again; [publish.quality] says what this hub requires")]
     Incomplete(String),
     /// The plan is too large for a plan file.
     #[error(transparent)]
     PlanFile(#[from] PlanFileError),
     /// The plan is out of date.
-    #[error("{0}\nhint: nothing was released; plan it again with --dry-run --plan-out")]
     Changed(Changed),
     /// Too many publishes are on hold.
-    #[error(
-        "{HOLDS_MAX} publishes are on hold already\nhint: `cresset publish waiting` lists them; --hold 0 publishes at once"
-    )]
     HoldsFull,
     /// The writer refused the previous object.
-    #[error(
-        "the log takes nothing more at the moment\nhint: publish the document again; what is out already is not repeated"
-    )]
     WriterStuck,
     /// The required policy is not in force.
     #[error(transparent)]
@@ -121,7 +100,6 @@ pub enum PublishError {
     #[error("the roster does not list this hub")]
     NotListed,
     /// Somebody else's object.
-    #[error("object `{uuid}` belongs to `{owner}`\nhint: add a sighting or a note instead; only its owner versions it")]
     ForeignObject {
         /// Its UUID.
         uuid: String,
@@ -129,10 +107,6 @@ pub enum PublishError {
         owner: String,
     },
     /// The same version with another content.
-    #[error(
-        "object `{uuid}` was published as version {version} with another content or other markings\nhint: save it again at its source, so \
-         that it gets the next version"
-    )]
     OtherContent {
         /// Its UUID.
         uuid: String,
@@ -140,10 +114,6 @@ pub enum PublishError {
         version: ObjectVersion,
     },
     /// Some recipients already have this version number as a notice.
-    #[error(
-        "some of these hubs were told that version {version} of object `{uuid}` is not shared with them\nhint: save it again at its \
-         source, so that it gets the next version"
-    )]
     Superseded {
         /// Its UUID.
         uuid: String,
@@ -151,9 +121,6 @@ pub enum PublishError {
         version: ObjectVersion,
     },
     /// A version that its owner withdrew.
-    #[error(
-        "version {version} of object `{uuid}` was withdrawn\nhint: correct it and save it again at its source, so that it gets the next version"
-    )]
     Withdrawn {
         /// Its UUID.
         uuid: String,
@@ -161,7 +128,6 @@ pub enum PublishError {
         version: ObjectVersion,
     },
     /// It has something that was erased or withdrawn.
-    #[error("{cause}{place}\nhint: {}", cause.remedy())]
     Suppressed {
         /// What.
         cause: Cause,
@@ -178,6 +144,92 @@ pub enum PublishError {
         /// The one offered.
         offered: ObjectVersion,
     },
+}
+
+impl Diagnostic for PublishError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Intake(error) => Problem::hinted(error, error.hint),
+            Self::Audience(error) => error.problem(),
+            Self::Store(error) => error.problem(),
+            Self::TooLarge(bytes) => Problem::hinted(
+                format!("a view of it has {bytes} bytes, an envelope takes {OBJECT_BYTES_MAX}"),
+                "publish it in parts",
+            ),
+            Self::DirectTooLarge(bytes) => Problem::hinted(
+                format!(
+                    "a view with TLP:RED makes an envelope of {bytes} bytes, a delivery takes \
+                 {DELIVERY_BYTES_MAX}"
+                ),
+                "publish it in parts",
+            ),
+            Self::Stopped(operator) => Problem::hinted(
+                format!("releases are stopped by {operator}"),
+                "nothing was released; `cresset release start` ends it, then publish again",
+            ),
+            Self::RosterChanged => Problem::hinted(
+                "the membership changed while this was being published",
+                "publish it again; it was not released",
+            ),
+            Self::PolicyChanged => Problem::hinted(
+                "the policy changed while this was being published",
+                "publish it again; it was not released",
+            ),
+            Self::SecondPerson { fault, rules } => Problem::hinted(
+                format!("{fault} ({})", rules.join("; ")),
+                "`cresset publish FILE --dry-run --plan-out PLAN`, then somebody else runs \
+                 `cresset plan approve PLAN FILE`, then `cresset publish --plan PLAN FILE`",
+            ),
+            Self::Incomplete(what) => Problem::hinted(
+                format!("it lacks {what}"),
+                "add it and publish again; [publish.quality] says what this hub requires",
+            ),
+            Self::Changed(changed) => {
+                Problem::hinted(changed, "nothing was released; plan it again with --dry-run --plan-out")
+            }
+            Self::HoldsFull => Problem::hinted(
+                format!("{HOLDS_MAX} publishes are on hold already"),
+                "`cresset publish waiting` lists them; --hold 0 publishes at once",
+            ),
+            Self::WriterStuck => Problem::hinted(
+                "the log takes nothing more at the moment",
+                "publish the document again; what is out already is not repeated",
+            ),
+            Self::Policy(error) => error.problem(),
+            Self::ForeignObject { uuid, owner } => Problem::hinted(
+                format!("object `{uuid}` belongs to `{owner}`"),
+                "add a sighting or a note instead; only its owner versions it",
+            ),
+            Self::OtherContent { uuid, version } => Problem::hinted(
+                format!("object `{uuid}` was published as version {version} with another content or other markings"),
+                "save it again at its source, so that it gets the next version",
+            ),
+            Self::Superseded { version, uuid } => Problem::hinted(
+                format!(
+                    "some of these hubs were told that version {version} of object `{uuid}` is not shared with \
+                 them"
+                ),
+                "save it again at its source, so that it gets the next version",
+            ),
+            Self::Withdrawn { version, uuid } => Problem::hinted(
+                format!("version {version} of object `{uuid}` was withdrawn"),
+                "correct it and save it again at its source, so that it gets the next version",
+            ),
+            Self::Suppressed { cause, place } => Problem::hinted(format!("{cause}{place}"), cause.remedy()),
+            Self::Parse(..)
+            | Self::Detector(..)
+            | Self::Retention(..)
+            | Self::Plan(..)
+            | Self::Release(..)
+            | Self::Object(..)
+            | Self::View(..)
+            | Self::Encrypt(..)
+            | Self::Randomness(..)
+            | Self::PlanFile(..)
+            | Self::NotListed
+            | Self::OldVersion { .. } => Problem::new(self),
+        }
+    }
 }
 
 impl From<EncryptError> for PublishError {
@@ -228,9 +280,9 @@ impl From<PublishError> for ServiceError {
             PublishError::Intake(fault) => Self::usage(fault.to_string()).hint(fault.hint),
             PublishError::Parse(ParseError::Json(fault)) => Self::usage(format!("invalid JSON: {fault}")),
             // A gateway must not report these as faults of the document.
-            PublishError::HoldsFull => Self::not_yet(error.to_string()),
-            _ if error.is_passing() => Self::not_yet(error.to_string()),
-            _ => Self::usage(error.to_string()),
+            PublishError::HoldsFull => Self::with_hint_in_message(ErrorKind::Busy, &error),
+            _ if error.is_passing() => Self::with_hint_in_message(ErrorKind::Busy, &error),
+            _ => Self::with_hint_in_message(ErrorKind::Invalid, &error),
         }
     }
 }
@@ -247,7 +299,6 @@ impl From<NoteError> for PublishError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::ErrorKind;
 
     /// Links and clients give an event up for good when the hub says that it is at fault.
     #[test]
@@ -256,5 +307,13 @@ mod tests {
             assert_eq!(ServiceError::from(error).kind, ErrorKind::Busy);
         }
         assert_eq!(ServiceError::from(PublishError::Incomplete("a title".into())).kind, ErrorKind::Invalid);
+    }
+
+    #[test]
+    fn a_refusal_has_its_hint_in_the_message_and_apart() {
+        let error = ServiceError::from(PublishError::RosterChanged);
+        assert_eq!((&error.message, &error.hint), (&PublishError::RosterChanged.to_string(), &None));
+        assert_eq!(error.problem().hint.as_deref(), Some("publish it again; it was not released"));
+        assert!(!error.problem().message.contains("hint"));
     }
 }

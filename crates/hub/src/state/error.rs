@@ -11,6 +11,8 @@ use cresset_provenance::postgres::PostgresError;
 use cresset_token::KeyStoreError;
 use thiserror::Error;
 
+use crate::error::{ErrorKind, ServiceError};
+
 /// Why the hub's files cannot be used.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -58,4 +60,13 @@ pub enum DataDirError {
     /// Something cannot be encrypted for the disk.
     #[error(transparent)]
     AtRest(#[from] AtRestError),
+}
+
+impl From<DataDirError> for ServiceError {
+    fn from(error: DataDirError) -> Self {
+        match error {
+            DataDirError::Postgres(error @ PostgresError::ReadOnly) => Self::of(ErrorKind::ReadOnly, &error),
+            error => Self::internal(error),
+        }
+    }
 }

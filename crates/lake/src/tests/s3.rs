@@ -211,6 +211,6 @@ async fn a_bucket_that_asks_for_a_pause_gets_one_request() {
     };
     let setup = Setup { server: TestServer::start(Router::new().fallback(busy)), ..Setup::start().await };
     let failure = update_now(&setup.job("tables")).await.unwrap_err();
-    assert!(failure.message.contains("503 SlowDown"), "{failure}");
+    assert!(failure.problem.message.contains("503 SlowDown"), "{failure}");
     assert_eq!((failure.retry_after.map(|pause| pause.as_secs()), *requests.lock()), (Some(120), 1));
 }

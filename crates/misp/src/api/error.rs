@@ -100,7 +100,7 @@ impl From<ContributionError> for ApiError {
 impl From<LocalTagsError> for ApiError {
     fn from(error: LocalTagsError) -> Self {
         match error {
-            LocalTagsError::File(error) => Self(HttpError::internal(&error)),
+            LocalTagsError::File(error) => ServiceError::from(error).into(),
             error => Self::bad_request(error.to_string()),
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cresset_gateway::outbound::OutboundError;
 use cresset_hub::error::ServiceError;
 use cresset_interop::ParseError;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
@@ -12,6 +13,7 @@ use crate::contributions::ContributionError;
 
 /// Why a run ended early. Its progress is saved, and the next run resumes there.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 pub enum ConnectorError {
     /// No response.
     #[error(transparent)]
@@ -38,9 +40,6 @@ pub enum ConnectorError {
     #[error("the server answers {0} with something that this hub cannot read")]
     Unreadable(&'static str),
     /// The key may not push events of other organisations.
-    #[error(
-        "this key cannot push events of others\nhint: give its user the role `Sync user` on the server, or set `push = false`"
-    )]
     NoSync,
     /// The database.
     #[error(transparent)]
@@ -57,6 +56,27 @@ pub enum ConnectorError {
     /// A blocking task ended early.
     #[error("the work stopped")]
     Stopped,
+}
+
+impl Diagnostic for ConnectorError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Outbound(error) => error.problem(),
+            Self::NoSync => Problem::hinted(
+                "this key cannot push events of others",
+                "give its user the role `Sync user` on the server, or set `push = false`",
+            ),
+            Self::Store(error) => error.problem(),
+            Self::Key(..)
+            | Self::NoServer
+            | Self::Refused { .. }
+            | Self::Unreadable(..)
+            | Self::Contributions(..)
+            | Self::Paused(..)
+            | Self::Changing
+            | Self::Stopped => Problem::new(self),
+        }
+    }
 }
 
 impl ConnectorError {

@@ -41,6 +41,7 @@ use cresset_gateway::{Caller, GatewayContext, HubInfo, TargetStatus};
 use cresset_hub::access::Follower;
 use cresset_hub::publish::Publisher;
 use cresset_policy::Surface;
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::StoreError;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -230,7 +231,8 @@ impl Connector {
         let version = server.version().await?;
         let mut warnings = Vec::new();
         if self.config.push && !version.takes_others {
-            warnings.push(ConnectorError::NoSync.to_string().replace("\nhint", ""));
+            let problem = ConnectorError::NoSync.problem();
+            warnings.push(format!("{}: {}", problem.message, problem.hint.unwrap_or_default()));
         }
         if self.config.push {
             match server.missing_permissions().await {
@@ -292,16 +294,12 @@ impl Connector {
     }
 }
 
-/// The first line of an error, which is stored with an event.
+/// The message of an error, which is stored with an event.
 fn reason(error: &ConnectorError) -> String {
-    error.to_string().lines().next().unwrap_or_default().to_owned()
+    error.problem().message
 }
 
 /// The message and the hint of an error.
 fn split_hint(error: Option<&ConnectorError>) -> (Option<String>, Option<String>) {
-    let Some(text) = error.map(ToString::to_string) else { return (None, None) };
-    match text.split_once("\nhint: ") {
-        Some((message, hint)) => (Some(message.to_owned()), Some(hint.to_owned())),
-        None => (Some(text), None),
-    }
+    error.map(Diagnostic::problem).map_or((None, None), |problem| (Some(problem.message), problem.hint))
 }

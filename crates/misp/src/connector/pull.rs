@@ -13,6 +13,7 @@ use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::server::{Contribution, Creator, Revision, forget_deleted, is_misp_uuid, portable_uuid};
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use data_encoding::HEXLOWER;
@@ -241,9 +242,7 @@ async fn process(
     let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
     let ((outcome, detail), earlier) = match &published {
         Ok(report) => (resolution(report), report.objects.first().map(|object| object.earlier.as_slice())),
-        Err(error) if error.kind == ErrorKind::Invalid => {
-            ((Outcome::Refused, error.message.lines().next().unwrap_or_default().to_owned()), None)
-        }
+        Err(error) if error.kind == ErrorKind::Invalid => ((Outcome::Refused, error.problem().message), None),
         Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
     };
     let detail = match outcome {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cresset_gateway::connector::{self as runner, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::{Direction as Flow, HubInfo};
+use cresset_protocol::diagnostic::Problem;
 
 use super::server::Server;
 use super::{Connector, ConnectorConfig, ConnectorError, Direction, Kind, Outcome, SyncReport, SyncState};
@@ -53,7 +54,7 @@ impl Connector {
             // A push with nothing to do has not contacted the server, and so ends no failure.
             let is_idle = !is_pull && report.events.is_empty() && report.sightings == 0;
             match self.handle.failure() {
-                Some(failure) if is_idle => Err(Failure::new(failure)),
+                Some(failure) if is_idle => Err(failure.into()),
                 _ => Ok(()),
             }
         };
@@ -104,8 +105,10 @@ impl Connector {
             }
         }
         let (name, events) = (&self.config.name, if failed == 1 { "event" } else { "events" });
-        let problem =
-            format!("{failed} {events} could not be transferred\nhint: `cresset misp status {name}` says why");
+        let problem = Problem::hinted(
+            format!("{failed} {events} could not be transferred"),
+            format!("`cresset misp status {name}` says why"),
+        );
         self.handle.set_backlog(waiting);
         self.handle.set_problem((failed > 0).then_some(problem));
     }
@@ -114,7 +117,7 @@ impl Connector {
 impl SyncReport {
     fn outcome(&self) -> Result<(), Failure> {
         let Some(error) = &self.error else { return Ok(()) };
-        let hint = self.hint.as_ref().map(|hint| format!("\nhint: {hint}")).unwrap_or_default();
-        Err(Failure::new(format!("{error}{hint}")).with_retry_after(self.retry_after))
+        Err(Failure::from(Problem { message: error.clone(), hint: self.hint.clone() })
+            .with_retry_after(self.retry_after))
     }
 }

@@ -59,7 +59,7 @@ async fn an_outage_and_a_restart_lose_nothing() {
     let withdrawn = running.send(alert("canary withdrawn", "green")).await;
     let target = running.until(|target| target.backlog == 2 && target.error.is_some()).await;
     assert!(target.failing_since.is_some());
-    assert_eq!(target.error.unwrap(), "the webhook responds with 503 Service Unavailable");
+    assert_eq!(target.error.unwrap().to_string(), "the webhook responds with 503 Service Unavailable");
     assert!(!running.notifier.status()[0].destination.contains("secret"));
     running.stop().await;
     assert_eq!(hub.files_containing("canary"), Vec::<std::path::PathBuf>::new());
@@ -93,7 +93,7 @@ async fn a_hanging_channel_and_a_rejected_message_delay_no_other() {
     picky.respond(200);
     running.send(alert("second", "green")).await;
     assert_eq!(titles(&picky.accepted(1).await), ["second"]);
-    assert!(running.until(|target| target.backlog == 1).await.error.unwrap().contains("400"));
+    assert!(running.until(|target| target.backlog == 1).await.error.unwrap().to_string().contains("400"));
     eventually(|| (running.notifier.targets()[1].backlog == 2).then_some(())).await;
     running.stop().await;
 }

@@ -41,7 +41,7 @@ async fn mail_arrives_as_plain_text_and_waits_through_an_outage() {
     server.stop();
     running.send(alert("during the outage", "green")).await;
     let target = running.until(|target| target.error.is_some()).await;
-    assert!(target.backlog == 1 && target.error.unwrap().starts_with("connecting to 127.0.0.1:"));
+    assert!(target.backlog == 1 && target.error.unwrap().to_string().starts_with("connecting to 127.0.0.1:"));
     server.resume();
     running.until(|target| target.backlog == 0 && target.error.is_none()).await;
     let all = server.messages();
@@ -57,7 +57,7 @@ async fn an_unknown_mailbox_keeps_mail_from_nobody_else() {
     let start = |to| Running::start(&hub.context, &channel("duty", &server.settings(), to));
     let running = start("'unknown@cert.example', 'duty@cert.example'");
     running.send(alert("first", "green")).await;
-    let error = running.until(|target| target.error.is_some()).await.error.unwrap();
+    let error = running.until(|target| target.error.is_some()).await.error.unwrap().to_string();
     assert_eq!(error, "the mail server rejects mail to unknown@cert.example: 550 5.1.1 no such mailbox");
     running.stop().await;
 
@@ -121,7 +121,7 @@ async fn a_self_signed_server_is_pinned_and_gets_the_client_certificate() {
         let running = Running::start(&hub.context, &settings);
         assert_eq!(running.notifier.test("pinned").await.unwrap().target.error, None, "{security}");
         assert!(running.notifier.test("anonymous").await.unwrap().target.error.is_some(), "{security}");
-        let error = running.notifier.test("other").await.unwrap().target.error.unwrap();
+        let error = running.notifier.test("other").await.unwrap().target.error.unwrap().to_string();
         assert!(error.contains("invalid peer certificate") && error.contains("`ca`"), "{error}");
         assert_eq!(server.messages().len(), 1);
         running.stop().await;

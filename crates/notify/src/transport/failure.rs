@@ -5,6 +5,7 @@ use std::time::Duration;
 use cresset_gateway::connector;
 use cresset_gateway::outbound::OutboundError;
 use cresset_hub::error::ServiceError;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use thiserror::Error;
 
 use crate::config::ConfigError;
@@ -32,13 +33,23 @@ pub(crate) enum Failure {
     Hub(#[from] ServiceError),
 }
 
+impl Diagnostic for Failure {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Outbound(error) => error.problem(),
+            Self::Config(error) => error.problem(),
+            _ => Problem::new(self),
+        }
+    }
+}
+
 impl Failure {
     pub(crate) fn for_runner(self) -> connector::Failure {
         let retry_after = match &self {
             Self::Throttled(_, pause) => Some(RETRY_AFTER_MAX.min(*pause)),
             _ => None,
         };
-        connector::Failure::new(self).with_retry_after(retry_after)
+        connector::Failure::new(&self).with_retry_after(retry_after)
     }
 }
 

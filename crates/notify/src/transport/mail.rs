@@ -47,8 +47,8 @@ impl Mailer {
         let egress = config.egress();
         let tls = (route.security != Security::None).then(|| tls(&egress, &route.host)).transpose();
         let tls = tls.map_err(|error| match error {
-            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.error("certificate", error),
-            _ => config.error("ca", error),
+            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.unusable("certificate", &error),
+            _ => config.unusable("ca", &error),
         })?;
         Ok(Self(Arc::new(Settings { route, egress, tls, credentials })))
     }

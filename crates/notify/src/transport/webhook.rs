@@ -32,10 +32,10 @@ impl Webhook {
         // Errors quote the server's address, so the secret path is kept out of it.
         let remote = Remote::with_plain_loopback(&url.origin().ascii_serialization(), &config.egress());
         let remote = remote.map_err(|error| match error {
-            OutboundError::Authority(_) | OutboundError::NoAuthorities => config.error("ca", error),
-            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.error("certificate", error),
-            OutboundError::Proxy(_) => config.error("proxy", error),
-            _ => config.error("url", error),
+            OutboundError::Authority(_) | OutboundError::NoAuthorities => config.unusable("ca", &error),
+            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.unusable("certificate", &error),
+            OutboundError::Proxy(_) => config.unusable("proxy", &error),
+            _ => config.unusable("url", &error),
         })?;
         let file = config.key_file.as_deref().ok_or_else(|| config.error("key_file", "missing"))?;
         let secret = read_secret(file).map_err(|error| config.error("key_file", error))?;

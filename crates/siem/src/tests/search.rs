@@ -61,7 +61,7 @@ async fn what_changes_during_an_outage_and_a_restart_arrives_afterwards() {
     withdraw(&hub, 5, Class::PersonalData);
     driven.settle().await.unwrap_err();
     let target = driven.gateway.targets().remove(0);
-    assert!(target.backlog >= 6 && target.error.as_ref().unwrap().contains("503"), "{target:?}");
+    assert!(target.backlog >= 6 && target.error.as_ref().unwrap().to_string().contains("503"), "{target:?}");
 
     server.engine.lock().is_away = false;
     let mut driven = Driven::new(&hub, &server.config());
@@ -114,7 +114,7 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
     driven.settle().await.unwrap();
     hub.context.accounts.change(&id, |account| account.disabled = Some(hub.context.hub.now())).unwrap();
     while matches!(driven.settle().await, Err(SiemError::Account(_))) && driven.status().comparing {}
-    assert!(driven.status().error.unwrap().contains("`a client`"));
+    assert!(driven.status().error.unwrap().to_string().contains("`a client`"));
     assert!(server.values().is_empty());
     hub.context.accounts.change(&id, |account| account.disabled = None).unwrap();
     driven.settle().await.unwrap();
@@ -155,7 +155,7 @@ async fn item_errors_lose_nothing_and_a_new_index_is_filled() {
     publish(&hub, event(1, 2, &["a.example", "odd.example"], &OPEN)).await;
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["a.example"]);
-    assert!(driven.gateway.targets()[0].error.as_ref().unwrap().contains("rejects 1 indicators"));
+    assert!(driven.gateway.targets()[0].error.as_ref().unwrap().to_string().contains("rejects 1 indicators"));
 
     *server.engine.lock() = mock_search::Engine { created: 1, ..Default::default() };
     hub.hub.pass(60);
@@ -261,7 +261,7 @@ async fn an_index_with_another_mapping_is_reported_and_still_filled() {
     publish(&hub, event(1, 1, &["a.example"], &OPEN)).await;
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["a.example"]);
-    let problem = driven.gateway.targets().remove(0).error.unwrap();
+    let problem = driven.gateway.targets().remove(0).error.unwrap().to_string();
     assert!(problem.contains("`@timestamp` is keyword, not date") && problem.contains("delete the index"), "{problem}");
     assert_eq!(crate::probe(&server.config()).await.unwrap_err().to_string(), problem);
 }

@@ -17,6 +17,7 @@ use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Direction, GatewayContext, HubInfo};
 use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::publish::Publisher;
+use cresset_protocol::diagnostic::Problem;
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -72,7 +73,8 @@ pub struct PollState {
     /// When the last poll ended, in POSIX seconds.
     pub polled: Option<u64>,
     /// Why it ended early.
-    pub error: Option<String>,
+    #[serde(with = "cresset_gateway::problem_text")]
+    pub error: Option<Problem>,
     /// Since when every poll has ended early, in POSIX seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing_since: Option<u64>,
@@ -193,7 +195,7 @@ impl Poller {
         }
         self.handle.set_problem(None);
         let outcome = self.take_pages(&mut state, pass).await.map_err(|error| error.failure);
-        state.error = outcome.as_ref().err().map(ToString::to_string);
+        state.error = outcome.as_ref().err().map(|failure| failure.problem.clone());
         state.polled = Some(self.hub.now().0);
         self.save(&state).map(|()| outcome)
     }
@@ -249,7 +251,7 @@ impl Poller {
                 let gap = format!(
                     "objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`"
                 );
-                self.handle.set_problem(Some(gap.clone()));
+                self.handle.set_problem(Some(Problem::new(&gap)));
                 state.note([gap].into_iter());
             }
         }
@@ -274,7 +276,7 @@ impl Poller {
         let receipt = receipt.map_err(|_| Cause::PositionLost.error("the poll was interrupted"))?;
         state.count(&receipt.map_err(|error| Cause::PositionLost.error(quote(&error.message)))?);
         (state.added_after, state.resume) = pass.position();
-        self.save(state).map_err(|error| Cause::PositionLost.error(error))
+        self.save(state).map_err(|error| Cause::PositionLost.of(&error))
     }
 
     /// A system of the hub's own organisation. Each source owns its objects, so that one cannot withdraw another's.

@@ -7,6 +7,7 @@ use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::{HeaderValue, Method, StatusCode};
 use cresset_gateway::connector::{Failure, retry_after};
 use cresset_gateway::outbound::{Remote, Response};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use data_encoding::BASE64;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -43,7 +44,12 @@ pub(super) enum Cause {
 
 impl Cause {
     pub(super) fn error(self, message: impl Display) -> PollError {
-        PollError { cause: self, failure: Failure::new(message) }
+        PollError { cause: self, failure: Problem::new(message).into() }
+    }
+
+    /// As [`Self::error`], with the hint of `error`.
+    pub(super) fn of(self, error: &impl Diagnostic) -> PollError {
+        PollError { cause: self, failure: Failure::new(error) }
     }
 }
 
@@ -93,7 +99,7 @@ impl RemoteCollection {
     pub(super) fn new(config: &SourceConfig) -> Result<Self, PollError> {
         let url = config.url.trim_end_matches('/').trim_end_matches("/objects");
         Ok(Self {
-            remote: Remote::new(url, &config.egress()).map_err(|error| Cause::Unavailable.error(error))?,
+            remote: Remote::new(url, &config.egress()).map_err(|error| Cause::Unavailable.of(&error))?,
             authorization: authorization(config).map_err(|error| Cause::Unavailable.error(error))?,
         })
     }
@@ -106,7 +112,7 @@ impl RemoteCollection {
                 request = request.header(AUTHORIZATION, value);
             }
             let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
-            let response = response.map_err(|error| Cause::Unavailable.error(error))?;
+            let response = response.map_err(|error| Cause::Unavailable.of(&error))?;
             if response.status.is_success() {
                 return block_in_place(|| RemotePage::parse(response));
             }
@@ -155,14 +161,14 @@ fn error_of(response: &Response) -> PollError {
     let text = text.map(|text| format!(": {}", quote(text))).unwrap_or_default();
     let hint = match response.status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            "\nhint: check `user` and `key_file`, or `certificate` and `key`"
+            Some("check `user` and `key_file`, or `certificate` and `key`")
         }
         StatusCode::NOT_FOUND => {
-            "\nhint: `url` is that of a collection, such as https://taxii.example/root/collections/ID/"
+            Some("`url` is that of a collection, such as https://taxii.example/root/collections/ID/")
         }
-        StatusCode::NOT_ACCEPTABLE => "\nhint: the server must speak TAXII 2.1",
-        StatusCode::TOO_MANY_REQUESTS => "\nhint: the next poll continues at this page",
-        _ => "",
+        StatusCode::NOT_ACCEPTABLE => Some("the server must speak TAXII 2.1"),
+        StatusCode::TOO_MANY_REQUESTS => Some("the next poll continues at this page"),
+        _ => None,
     };
     let pause = retry_after(&response.headers);
     let cause = match response.status.as_u16() {
@@ -171,7 +177,10 @@ fn error_of(response: &Response) -> PollError {
         401 | 403 | 408 | 502..=504 => Cause::Unavailable,
         _ => Cause::Rejected,
     };
-    let failure = Failure::new(format!("the server answers {}{text}{hint}", response.status));
+    let failure = Failure::from(Problem {
+        message: format!("the server answers {}{text}", response.status),
+        hint: hint.map(str::to_owned),
+    });
     PollError { cause, failure: failure.with_retry_after(pause) }
 }
 

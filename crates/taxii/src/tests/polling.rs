@@ -69,9 +69,9 @@ async fn a_hub_polls_another_hub() {
     let source = SourceConfig { user: Some("hub".into()), key_file: Some(key_file.clone()), ..source(&server, ALL) };
     there.add(&[indicator(1, GREEN), indicator(2, AMBER)]).await;
 
-    assert!(poll(&here, &source, false).await.error.unwrap().contains("partner.key"));
+    assert!(poll(&here, &source, false).await.error.unwrap().to_string().contains("partner.key"));
     std::fs::write(&key_file, "wrong\n").unwrap();
-    assert!(poll(&here, &source, false).await.error.unwrap().contains("401"));
+    assert!(poll(&here, &source, false).await.error.unwrap().to_string().contains("401"));
     std::fs::write(&key_file, format!("{}\n", there.reader)).unwrap();
     assert_eq!(poll(&here, &source, false).await.error, None);
     there.add(&green([3])).await;
@@ -99,7 +99,7 @@ async fn an_interrupted_poll_misses_nothing_even_if_objects_share_a_time() {
     poll(&bench, &source, false).await;
     bench.hub.hub.pass(3_600);
     let state = poll(&bench, &source, false).await;
-    assert!(state.error.as_ref().unwrap().contains("Maintenance"), "{state:?}");
+    assert!(state.error.as_ref().unwrap().to_string().contains("Maintenance"), "{state:?}");
     let state = poll(&bench, &source, false).await;
     assert_eq!((state.error, state.added_after), (None, Some(time(4))));
     assert_eq!((state.added, state.known, state.rejected), (5, 2, 1));
@@ -118,10 +118,10 @@ async fn a_poll_ends_with_the_cause_if_the_server_misbehaves() {
     let source = source(&server, "/feed");
     for cause in ["same page", "invalid envelope", "neither `next`"] {
         let state = poll(&bench, &source, false).await;
-        assert!(state.error.as_ref().unwrap().contains(cause) && state.added_after.is_none(), "{state:?}");
+        assert!(state.error.as_ref().unwrap().to_string().contains(cause) && state.added_after.is_none(), "{state:?}");
     }
     let unlisted = SourceConfig { networks: Default::default(), ..source };
-    assert!(poll(&bench, &unlisted, false).await.error.unwrap().contains("not on the public internet"));
+    assert!(poll(&bench, &unlisted, false).await.error.unwrap().to_string().contains("not on the public internet"));
     assert_eq!(asked.lock().len(), 4);
 }
 

@@ -53,7 +53,7 @@ async fn a_rate_limit_skips_nothing_at_a_server_that_filters_by_created() {
     for is_last in [false, false, true] {
         allowed.store(1, Ordering::SeqCst);
         let state = gateway.pollers()[0].poll(false).await.unwrap().state;
-        assert_eq!(state.error.is_some_and(|error| error.contains("429")), !is_last);
+        assert_eq!(state.error.is_some_and(|error| error.to_string().contains("429")), !is_last);
         assert_eq!((state.added, state.added_after), if is_last { (6, Some(time(6))) } else { (0, None) });
         bench.hub.hub.pass(3_600);
     }
@@ -160,5 +160,5 @@ async fn a_page_of_one_time_without_next_shows_in_the_health() {
     let (server, _) = scripted(vec![page(&green([1, 2]), [1, 1], true, None), page(&green([4]), [2, 2], false, None)]);
     let gateway = TaxiiGateway::new(&bench.hub.context, &[source(&server, "/feed")]);
     assert_eq!(gateway.pollers()[0].poll(false).await.unwrap().state.added, 3);
-    assert!(gateway.targets().remove(0).error.unwrap().contains("may be missing"));
+    assert!(gateway.targets().remove(0).error.unwrap().to_string().contains("may be missing"));
 }
