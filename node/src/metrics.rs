@@ -274,7 +274,7 @@ mod tests {
                 name: "duty".into(),
                 backlog: 4,
                 last_success: Some(1_790_000_002),
-                error: Some("connection refused".into()),
+                error: Some(cresset_protocol::diagnostic::Problem::new("connection refused")),
                 ..TargetStatus::default()
             }],
             ready: false,

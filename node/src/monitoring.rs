@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use cresset_control::status::Status;
 use cresset_gateway::forwarding::View;
+use cresset_protocol::diagnostic::Problem;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -33,7 +34,7 @@ pub(crate) enum Role {
     /// It waits to become the writer.
     Standby {
         /// Why it could not take over now, even if the writer were gone.
-        fault: Option<String>,
+        fault: Option<Problem>,
     },
     /// It serves reads beside the writer.
     Gateway(Arc<ReplicaView>),

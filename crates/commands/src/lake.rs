@@ -72,8 +72,8 @@ fn status(lake: &LakeStatus) -> String {
     let mut table = Table::new(2);
     table.row(["holds", &content]);
     table.row(["state", &views::target(&lake.target)]);
-    for line in lake.target.error.iter().flat_map(|error| error.lines()) {
-        table.row(line.strip_prefix("hint: ").map_or(["error", line], |hint| ["hint", hint]));
+    for (name, text) in views::problem_rows(lake.target.error.as_ref()) {
+        table.row([name, &text]);
     }
     // After a failure the files may hold fewer.
     for (name, rows) in lake.summary.iter().filter(|_| lake.target.error.is_none()).flat_map(|summary| &summary.rows) {

@@ -50,8 +50,8 @@ fn text(channel: &ChannelStatus) -> String {
     table.row(["reports", &topics.join(", ")]);
     table.row(["content", &format!("up to {}", channel.ceiling)]);
     table.row(["delivery", &views::target(&channel.target)]);
-    for line in channel.target.error.iter().flat_map(|error| error.lines()) {
-        table.row(line.strip_prefix("hint: ").map_or(["error", line], |hint| ["hint", hint]));
+    for (name, text) in views::problem_rows(channel.target.error.as_ref()) {
+        table.row([name, &text]);
     }
     format!("{}: {}\n{}", clean(&channel.target.name), clean(&channel.destination), table.render())
 }

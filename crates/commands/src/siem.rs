@@ -6,7 +6,7 @@ use cresset_hub::text::{clean, time};
 use cresset_siem::{StreamList, StreamStatus};
 
 use crate::exit_code::ExitCode;
-use crate::output::Output;
+use crate::output::{Output, views};
 use crate::{Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
@@ -34,10 +34,7 @@ fn text(stream: &StreamStatus) -> String {
         ("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), time)),
     ];
     match stream.problem() {
-        Some(problem) => rows.extend(problem.lines().map(|line| match line.strip_prefix("hint: ") {
-            Some(hint) => ("hint", hint.to_owned()),
-            None => ("error", line.to_owned()),
-        })),
+        Some(problem) => rows.extend(views::problem_rows(Some(&problem))),
         None if stream.indicators == 0 && stream.backlog == 0 && !stream.comparing => {
             rows.push(("hint", "only PAP:GREEN and PAP:CLEAR are sent; see [national.default_pap]".to_owned()));
         }

@@ -6,7 +6,7 @@ use cresset_hub::text::{clean, span, time};
 use cresset_taxii::client::{PollState, SourceList, SourceStatus};
 
 use crate::exit_code::ExitCode;
-use crate::output::Output;
+use crate::output::{Output, views};
 use crate::{Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
@@ -52,10 +52,7 @@ fn text(source: &SourceStatus) -> String {
     ];
     rows.extend(added_after.iter().map(|time| ("read up to", time.clone())));
     rows.extend(rejections.iter().map(|line| ("rejected", line.clone())));
-    rows.extend(error.iter().flat_map(|error| error.lines()).map(|line| match line.strip_prefix("hint: ") {
-        Some(hint) => ("hint", hint.to_owned()),
-        None => ("error", line.to_owned()),
-    }));
+    rows.extend(views::problem_rows(error.as_ref()));
     let rows: String = rows.iter().map(|(name, value)| format!("  {name:<10}  {}\n", clean(value))).collect();
     format!("{}: {}\n{rows}", clean(&source.name), clean(url))
 }

@@ -73,7 +73,7 @@ impl From<ServiceError> for Refusal {
             ErrorKind::Invalid => ("refused", 400),
             ErrorKind::NotFound => ("not-found", 404),
             ErrorKind::Integrity => ("integrity", 422),
-            ErrorKind::Internal => ("failure", 500),
+            ErrorKind::ReadOnly | ErrorKind::Internal => ("failure", 500),
             ErrorKind::Busy => ("busy", 503),
             ErrorKind::DiskFull => ("disk-full", 507),
         };

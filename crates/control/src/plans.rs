@@ -20,6 +20,7 @@ use cresset_hub::publish::{self, ApprovedPlan, PublishError, Publisher};
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{PLAN_FILE_BYTES_MAX, PlanFile};
 use cresset_protocol::codec;
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::Store;
 
@@ -88,8 +89,8 @@ impl Plans {
         let answer = self.plan_answer(&approved.file, &approvals);
         Ok(match fault {
             None => PlanAnswer { fits: true, ..answer },
-            // The first line says what is wrong; what to do next depends on who asks.
-            Some(fault) => PlanAnswer { outdated: fault.to_string().lines().next().map(str::to_owned), ..answer },
+            // Without the hint: what to do next depends on who asks.
+            Some(fault) => PlanAnswer { outdated: Some(fault.problem().message), ..answer },
         })
     }
 

@@ -26,6 +26,7 @@ use cresset_hub::sync::Replicator;
 use cresset_hub::sync::evidence::{self, LogStanding};
 use cresset_hub::sync::replicate::ReplicationStatus;
 use cresset_misp::contributions::Contributions;
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{CustodyDemand, PqCustody};
 use cresset_provenance::Store;
@@ -193,7 +194,7 @@ impl Status {
         let snapshot = self.membership.snapshot();
         let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
         let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
-        warnings.extend(kept.map(|cause| format!("an erasure is not complete: {cause}").replace("\nhint: ", "; ")));
+        warnings.extend(kept.map(|cause| cause.problem().context("an erasure is not complete").one_line()));
         warnings.extend(orders::warnings(&snapshot, &self.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
@@ -213,7 +214,7 @@ impl Status {
                 snapshot.roster.version()
             ));
         }
-        warnings.extend(self.policy.fault().map(|fault| fault.to_string().replace("\nhint: ", "; ")));
+        warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
         warnings.extend(self.upgrade_warnings());
         warnings.extend(backlogs);
         warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));

@@ -4,43 +4,37 @@ mod postgres;
 
 use std::path::PathBuf;
 
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use thiserror::Error;
 
 pub use self::postgres::PostgresError;
 
+const REFUSED: &str = "the database refused";
+const DISK_HINT: &str =
+    "look at the disk; once it takes writes again the node goes on by itself, and nothing acknowledged is lost";
+
 /// Faults of the store.
 #[derive(Debug, Error)]
 #[non_exhaustive]
+#[error("{}", self.problem())]
 pub enum StoreError {
     /// Another process has the database open.
-    #[error(
-        "the database `{path}` is in use by another process\nhint: is `cresset run` active already? one node per data directory"
-    )]
     Locked {
         /// Its directory.
         path: PathBuf,
     },
     /// No space left.
-    #[error(
-        "no space left on the file system of `{path}`\nhint: free some space: the node goes on by itself, and nothing acknowledged is lost"
-    )]
     DiskFull {
         /// Directory on that file system.
         path: PathBuf,
     },
     /// RocksDB found a checksum mismatch or a damaged file.
-    #[error(
-        "the database is damaged: {detail}\nhint: stop the node and run `cresset log fsck --repair`; what is lost comes back from peers"
-    )]
     Damaged {
         /// RocksDB's words.
         detail: String,
     },
     /// Written by a newer version.
-    #[error(
-        "the database has schema version {found}, this program knows up to {known}\nhint: install the newer `cresset` again; a database never goes back to an older schema, a backup of it does"
-    )]
     NewerSchema {
         /// On disk.
         found: u32,
@@ -48,7 +42,6 @@ pub enum StoreError {
         known: u32,
     },
     /// No database where one was expected.
-    #[error("there is no database at `{path}`\nhint: create one with `cresset init`")]
     Absent {
         /// Its directory.
         path: PathBuf,
@@ -62,16 +55,16 @@ pub enum StoreError {
         #[source]
         source: std::io::Error,
     },
-    /// Any other refusal of RocksDB, and every fault of PostgreSQL.
-    #[error("the database refused: {detail}{}", disk_hint(.detail))]
+    /// Any other refusal of RocksDB.
     Database {
         /// The database's words.
         detail: String,
     },
+    /// A fault of PostgreSQL.
+    Postgres(PostgresError),
+    /// The store was migrated away, copied only in part, or waits for its writer's upgrade.
+    Unusable(Problem),
     /// A stored row that does not decode, or contradicts another.
-    #[error(
-        "a stored row is inconsistent: {what}\nhint: `cresset log fsck` names the range; with --repair it is fetched again from peers"
-    )]
     Inconsistent {
         /// Which.
         what: &'static str,
@@ -122,9 +115,6 @@ pub enum StoreError {
         size: TreeSize,
     },
     /// Damage took the payload of an object whose record is here.
-    #[error(
-        "the content of this object was lost to a damaged disk\nhint: it comes back by itself from a hub that keeps its envelope; `cresset log fsck` names what only a backup has"
-    )]
     PayloadLost,
     /// The bytes were destroyed after a WITHDRAW or ERASE and are not taken again.
     #[error("these bytes were erased")]
@@ -136,18 +126,13 @@ pub enum StoreError {
         what: &'static str,
     },
     /// More files than a verifier reads.
-    #[error("the bundle would have too many files to verify\nhint: export shorter periods with --since and --until")]
     BundleTooLarge,
     /// The fence holds another value than expected.
-    #[error("the fence `{path}` was moved by another writer\nhint: make sure that no second node writes this log")]
     FenceConflict {
         /// The fence file.
         path: PathBuf,
     },
     /// The data-key file or the key that wraps it is wrong.
-    #[error(
-        "a data key in `{path}` is missing or cannot be unwrapped\nhint: restore a backup that holds the data keys, or stop the node and run `cresset log fsck --repair`"
-    )]
     DataKeys {
         /// Directory of the data keys.
         path: PathBuf,
@@ -155,6 +140,70 @@ pub enum StoreError {
     /// The key store refused.
     #[error("the key store refused")]
     KeyStore(#[from] cresset_token::error::KeyStoreError),
+}
+
+impl Diagnostic for StoreError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Locked { path } => Problem::hinted(
+                format!("the database `{}` is in use by another process", path.display()),
+                "is `cresset run` active already? one node per data directory",
+            ),
+            Self::DiskFull { path } => Problem::hinted(
+                format!("no space left on the file system of `{}`", path.display()),
+                "free some space: the node goes on by itself, and nothing acknowledged is lost",
+            ),
+            Self::Damaged { detail } => Problem::hinted(
+                format!("the database is damaged: {detail}"),
+                "stop the node and run `cresset log fsck --repair`; what is lost comes back from peers",
+            ),
+            Self::NewerSchema { found, known } => Problem::hinted(
+                format!("the database has schema version {found}, this program knows up to {known}"),
+                "install the newer `cresset` again; a database never goes back to an older schema, a backup \
+                 of it does",
+            ),
+            Self::Absent { path } => Problem::hinted(
+                format!("there is no database at `{}`", path.display()),
+                "create one with `cresset init`",
+            ),
+            Self::Database { detail } => Problem::hinted(detail, DISK_HINT).context(REFUSED),
+            Self::Postgres(error) => error.problem().context(REFUSED),
+            Self::Unusable(problem) => problem.clone().context(REFUSED),
+            Self::Inconsistent { what } => Problem::hinted(
+                format!("a stored row is inconsistent: {what}"),
+                "`cresset log fsck` names the range; with --repair it is fetched again from peers",
+            ),
+            Self::PayloadLost => Problem::hinted(
+                "the content of this object was lost to a damaged disk",
+                "it comes back by itself from a hub that keeps its envelope; `cresset log fsck` names what \
+                 only a backup has",
+            ),
+            Self::BundleTooLarge => Problem::hinted(
+                "the bundle would have too many files to verify",
+                "export shorter periods with --since and --until",
+            ),
+            Self::FenceConflict { path } => Problem::hinted(
+                format!("the fence `{}` was moved by another writer", path.display()),
+                "make sure that no second node writes this log",
+            ),
+            Self::DataKeys { path } => Problem::hinted(
+                format!("a data key in `{}` is missing or cannot be unwrapped", path.display()),
+                "restore a backup that holds the data keys, or stop the node and run `cresset log fsck \
+                 --repair`",
+            ),
+            Self::Io { .. }
+            | Self::Gap { .. }
+            | Self::Refilled { .. }
+            | Self::UnknownLog { .. }
+            | Self::NotContiguous { .. }
+            | Self::Closed
+            | Self::RootMismatch { .. }
+            | Self::OutOfRange { .. }
+            | Self::Erased
+            | Self::Foreign { .. }
+            | Self::KeyStore(..) => Problem::new(self.with_causes()),
+        }
+    }
 }
 
 impl StoreError {
@@ -186,14 +235,6 @@ impl StoreError {
             _ => Self::Io { path, source },
         }
     }
-}
-
-/// For a refusal that brings no hint of its own.
-fn disk_hint(detail: &str) -> &'static str {
-    if detail.contains("\nhint: ") {
-        return "";
-    }
-    "\nhint: look at the disk; once it takes writes again the node goes on by itself, and nothing acknowledged is lost"
 }
 
 /// Result of a store operation.

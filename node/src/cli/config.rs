@@ -8,6 +8,7 @@ use cresset_commands::output::table::Table;
 use cresset_commands::output::{Output, bytes};
 use cresset_gateway::outbound::{Egress, Remote, read_secret};
 use cresset_policy::detectors::Detectors;
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::KeyStoreConfig;
 use serde::Serialize;
 
@@ -92,10 +93,10 @@ fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<S
         // A password that was wrongly written into the URL is not shown.
         let shown = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
         settings.push((kind, format!("{name}: {shown}")));
-        let remote = Remote::new(url, &egress).err().map(|error| error.to_string().replace(url, shown));
+        let remote = Remote::new(url, &egress).err().map(|error| error.problem().one_line().replace(url, shown));
         let key = key_file.and_then(|file| read_secret(file).err()).map(|error| error.to_string());
         for problem in remote.into_iter().chain(key) {
-            warnings.push(format!("[[{kind}]] `{name}` cannot be used: {}", problem.replace("\nhint: ", "; ")));
+            warnings.push(format!("[[{kind}]] `{name}` cannot be used: {problem}"));
         }
     };
     for server in &config.misp {

@@ -92,10 +92,7 @@ fn connection(target: TargetStatus) -> Connection {
         Direction::Both => "pull and push",
         Direction::Off => "off",
     };
-    let (error, hint) = match error.as_deref().and_then(|error| error.split_once("\nhint: ")) {
-        Some((cause, hint)) => (Some(cause.to_owned()), Some(hint.to_owned())),
-        None => (error, None),
-    };
+    let (error, hint) = error.map_or((None, None), |problem| (Some(problem.message), problem.hint));
     let remedy = hint.unwrap_or_else(|| match kind.as_str() {
         "misp" | "feed" => format!("`cresset misp test {name}` checks the server and the key"),
         "taxii" => format!("`cresset taxii poll {name}` tries again"),

@@ -10,6 +10,7 @@ use cresset_hub::publish::{self, Publisher};
 use cresset_policy::explain::explain;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Engine, Obligation};
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
@@ -32,7 +33,7 @@ impl Policies for PolicyReader {
         Ok(PolicyInForce {
             bundles: self.bundles(engine.bundles())?,
             rules: engine.rules().cloned().collect(),
-            fault: self.publisher.policy.fault().map(|fault| fault.to_string().replace("\nhint: ", "; ")),
+            fault: self.publisher.policy.fault().map(|fault| fault.problem().one_line()),
             history: self.changes()?.iter().rev().map(change).collect::<Result<_, ServiceError>>()?,
         })
     }

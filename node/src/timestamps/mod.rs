@@ -14,6 +14,7 @@ use cresset_gateway::connector::{self, Connector, Failure, Handle, Progress, Sch
 use cresset_gateway::outbound::{OutboundError, Remote};
 use cresset_gateway::{Direction, Gateway, HubInfo, TargetStatus, outbound_section};
 use cresset_hub::log::LocalLog;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_provenance::{Store, StoreError};
@@ -105,8 +106,8 @@ impl Connector for Timestamper {
                 Ok(Progress::Idle)
             }
             Ok(None) => Ok(Progress::Postponed(Duration::from_secs(every.min(RECHECK_SECONDS)))),
-            Err(error @ StampError::Status(_, retry_after)) => Err(Failure::new(error).with_retry_after(retry_after)),
-            Err(error) => Err(Failure::new(error)),
+            Err(error @ StampError::Status(_, retry_after)) => Err(Failure::new(&error).with_retry_after(retry_after)),
+            Err(error) => Err(Failure::new(&error)),
         }
     }
 }
@@ -144,10 +145,10 @@ fn newest_time(store: &Store, log: &LogId) -> Option<u64> {
 
 /// Why a checkpoint got no time stamp.
 #[derive(Debug, Error)]
+#[error("{}", self.problem())]
 enum StampError {
     #[error(transparent)]
     Outbound(#[from] OutboundError),
-    #[error("the authority answers {0}\nhint: check `url` in [timestamps]")]
     Status(StatusCode, Option<Duration>),
     #[error("unusable response: {0}")]
     Response(#[from] TimestampError),
@@ -155,6 +156,19 @@ enum StampError {
     Nonce,
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl Diagnostic for StampError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Outbound(error) => error.problem(),
+            Self::Status(status, _) => {
+                Problem::hinted(format!("the authority answers {status}"), "check `url` in [timestamps]")
+            }
+            Self::Store(error) => error.problem(),
+            Self::Response(..) | Self::Nonce => Problem::new(self),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -67,7 +67,10 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let timestamper = Arc::new(Timestamper::new(authority(), log.clone(), control.status.timestamps.clone()));
     let stop = CancellationToken::new();
     let task = tokio::spawn(timestamper.clone().run(stop.clone()));
-    until("the target's error", || timestamper.targets()[0].error.as_ref().is_some_and(|it| it.contains("503"))).await;
+    until("the target's error", || {
+        timestamper.targets()[0].error.as_ref().is_some_and(|it| it.message.contains("503"))
+    })
+    .await;
     until("the failure", || metrics().contains("\ncresset_time_stamps_failing 1\n")).await;
     assert!(stored().is_empty() && metrics().contains("\ncresset_last_time_stamp_timestamp_seconds 0\n"));
 

@@ -7,6 +7,7 @@ use cresset_api::roster::RosterAnswer;
 use cresset_api::status::{PeersAnswer, StatusAnswer, WireVersions};
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::{clean, span, time};
+use cresset_protocol::diagnostic::Problem;
 
 use super::publish::leaf;
 use super::table::Table;
@@ -206,4 +207,11 @@ pub fn export(answer: &ExportAnswer) -> String {
     };
     let warnings: String = answer.warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect();
     format!("Wrote {} leaves in {} files to {directory}{signed}\n{warnings}", answer.leaves, answer.files)
+}
+
+/// The rows `error` and `hint` of a connector's status.
+pub(crate) fn problem_rows(problem: Option<&Problem>) -> Vec<(&'static str, String)> {
+    let Some(Problem { message, hint }) = problem else { return Vec::new() };
+    let errors = message.lines().map(|line| ("error", line.to_owned()));
+    errors.chain(hint.iter().map(|hint| ("hint", hint.clone()))).collect()
 }

@@ -26,7 +26,7 @@ impl Targets {
 /// One line about a target whose last attempt failed.
 pub fn warning(target: &TargetStatus) -> Option<String> {
     let TargetStatus { kind, name, direction, backlog, error, .. } = target;
-    let error = error.as_ref()?.replace("\nhint: ", "; ");
+    let error = error.as_ref()?.one_line();
     let work = match direction {
         Direction::Push => "delivery to",
         Direction::Pull => "the pull from",
@@ -47,13 +47,15 @@ pub struct TimestampStatus {
 
 #[cfg(test)]
 mod tests {
+    use cresset_protocol::diagnostic::Problem;
+
     use super::*;
 
     #[test]
     fn only_a_failing_target_is_a_warning() {
         let mut target = TargetStatus { kind: "notify".into(), name: "duty".into(), backlog: 2, ..Default::default() };
         assert_eq!(warning(&target), None);
-        target.error = Some("connection refused\nhint: start it".into());
+        target.error = Some(Problem::hinted("connection refused", "start it"));
         assert_eq!(
             warning(&target).unwrap(),
             "delivery to notify `duty` fails, 2 waiting: connection refused; start it"

@@ -1,5 +1,7 @@
 //! The mark that keeps both copies of a migrated store from being used.
 
+use cresset_protocol::diagnostic::Problem;
+
 use super::Db;
 use crate::error::{Result, StoreError};
 use crate::schema::Cf;
@@ -37,13 +39,14 @@ impl Db {
     }
 
     pub(crate) fn refuse_if_moved(&self) -> Result<()> {
-        let detail = match self.move_state()? {
+        let (message, hint) = match self.move_state()? {
             None => return Ok(()),
-            Some(Move::Arriving(_)) => "it is an unfinished copy\nhint: run `cresset migrate` again",
-            Some(Move::Left(_)) => {
-                "it was migrated to another back end, and this copy would fork the log\nhint: set [storage] to that back end"
-            }
+            Some(Move::Arriving(_)) => ("it is an unfinished copy", "run `cresset migrate` again"),
+            Some(Move::Left(_)) => (
+                "it was migrated to another back end, and this copy would fork the log",
+                "set [storage] to that back end",
+            ),
         };
-        Err(StoreError::Database { detail: detail.to_owned() })
+        Err(StoreError::Unusable(Problem::hinted(message, hint)))
     }
 }

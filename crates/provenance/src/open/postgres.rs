@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
+use cresset_protocol::diagnostic::Problem;
+
 use crate::db::Db;
 use crate::error::{PostgresError, Result, StoreError};
 use crate::migration::{schema_version, upgrade_schema};
@@ -16,7 +18,7 @@ impl Store {
     /// `path` is what [`Store::path`] returns: where the embedded database would be. Only a backup writes there, temporarily.
     ///
     /// # Errors
-    /// [`StoreError::NewerSchema`]; [`StoreError::Database`], also for a store that was migrated away or only in part.
+    /// [`StoreError::NewerSchema`]; [`StoreError::Postgres`]; [`StoreError::Unusable`] for a store that was migrated away or only in part.
     pub fn create_postgres(lease: &Lease, path: &Path) -> Result<Self> {
         let db = Db::postgres(lease.databases.clone(), path);
         db.refuse_if_moved()?;
@@ -53,8 +55,8 @@ impl Store {
             0 => return Err(PostgresError::Empty { schema }.into()),
             found if found > SCHEMA_VERSION => return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION }),
             found => {
-                let detail = format!("it still has schema version {found}\nhint: upgrade and start the writer first");
-                return Err(StoreError::Database { detail });
+                let message = format!("it still has schema version {found}");
+                return Err(StoreError::Unusable(Problem::hinted(message, "upgrade and start the writer first")));
             }
         }
         let store = Self::on(db)?;

@@ -1,5 +1,7 @@
 //! The back end.
 
+use cresset_protocol::diagnostic::Diagnostic;
+
 use super::Finding;
 use crate::config::Config;
 use crate::storage::{self, StorageError};
@@ -16,5 +18,5 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
 }
 
 fn failure(error: &StorageError) -> Finding {
-    Finding::fail(CHECK, error.to_string().replace("\nhint: ", "; "), "see docs/guides/high-availability.md")
+    Finding::fail(CHECK, error.problem().one_line(), "see docs/guides/high-availability.md")
 }

@@ -10,6 +10,7 @@ use axum::{Json, Router};
 use cresset_api::error::{ErrorAnswer, STANDBY};
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::postgres::Postgres;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
@@ -56,15 +57,15 @@ pub(super) async fn wait(
                 return Ok(backend);
             }
             Ok(None) => None,
-            Err(error @ StorageError::Postgres(_)) if is_verified => Some(error.to_string()),
-            Err(error) if error.is_transient() => Some(error.to_string()),
+            Err(error @ StorageError::Postgres(_)) if is_verified => Some(error.problem()),
+            Err(error) if error.is_transient() => Some(error.problem()),
             Err(error) => return Err(error.into()),
         };
         is_verified |= fault.is_none();
         if logged.as_ref() != Some(&fault) {
             match &fault {
                 None => tracing::info!("standby: another process is the writer"),
-                Some(error) => tracing::warn!(error, "standby: the database cannot be used"),
+                Some(error) => tracing::warn!(error = error.to_string(), "standby: the database cannot be used"),
             }
             logged = Some(fault.clone());
         }
@@ -117,8 +118,7 @@ fn refuse_requests(
 async fn refusal(State(role): State<watch::Receiver<Role>>) -> (StatusCode, Json<ErrorAnswer>) {
     let (reason, hint) = match &*role.borrow() {
         Role::Standby { fault: Some(fault) } => {
-            let (reason, hint) = fault.split_once("\nhint: ").unwrap_or((fault, "see this process's log"));
-            (reason.to_owned(), hint.to_owned())
+            (fault.message.clone(), fault.hint.clone().unwrap_or_else(|| "see this process's log".to_owned()))
         }
         _ => (
             "another process is the writer".to_owned(),

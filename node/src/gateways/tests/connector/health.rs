@@ -19,7 +19,7 @@ async fn an_event_that_fails_alone_shows_in_the_health_until_it_arrives() {
     assert_eq!(bench.exchange(Direction::Pull).await[&uuid(2)], "published");
     let health = bench.connector.health();
     assert_eq!((health.kind.as_str(), health.backlog, health.failing_since), ("feed", 1, None));
-    assert!(health.error.unwrap().starts_with("1 event could not be transferred"));
+    assert!(health.error.unwrap().message.starts_with("1 event could not be transferred"));
 
     bench.list(1, 1_790_000_000, &green(1));
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
@@ -66,7 +66,10 @@ async fn retry_after_ends_a_run_at_once_and_loses_nothing() {
     // A push with nothing to do does not hide that.
     assert!(bench.exchange(Direction::Push).await.is_empty());
     let health = bench.connector.health();
-    assert!(health.backlog == 3 && health.error.as_ref().is_some_and(|error| error.contains("429")), "{health:?}");
+    assert!(
+        health.backlog == 3 && health.error.as_ref().is_some_and(|error| error.message.contains("429")),
+        "{health:?}"
+    );
 
     (1..=3).for_each(|number| bench.list(number, 1_790_000_000, &green(number)));
     assert_eq!(bench.connector.sync(Direction::Pull).await.outcomes, [("published".to_owned(), 3)].into());
@@ -90,5 +93,5 @@ async fn events_that_cannot_be_pulled_hold_up_no_push() {
     stop.cancel();
     running.await.unwrap();
     assert_eq!(bench.content().taken[0]["Event"]["uuid"], uuid(1));
-    assert!(misp.targets()[0].error.as_ref().unwrap().contains("500"));
+    assert!(misp.targets()[0].error.as_ref().unwrap().message.contains("500"));
 }
