@@ -1,4 +1,4 @@
-//! The modules of the node's crates import each other in one direction.
+//! The modules of every crate import each other in one direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,43 +9,77 @@ use cresset_test_support::files_under;
 /// For each top-level module, the others that it imports.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
-/// The top-level modules that a source file names. `depth` is how many modules lie between the crate root and the file's own.
-fn imports(source: &str, depth: usize) -> BTreeSet<String> {
+/// The first two segments of a path below the crate root; the second is empty if there is none.
+type Import = (String, String);
+
+fn name(path: &str) -> String {
+    path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
+}
+
+/// The members of a group in braces, or the path itself.
+fn members(path: &str) -> Vec<&str> {
+    let Some(group) = path.strip_prefix('{') else { return vec![path] };
+    let (mut nesting, mut has_ended) = (0, false);
+    let is_separator = |c: char| {
+        nesting += i32::from(c == '{') - i32::from(c == '}');
+        has_ended |= nesting < 0;
+        c == ',' && nesting == 0 && !has_ended
+    };
+    group.split(is_separator).map(str::trim).collect()
+}
+
+fn expand(path: &str) -> Vec<Import> {
+    let mut imports = Vec::new();
+    for member in members(path).into_iter().filter(|member| !name(member).is_empty()) {
+        let first = name(member);
+        let rest = member[first.len()..].strip_prefix("::").unwrap_or_default();
+        imports.extend(members(rest).into_iter().map(|second| (first.clone(), name(second))));
+    }
+    imports
+}
+
+/// What a source file uses, and what it only re-exports. `depth` is the number of modules between the crate root and the file's own.
+fn imports(source: &str, depth: usize) -> (Vec<Import>, Vec<Import>) {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let code: String = code.lines().filter(|line| !line.trim_start().starts_with("//")).map(str::trim).collect();
     let code = code.replace(&"super::".repeat(depth), "crate::");
-    let name = |path: &str| path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect::<String>();
-    let mut names = BTreeSet::new();
-    for path in code.split("crate::").skip(1) {
-        let Some(group) = path.strip_prefix('{') else {
-            names.insert(name(path));
-            continue;
-        };
-        let mut nesting = 0;
-        let items = group.split(';').next().unwrap_or_default().split(|c| {
-            nesting += i32::from(c == '{') - i32::from(c == '}');
-            c == ',' && nesting == 0
-        });
-        names.extend(items.map(name));
+    let parts: Vec<&str> = code.split("crate::").collect();
+    let (mut used, mut exported) = (Vec::new(), Vec::new());
+    for pair in parts.windows(2) {
+        let list = if pair[0].ends_with("pub use ") { &mut exported } else { &mut used };
+        list.extend(expand(pair[1]));
     }
-    names
+    (used, exported)
 }
 
+/// A public re-export keeps a path for other crates and is no dependency. Whoever uses it depends on the module of origin.
 fn graph(member: &str) -> Graph {
     let root = workspace().join(member).join("src");
-    let mut graph = Graph::new();
+    let mut used: BTreeMap<String, Vec<Import>> = BTreeMap::new();
+    let mut origins: BTreeMap<Import, String> = BTreeMap::new();
     for file in files_under(&root).iter().filter(|file| file.extension().is_some_and(|extension| extension == "rs")) {
         let path = file.strip_prefix(&root).unwrap().with_extension("");
         let modules: Vec<&str> =
             Path::iter(&path).map(|part| part.to_str().unwrap()).filter(|part| *part != "mod").collect();
-        let is_test = modules.iter().any(|module| module.ends_with("tests") || *module == "fixture");
-        if !is_test && !["lib", "main"].contains(&modules[0]) {
-            let named = imports(&std::fs::read_to_string(file).unwrap(), modules.len());
-            graph.entry(modules[0].to_owned()).or_default().extend(named.into_iter().filter(|name| name != modules[0]));
+        let source = std::fs::read_to_string(file).unwrap();
+        if ["lib", "main"].contains(&modules[0]) {
+            let exported =
+                source.split("\npub use ").skip(1).flat_map(|path| expand(path.trim_start_matches("crate::")));
+            origins.extend(exported.map(|(origin, item)| ((String::new(), item), origin)));
+        } else if !modules.iter().any(|module| module.ends_with("tests") || *module == "fixture") {
+            let (own, exported) = imports(&source, modules.len());
+            origins.extend(exported.into_iter().map(|(origin, item)| ((modules[0].to_owned(), item), origin)));
+            used.entry(modules[0].to_owned()).or_default().extend(own);
         }
     }
-    let modules: BTreeSet<String> = graph.keys().cloned().collect();
-    graph.values_mut().for_each(|named| named.retain(|name| modules.contains(name)));
+    let mut graph = Graph::new();
+    for (module, imports) in &used {
+        let named = imports
+            .iter()
+            .flat_map(|import| [Some(&import.0), origins.get(import), origins.get(&(String::new(), import.0.clone()))]);
+        let named = named.flatten().filter(|name| *name != module && used.contains_key(*name));
+        graph.insert(module.clone(), named.cloned().collect());
+    }
     graph
 }
 
@@ -59,13 +93,16 @@ fn cyclic(mut graph: Graph) -> Graph {
 }
 
 #[test]
-fn no_crate_of_the_node_has_an_import_cycle() {
-    let crates = ["hub", "gateway", "misp", "taxii", "csaf", "console", "notify", "lake", "siem"];
-    for member in crates.map(|name| format!("crates/{name}")).iter().map(String::as_str).chain(["node"]) {
+fn no_crate_has_an_import_cycle() {
+    let manifest = cresset_spec_tests::text("Cargo.toml");
+    let members = manifest.split("\nmembers = [").nth(1).unwrap().split(']').next().unwrap();
+    let mut edges = 0;
+    for member in members.split('"').skip(1).step_by(2) {
         let graph = graph(member);
-        assert!(graph.values().any(|named| !named.is_empty()), "the imports of `{member}` were not read");
+        edges += graph.values().map(BTreeSet::len).sum::<usize>();
         assert_eq!(cyclic(graph), Graph::new(), "in `{member}`");
     }
+    assert!(edges > 500, "the imports were not read");
 }
 
 #[test]
@@ -86,8 +123,11 @@ fn modules_of_the_hub_import_only_those_listed_before_them() {
 
 #[test]
 fn a_cycle_is_found_through_every_form_of_import() {
-    let source = "use crate::a::X;\nuse crate::{b::{Y, Z}, c};\nuse super::super::d;\nuse super::own;\n// crate::comment\nfn f() { crate::e::g() }";
-    assert_eq!(Vec::from_iter(imports(source, 2)), ["a", "b", "c", "d", "e"]);
+    let source = "use crate::a::X;\nuse crate::{b::{Y, Z}, c};\nuse super::super::d;\nuse super::own;\n// crate::comment\nfn f() { crate::e::g() }\npub use crate::h::I;";
+    let (used, exported) = imports(source, 2);
+    let used = Vec::from_iter(used.iter().map(|(module, item)| format!("{module}:{item}")));
+    assert_eq!(used, ["a:X", "b:Y", "b:Z", "c:", "d:", "e:g"]);
+    assert_eq!(exported, [("h".to_owned(), "I".to_owned())]);
     let edges = [("a", "b"), ("b", "a")].map(|(from, to)| (from.to_owned(), BTreeSet::from([to.to_owned()])));
     assert_eq!(cyclic(Graph::from(edges)).len(), 2);
 }
