@@ -92,6 +92,7 @@ pub struct SubmissionQueue {
     hub: HubInfo,
     publisher: Arc<Publisher>,
     stored: DocumentQueue,
+    storage: Storage,
     /// Loaded on first use.
     index: parking_lot::Mutex<Option<Index>>,
     /// Operators decide one at a time, so that nothing is both refused and published.
@@ -106,6 +107,7 @@ impl SubmissionQueue {
             hub: HubInfo::new(&hub.log),
             publisher: hub.publisher.clone(),
             stored: storage.queue("submissions"),
+            storage,
             index: parking_lot::Mutex::default(),
             deciding: tokio::sync::Mutex::default(),
         }
@@ -184,7 +186,7 @@ impl SubmissionQueue {
             };
             let copies: Vec<_> = self.waiting()?.into_iter().filter(|(_, one)| is_copy(one)).collect();
             copies.iter().try_for_each(|(number, _)| self.remove(*number))?;
-            if copies.is_empty() { Ok(()) } else { Ok(self.publisher.store.purge_deleted_rows()?) }
+            if copies.is_empty() { Ok(()) } else { Ok(self.storage.purge()?) }
         };
         follower.removals(discard).await;
     }
