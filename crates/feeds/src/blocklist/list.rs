@@ -1,5 +1,6 @@
 //! Merges the tables of a view into one sorted list, and decides on each value by all its reports.
 
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -14,6 +15,8 @@ use super::table::{Row, Table};
 
 /// Bytes that are hashed at a time.
 const DIGEST_BLOCK_BYTES: usize = 64 << 10;
+/// Rows that are loaded ahead of their use; they fit into the processor's first cache.
+const PREFETCH_ROWS: usize = 128;
 
 /// Which values a list has, and how they are written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,8 +104,15 @@ impl List {
             tables: parts.iter().map(|part| part.table.clone()).collect(),
             entries: Vec::new(),
         };
-        let mut candidates = Vec::new();
+        let (mut candidates, mut digest) = (Vec::new(), Digest::default());
+        let (mut done, mut prefetched) = (0, 0);
         for same in sorted.chunk_by(|one, other| one.0 == other.0 && value(one.1) == value(other.1)) {
+            if done >= prefetched {
+                let next = sorted.get(done..).unwrap_or_default().iter().take(PREFETCH_ROWS);
+                list.prefetch(next.map(|(_, position)| position));
+                prefetched = done + PREFETCH_ROWS;
+            }
+            done += same.len();
             candidates.clear();
             candidates.extend(same.iter().filter_map(|&(_, position)| {
                 let ((part, row), at) = (locate(position)?, position.row as usize);
@@ -116,10 +126,14 @@ impl List {
                     standing: part.standing_of(at),
                 })
             }));
+            let before = list.len();
             list.decide(&mut candidates, filter, now);
+            for (table, row) in list.rows(list.entries.get(before..).unwrap_or_default()) {
+                digest.add(table, row, filter.syntax);
+            }
         }
         list.entries.shrink_to_fit();
-        list.digest = list.digest_entries();
+        list.digest = digest.finish(list.syntax, list.strictest);
         list
     }
 
@@ -138,13 +152,25 @@ impl List {
 
     /// Appends the lines of up to `count` entries.
     pub(super) fn write(&self, first: usize, count: usize, lines: &mut String) {
-        for (table, row) in self.rows(self.entries.get(first..).unwrap_or_default()).take(count) {
-            self.syntax.write(row.form, table.text(row), table.pattern(row), lines);
+        let entries = self.entries.get(first..).unwrap_or_default();
+        for positions in entries.get(..count).unwrap_or(entries).chunks(PREFETCH_ROWS) {
+            self.prefetch(positions);
+            for (table, row) in self.rows(positions) {
+                self.syntax.write(row.form, table.text(row), table.pattern(row), lines);
+            }
         }
     }
 
-    fn rows<'a>(&'a self, positions: &'a [Position]) -> impl Iterator<Item = (&'a Table, &'a Row)> {
-        positions.iter().filter_map(|position| {
+    /// Neighbours in a list lie in different tables, so each row is a cache miss. In a loop that does nothing else, the misses overlap.
+    fn prefetch<'a>(&'a self, positions: impl IntoIterator<Item = &'a Position>) {
+        black_box(self.rows(positions).map(|(table, row)| table.text(row).len()).sum::<usize>());
+    }
+
+    fn rows<'a>(
+        &'a self,
+        positions: impl IntoIterator<Item = &'a Position>,
+    ) -> impl Iterator<Item = (&'a Table, &'a Row)> {
+        positions.into_iter().filter_map(|position| {
             let table: &Table = self.tables.get(position.table as usize)?;
             Some((table, table.rows.get(position.row as usize)?))
         })
@@ -195,25 +221,34 @@ impl List {
             self.entries.extend(candidates.iter().max_by_key(|it| it.row.form.variant(syntax)).map(|it| it.position));
         }
     }
+}
 
-    fn digest_entries(&self) -> [u8; 32] {
-        // Another release may write the same entries differently.
-        let start = format!("{} {:?} {}", env!("CARGO_PKG_VERSION"), self.syntax, self.strictest);
-        let (mut digest, mut block) = (NATIVE.digest(&[start.as_bytes()]), Vec::<u8>::new());
-        for (table, row) in self.rows(&self.entries) {
-            let pattern = if self.syntax == Syntax::Suricata { table.pattern(row) } else { "" };
-            // No UTF-8 text has the byte 0xFF.
-            for field in [table.text(row), pattern] {
-                block.extend_from_slice(field.as_bytes());
-                block.push(u8::MAX);
-            }
-            block.extend(row.form.variant(self.syntax));
-            if block.len() >= DIGEST_BLOCK_BYTES {
-                digest = NATIVE.digest(&[digest.as_slice(), block.as_slice()]);
-                block.clear();
-            }
+/// The digest of a list's entries, made while they are chosen.
+#[derive(Default)]
+struct Digest {
+    chained: [u8; 32],
+    block: Vec<u8>,
+}
+
+impl Digest {
+    fn add(&mut self, table: &Table, row: &Row, syntax: Syntax) {
+        let pattern = if syntax == Syntax::Suricata { table.pattern(row) } else { "" };
+        // No UTF-8 text has the byte 0xFF.
+        for field in [table.text(row), pattern] {
+            self.block.extend_from_slice(field.as_bytes());
+            self.block.push(u8::MAX);
         }
-        NATIVE.digest(&[digest.as_slice(), block.as_slice()])
+        self.block.extend(row.form.variant(syntax));
+        if self.block.len() >= DIGEST_BLOCK_BYTES {
+            self.chained = NATIVE.digest(&[self.chained.as_slice(), self.block.as_slice()]);
+            self.block.clear();
+        }
+    }
+
+    fn finish(self, syntax: Syntax, strictest: Tlp) -> [u8; 32] {
+        // Another release may write the same entries differently.
+        let end = format!("{} {syntax:?} {strictest}", env!("CARGO_PKG_VERSION"));
+        NATIVE.digest(&[self.chained.as_slice(), self.block.as_slice(), end.as_bytes()])
     }
 }
 

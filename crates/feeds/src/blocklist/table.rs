@@ -78,13 +78,20 @@ impl Table {
             }
         }
         rows.sort_unstable_by(|one, other| one.text_in(&texts).cmp(other.text_in(&texts)));
+        // Lists read the rows in this order, so their texts follow it.
+        let mut sorted = String::with_capacity(texts.len());
+        for row in &mut rows {
+            let (start, length) = (row.start as usize, usize::from(row.text_len) + usize::from(row.pattern_len));
+            row.start = u32::try_from(sorted.len()).unwrap_or(u32::MAX);
+            sorted.push_str(texts.get(start..start + length).unwrap_or_default());
+        }
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             object: handle.object,
             is_anonymous: authorised.grant().is_anonymous(),
             listable: rows.iter().filter(|row| !row.is_benign).count(),
             rows: rows.into(),
-            texts: texts.into(),
+            texts: sorted.into(),
         }
     }
 
