@@ -85,7 +85,8 @@ def versions_and_deleting(writer, reader):
     assert source.related_to(malware, relationship_type="indicates") == [second]
     assert [item["source_ref"] for item in read(reader, **{"relationships-all": malware.id})] == [first.id]
     assert [item["id"] for item in read(reader, name=["Loader", first.name], tlp="green", revoked="false")] == [malware.id]
-    assert status_of(lambda: reader.get_objects(colour="red")) == 400
+    assert read(reader, colour="red") == read(reader)
+    assert status_of(lambda: reader.get_objects(revoked="perhaps")) == 400
     writer.delete_object(malware.id)
     eventually("the withdrawal at the other hub", lambda: status_of(reader.get_object, malware.id) == 404)
     eventually("the rest of the bundle", lambda: len(reader.object_versions(first.id)["versions"]) == 2)
