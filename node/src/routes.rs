@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::console::Link;
@@ -74,11 +74,7 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .method_not_allowed_fallback(|| async { refuse("refused", 405, "that route does not take this method") })
 }
 
-async fn link(
-    State(console): State<Option<Arc<Console>>>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<Link> {
+async fn link(State(console): State<Option<Arc<Console>>>, caller: Caller, body: Body) -> Answer<Link> {
     let (request, user) = (read_json(body, REQUEST_BYTES_MAX).await?, caller.person()?);
     let console = console.ok_or_else(|| {
         ServiceError::usage("the console is off")

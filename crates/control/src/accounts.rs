@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_gateway::accounts::{AccountAdmin, AccountList};
@@ -20,11 +20,7 @@ async fn list(State(admin): State<Arc<AccountAdmin>>) -> Answer<AccountList> {
     Ok(Json(admin.list()))
 }
 
-async fn order(
-    State(admin): State<Arc<AccountAdmin>>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<AccountList> {
+async fn order(State(admin): State<Arc<AccountAdmin>>, caller: Caller, body: Body) -> Answer<AccountList> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(admin.apply(caller.person()?, order).map_err(ServiceError::from)?))
 }

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
-use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_hub::benign::{Benign, Entry, Terms};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
@@ -32,7 +31,7 @@ struct ImportQuery {
     expires_in_s: Option<u64>,
 }
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct BenignValues {
     pub(super) benign: Arc<Benign>,
@@ -52,18 +51,14 @@ async fn list(State(control): State<BenignValues>) -> Json<BenignAnswer> {
     Json(BenignAnswer { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
 }
 
-async fn change(
-    State(control): State<BenignValues>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<BenignAnswer> {
+async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> Answer<BenignAnswer> {
     let order: BenignOrder = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.change(caller, order))?))
 }
 
 async fn import(
     State(control): State<BenignValues>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    caller: Caller,
     query: Asked<ImportQuery>,
     body: Body,
 ) -> Answer<BenignAnswer> {
@@ -114,8 +109,7 @@ impl BenignValues {
         let named: Vec<&str> = entries.iter().take(RECORDED_VALUES_MAX).map(|entry| entry.value.as_str()).collect();
         let more = entries.len() - named.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let by = GateWord { uid, reason: terms.reason, at: self.orders.log.now().0 };
-        self.orders.record(OrderRecord { order: format!("{verb}: {}{more}", named.join(", ")), by });
+        self.orders.note(uid, format!("{verb}: {}{more}", named.join(", ")), terms.reason);
     }
 }
 

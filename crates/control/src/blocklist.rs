@@ -3,11 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, ROUTE, growth_finding};
-use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_feeds::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
@@ -44,7 +43,7 @@ async fn status(State((lists, _)): State<(Arc<BlockLists>, Orders)>) -> Answer<B
 
 async fn order(
     State((lists, orders)): State<(Arc<BlockLists>, Orders)>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    caller: Caller,
     body: Body,
 ) -> Answer<GrowthAnswer> {
     let request: GrowthRequest = read_json(body, REQUEST_BYTES_MAX).await?;
@@ -56,6 +55,6 @@ async fn order(
         GrowthOrder::Limit(Some(limit)) => format!("block lists: let {source} add {limit} values a day"),
         GrowthOrder::Limit(None) => format!("block lists: use the automatic limit for {source}"),
     };
-    block_in_place(|| orders.record(OrderRecord { order, by: GateWord { uid, reason, at: orders.log.now().0 } }));
+    block_in_place(|| orders.note(uid, order, reason));
     Ok(Json(GrowthAnswer { source, values }))
 }

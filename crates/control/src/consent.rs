@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::consent::{ConsentAnswer, ConsentQuery, LoggedConsent};
@@ -14,8 +14,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::records::LeafMaker;
 use cresset_hub::log::two_person::{Consent as Said, OperatorApproval};
-use cresset_hub::membership::Membership;
-use cresset_protocol::ids::{Binding, HubId, LeafIndex, RosterDigest, RosterVersion};
+use cresset_protocol::ids::{Binding, LeafIndex, RosterDigest, RosterVersion};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{PublicShare, RosterShare};
@@ -25,20 +24,16 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::{AppendAnswer, NewLeaf, Store};
+use cresset_provenance::{AppendAnswer, NewLeaf};
 use data_encoding::HEXLOWER;
 
-use crate::http::{Answer, Asked, asked, read};
+use crate::http::{Answer, Asked, asked, blocking, read};
 use crate::log::Logs;
 use crate::socket::Caller;
 
-/// The one route.
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Consents {
-    pub(super) me: HubId,
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) logs: Logs,
 }
@@ -49,7 +44,7 @@ pub fn routes(control: Consents) -> Router {
 
 async fn consent(
     State(control): State<Consents>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    caller: Caller,
     query: Asked<ConsentQuery>,
     body: Body,
 ) -> Answer<ConsentAnswer> {
@@ -72,19 +67,17 @@ impl Consents {
         let order = format!("agree to roster version {version} without the old quorum");
         let record = serde_json::to_vec(&OrderRecord { order, by });
         let record = record.map_err(|error| ServiceError::internal(error.to_string()))?;
-        self.store.put_access(&record)?;
+        self.log.store.put_access(&record)?;
         if answer.until.is_some() {
             return Ok(answer);
         }
         let control = self.clone();
-        let work = move || agree(&control, successor);
-        let index =
-            tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the log stopped"))??;
+        let index = blocking(move || agree(&control, successor)).await?;
         let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.store.entry(&self.log.id, index)?.opening;
+        let opening = self.log.store.entry(&self.log.id, index)?.opening;
         let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
         let consent = Consent { log: self.log.id, opening, proof };
-        let before = self.membership.snapshot().roster.clone();
+        let before = self.log.membership.snapshot().roster.clone();
         consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
             ServiceError::integrity(error.to_string())
                 .hint("the agreement is logged, and its proof does not hold yet: where log keys are about to change, repeat this afterwards")
@@ -96,14 +89,14 @@ impl Consents {
 
 /// Whether this hub can agree to the version.
 fn check(control: &Consents, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
-    let before = control.membership.snapshot().roster.clone();
-    if !before.is_active(&control.me) {
+    let before = control.log.membership.snapshot().roster.clone();
+    if !before.is_active(&control.log.me) {
         return Err(ServiceError::usage(format!(
             "this hub is not active in roster version {}: it has no say",
             before.version()
         )));
     }
-    let body_of = control.membership.check_unsigned(body, control.log.now());
+    let body_of = control.log.membership.check_unsigned(body, control.log.now());
     let version = body_of.map_err(|error| ServiceError::integrity(error.to_string()))?.version;
     let successor = roster_digest(body);
     if successor.to_string() != digest {
@@ -125,7 +118,7 @@ fn say(control: &Consents, uid: u32, version: RosterVersion, successor: RosterDi
 }
 
 fn agree(control: &Consents, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
-    let before = control.membership.snapshot().roster.clone();
+    let before = control.log.membership.snapshot().roster.clone();
     let share = PublicShare::Roster(RosterShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

@@ -10,25 +10,20 @@ use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAns
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::Membership;
 use cresset_hub::sync::{Replicator, contacts};
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use cresset_protocol::membership::associate::Matter;
 use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, DirectoryCopy};
 use cresset_protocol::suite::Suite;
-use cresset_provenance::Store;
 use cresset_provenance::contacts::StoredContacts;
 use data_encoding::HEXLOWER;
 
 use crate::http::{Answer, Asked, asked, read};
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Contacts {
-    pub(super) me: HubId,
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) sync: Arc<Replicator>,
 }
@@ -58,9 +53,9 @@ const CONFIRM_SECONDS: u64 = 180 * 86_400;
 impl Contacts {
     /// Everybody's contacts, by country.
     pub fn contacts(&self) -> Result<ContactsAnswer, ServiceError> {
-        let roster = self.membership.snapshot().roster.clone();
+        let roster = self.log.membership.snapshot().roster.clone();
         let mut hubs = Vec::new();
-        for held in self.store.contacts()? {
+        for held in self.log.store.contacts()? {
             let Some(hub) = roster.hub(&held.hub) else { continue };
             let card = parse_card(&held)?;
             if !card.contacts.is_empty() {
@@ -96,7 +91,7 @@ impl Contacts {
 
     /// All contacts for a member without a log, if its role may read them.
     pub(crate) fn copy_contacts(&self, to: &str) -> Result<CopyAnswer, ServiceError> {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let associate = snapshot.associates.iter().find(|associate| associate.name == to);
         let associate =
             associate.ok_or_else(|| ServiceError::not_found_text(format!("no associate `{to}` in the roster")))?;
@@ -104,10 +99,10 @@ impl Contacts {
             let role = associate.role.word();
             return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")));
         }
-        let held = self.store.contacts()?;
+        let held = self.log.store.contacts()?;
         let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
         let directory = ContactDirectory { cards };
-        let (consortium, from) = (self.log.consortium, self.me);
+        let (consortium, from) = (self.log.consortium, self.log.me);
         let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, to);
         let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
         let sealed = sealed.map_err(|error| ServiceError::internal(error.to_string()))?;
@@ -129,8 +124,8 @@ impl Contacts {
     }
 
     fn own_card(&self) -> Result<Option<ContactCard>, ServiceError> {
-        let held = self.store.contacts()?;
-        held.iter().find(|held| held.hub == self.me).map(parse_card).transpose()
+        let held = self.log.store.contacts()?;
+        held.iter().find(|held| held.hub == self.log.me).map(parse_card).transpose()
     }
 }
 

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Path, State};
+use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::contributions::{ContributedUnit, ContributionAnswer, ReplacedObject};
-use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::catalog::ownership::{Owner, Replaced};
@@ -29,7 +28,7 @@ use crate::orders::{Orders, reason_of};
 use crate::review::cases::value;
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Submissions {
     pub(super) log: Arc<LocalLog>,
@@ -63,16 +62,15 @@ async fn show(
 
 async fn publish(
     State((control, _)): State<(Submissions, Arc<Accounts>)>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    caller: Caller,
     body: Body,
 ) -> Answer<PublishAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.publish_contribution(caller, request).await?))
+    Ok(Json(control.publish_contribution(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 async fn refuse(
     State((control, accounts)): State<(Submissions, Arc<Accounts>)>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    caller: Caller,
     body: Body,
 ) -> Answer<ContributionSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
@@ -191,7 +189,7 @@ impl Submissions {
             }
             None => self.contributions.refuse(accounts, request.id, reason.clone())?,
         };
-        self.note_order(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
+        self.orders.note(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
         Ok(refused)
     }
 
@@ -218,11 +216,7 @@ impl Submissions {
 
     fn note_published(&self, caller: Caller, id: u64, accepted: Option<ObjectUuid>) {
         if let Some((uid, event)) = caller.uid.zip(accepted) {
-            self.note_order(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
+            self.orders.note(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
         }
-    }
-
-    fn note_order(&self, uid: u32, order: String, reason: String) {
-        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } });
     }
 }

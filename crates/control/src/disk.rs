@@ -14,20 +14,16 @@ use cresset_api::disk::{BackupAnswer, BackupRequest, FsckState};
 use cresset_hub::catalog::unreadable;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::Membership;
+use cresset_provenance::DiskTrouble;
 use cresset_provenance::unreadable::Unreadable;
-use cresset_provenance::{DiskTrouble, Store};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::inspection::{Scope, answer};
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 
-/// Routes of this part.
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Disk {
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) inspection: Inspection,
 }
@@ -45,8 +41,7 @@ async fn begin(State(control): State<Disk>) -> Json<FsckState> {
 }
 
 async fn backup(State(control): State<Disk>, body: Body) -> Answer<BackupAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.back_up(request).await?))
+    Ok(Json(control.back_up(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 /// The look that is under way, or the last one.
@@ -72,9 +67,9 @@ impl Disk {
             *state = FsckState { running: true, ..FsckState::default() };
             let (control, inspection) = (self.clone(), self.inspection.clone());
             tokio::task::spawn_blocking(move || {
-                let directory = control.membership.snapshot().directory.clone();
+                let directory = control.log.membership.snapshot().directory.clone();
                 let scope = Scope { directory: &directory, own: control.log.id };
-                let report = scope.look(&control.store, &|progress| {
+                let report = scope.look(&control.log.store, &|progress| {
                     let mut state = inspection.lock();
                     progress.part.clone_into(&mut state.part);
                     (state.done, state.total) = (progress.done, progress.total);
@@ -82,7 +77,7 @@ impl Disk {
                 let mut state = inspection.lock();
                 state.running = false;
                 match report {
-                    Ok(report) => state.report = Some(answer(&control.store, &report)),
+                    Ok(report) => state.report = Some(answer(&control.log.store, &report)),
                     Err(error) => state.failure = Some(error.to_string()),
                 }
             });
@@ -100,8 +95,8 @@ pub const DISK_FAIL_BYTES: u64 = 1 << 30;
 impl Disk {
     /// The disk in words, with what to do.
     pub fn disk(&self) -> String {
-        let gaps = self.store.gaps().map_or(0, |gaps| gaps.len());
-        match self.store.trouble() {
+        let gaps = self.log.store.gaps().map_or(0, |gaps| gaps.len());
+        match self.log.store.trouble() {
             Some(DiskTrouble::Full) => {
                 "full: nothing is logged until there is room again; what is stored is served".to_owned()
             }
@@ -121,7 +116,7 @@ impl Disk {
 
     /// What is stored and cannot be read.
     pub fn unreadable(&self) -> Unreadable {
-        self.store.unreadable()
+        self.log.store.unreadable()
     }
 
     /// The same in words, with what to do.
@@ -131,7 +126,7 @@ impl Disk {
 
     /// Trouble with the disk, for metrics.
     pub(super) fn disk_trouble(&self) -> Option<&'static str> {
-        self.store.trouble().map(|trouble| match trouble {
+        self.log.store.trouble().map(|trouble| match trouble {
             DiskTrouble::Full => "full",
             DiskTrouble::Damaged { .. } => "damaged",
             DiskTrouble::Refused { .. } => "refused",
@@ -146,10 +141,7 @@ impl Disk {
         if !directory.is_absolute() {
             return Err(ServiceError::usage("the directory must be an absolute path"));
         }
-        let control = self.clone();
-        let work = move || {
-            backup::back_up(&control.store, control.log.data_dir.software_keys(), &directory, control.log.now())
-        };
-        Ok(tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the backup stopped"))??)
+        let log = self.log.clone();
+        blocking(move || Ok(backup::back_up(&log.store, log.data_dir.software_keys(), &directory, log.now())?)).await
     }
 }

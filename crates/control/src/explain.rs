@@ -9,21 +9,17 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::explain::{ExplainAnswer, ExplainQuery};
-use cresset_hub::membership::Membership;
+use cresset_hub::log::LocalLog;
 use cresset_hub::policy::Policy;
 use cresset_hub::publish::Publisher;
-use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
-use cresset_provenance::Store;
 
 use crate::http::{Answer, Asked, Refusal, Uploads, asked, read};
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Explainer {
-    pub(super) me: HubId,
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) publisher: Arc<Publisher>,
     pub(super) uploads: Uploads,

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::holds::{HoldsAnswer, UndoRequest};
-use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_hub::error::ServiceError;
-use cresset_hub::log::LocalLog;
 use cresset_hub::publish::report::hold_answer;
 use cresset_hub::publish::response::HoldAnswer;
 use cresset_hub::publish::{Publisher, hold};
@@ -19,10 +17,9 @@ use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Holds {
-    pub(super) log: Arc<LocalLog>,
     pub(super) publisher: Arc<Publisher>,
     pub(super) orders: Orders,
 }
@@ -35,13 +32,8 @@ async fn holds(State(control): State<Holds>) -> Answer<HoldsAnswer> {
     Ok(Json(control.holds()?))
 }
 
-async fn undo(
-    State(control): State<Holds>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<HoldAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.undo(caller, request)?))
+async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answer<HoldAnswer> {
+    Ok(Json(control.undo(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
 /// Objects that a record of an order names.
@@ -65,7 +57,7 @@ impl Holds {
         let answer = hold_answer(&self.publisher, number, &held);
         let objects: Vec<&str> = answer.objects.iter().map(|object| object.uuid.as_str()).take(OBJECTS_NAMED).collect();
         let order = format!("take back publish {} ({})", request.id, objects.join(", "));
-        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } });
+        self.orders.note(uid, order, reason);
         Ok(answer)
     }
 

@@ -54,6 +54,13 @@ pub(super) async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusa
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
 }
 
+/// Runs work that blocks on a thread of its own.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the work stopped"))?
+}
+
 /// An error as HTTP reports it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refusal {

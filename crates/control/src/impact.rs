@@ -8,24 +8,22 @@ use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::impact::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
 use cresset_hub::error::ServiceError;
-use cresset_hub::membership::Membership;
+use cresset_hub::log::LocalLog;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::roster::LogEntry;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
-use cresset_provenance::{Store, StoreError};
+use cresset_provenance::StoreError;
 
-use crate::http::{Answer, Asked, asked};
+use crate::http::{Answer, Asked, asked, blocking};
 use crate::status::COUNTED_MAX;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct ImpactReports {
-    pub(super) me: HubId,
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
 }
 
 pub fn routes(control: ImpactReports) -> Router {
@@ -54,18 +52,17 @@ struct Impact {
 impl ImpactReports {
     /// Everything that a hub was given since a moment.
     pub async fn impact(&self, query: ImpactQuery) -> Result<ImpactAnswer, ServiceError> {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let hub =
             snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
-        let logs = snapshot.roster.hub(&self.me).map(|own| own.logs.clone()).unwrap_or_default();
+        let logs = snapshot.roster.hub(&self.log.me).map(|own| own.logs.clone()).unwrap_or_default();
         let (control, since, id) = (self.clone(), UnixSeconds(query.since), hub.id);
         let read = move || {
             let mut impact = Impact::default();
             logs.iter().try_for_each(|log| impact.read(&control, log, &id, since))?;
-            Ok::<_, StoreError>((impact, control.store.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
+            Ok((impact, control.log.store.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
         };
-        let (impact, waiting) =
-            tokio::task::spawn_blocking(read).await.map_err(|_| ServiceError::internal("the search stopped"))??;
+        let (impact, waiting) = blocking(read).await?;
         let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
             tlp: tlp.to_string(),
             personal: personal(role).to_owned(),
@@ -93,7 +90,7 @@ impl Impact {
         hub: &HubId,
         since: UnixSeconds,
     ) -> Result<(), StoreError> {
-        let size = match control.store.log_size(&log.id) {
+        let size = match control.log.store.log_size(&log.id) {
             Err(StoreError::UnknownLog { .. }) => {
                 self.unreadable += 1;
                 return Ok(());
@@ -102,15 +99,15 @@ impl Impact {
         };
         for from in (0..size).step_by(ENTRIES_PER_READ) {
             let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
-            for (index, entry) in (from..).map(LeafIndex).zip(control.store.entries(&log.id, from..to)?) {
+            for (index, entry) in (from..).map(LeafIndex).zip(control.log.store.entries(&log.id, from..to)?) {
                 if entry.leaf.kind != LeafKind::Private || entry.leaf.time < since {
                     continue;
                 }
-                let opening = control.store.opening(&log.id, index)?;
+                let opening = control.log.store.opening(&log.id, index)?;
                 if opening.as_ref().is_some_and(|one| RecordKind::of_share(&one.share) != Some(RecordKind::Release)) {
                     continue;
                 }
-                let audit = control.store.audit_part(&log.id, index)?.filter(|_| opening.is_some());
+                let audit = control.log.store.audit_part(&log.id, index)?.filter(|_| opening.is_some());
                 match audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()) {
                     Some(table) => self.count(&table, hub, entry.leaf.time, &log.origin, index),
                     None => self.unreadable += 1,

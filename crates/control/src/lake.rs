@@ -7,10 +7,9 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::lake::LakeList;
-use cresset_hub::error::ServiceError;
 use cresset_lake::{ExportRequest, Lakes, Summary};
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 
 pub fn routes(state: Arc<Lakes>) -> Router {
     Router::new().route("/v1/lake", get(list)).route("/v1/lake/export", post(export)).with_state(state)
@@ -22,6 +21,5 @@ async fn list(State(lakes): State<Arc<Lakes>>) -> Json<LakeList> {
 
 async fn export(State(lakes): State<Arc<Lakes>>, body: Body) -> Answer<Summary> {
     let request: ExportRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let exported = tokio::task::spawn_blocking(move || lakes.export(&request)).await;
-    Ok(Json(exported.map_err(|_| ServiceError::internal("the export stopped"))??))
+    Ok(Json(blocking(move || lakes.export(&request)).await?))
 }

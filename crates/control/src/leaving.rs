@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::leaving::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
@@ -14,16 +14,14 @@ use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::leaving::{closed_at, own_logs};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, LogStatus};
-use cresset_hub::membership::Membership;
 use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
 use cresset_hub::state::orders::{LeavingOrder, LegalHold, Order};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid};
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::membership::departure::Departure;
-use cresset_provenance::Store;
 use data_encoding::HEXLOWER;
 
-use crate::http::{Answer, read_json};
+use crate::http::{Answer, blocking, read_json};
 use crate::log::Logs;
 use crate::orders::{Orders, reason_of, word};
 use crate::socket::Caller;
@@ -32,12 +30,9 @@ use crate::status::COUNTED_MAX;
 /// An order with a ground for every hold that there may be.
 const ORDER_BYTES_MAX: usize = 16 << 20;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Leave {
-    pub(super) me: HubId,
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) orders: Orders,
@@ -52,13 +47,8 @@ async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
     Ok(Json(control.leaving().await?))
 }
 
-async fn leave(
-    State(control): State<Leave>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<LeavingAnswer> {
-    let request = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(control.leave(caller, request).await?))
+async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
+    Ok(Json(control.leave(caller, read_json(body, ORDER_BYTES_MAX).await?).await?))
 }
 
 impl Leave {
@@ -93,7 +83,7 @@ impl Leave {
             return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
                 .hint("where that does not end, ask the officers to remove the hub"));
         }
-        if !self.membership.snapshot().may_receive(&self.me) {
+        if !self.log.membership.snapshot().may_receive(&self.log.me) {
             return Err(ServiceError::usage("this hub is suspended: no other hub would take its last word")
                 .hint("ask the officers to reinstate or to remove it"));
         }
@@ -107,8 +97,8 @@ impl Leave {
         let checked = holds.into_iter().map(|hold| {
             let object = ObjectUuid::parse_hyphenated(&hold.object)
                 .map_err(|_| ServiceError::usage(format!("`{}` is no UUID", hold.object)))?;
-            let versions = self.store.object_versions(&object)?;
-            if !versions.iter().any(|record| record.origin != self.me && record.data_key.is_some()) {
+            let versions = self.log.store.object_versions(&object)?;
+            if !versions.iter().any(|record| record.origin != self.log.me && record.data_key.is_some()) {
                 return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
             }
             Ok(LegalHold { object, ground: reason_of(hold.ground)? })
@@ -119,10 +109,10 @@ impl Leave {
     /// What this hub holds of others, and how far it is with leaving.
     pub async fn leaving(&self) -> Result<LeavingAnswer, ServiceError> {
         let control = self.clone();
-        let count = move || control.store.foreign_holdings(&control.me, &own_logs(&control.lifecycle));
         let held =
-            tokio::task::spawn_blocking(count).await.map_err(|_| ServiceError::internal("counting stopped"))??;
-        let roster = self.membership.snapshot().roster.clone();
+            blocking(move || Ok(control.log.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
+                .await?;
+        let roster = self.log.membership.snapshot().roster.clone();
         let name = |hub| roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
         let leaving = self.log.leaving.order();
         let holds = leaving.iter().flat_map(|leaving| &leaving.holds);
@@ -134,10 +124,10 @@ impl Leave {
             holds: holds.map(|hold| Hold { object: hold.object.hyphenated(), ground: hold.ground.clone() }).collect(),
             envelopes: held.envelopes,
             backups: held.backups,
-            contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.me).count() as u64,
+            contacts: self.log.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,
             audience_keys: held.audience_keys,
-            encryption_keys: self.membership.encryption_keys().len() as u64,
-            deliveries: self.store.deliveries(COUNTED_MAX)?.len() as u64,
+            encryption_keys: self.log.membership.encryption_keys().len() as u64,
+            deliveries: self.log.store.deliveries(COUNTED_MAX)?.len() as u64,
             trouble: self.log.leaving.trouble(),
             closed: closed.map(|index| self.closed(index)).transpose()?,
         })
@@ -145,7 +135,7 @@ impl Leave {
 
     fn closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
         let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.store.entry(&self.log.id, index)?.opening;
+        let opening = self.log.store.entry(&self.log.id, index)?.opening;
         let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
         let departure = Departure { log: self.log.id, opening, proof };
         Ok(ClosedLog {

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::legal_holds::{LegalHoldAnswer, LegalHoldOrder, LegalHoldsAnswer};
-use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::Withdrawals;
 use tokio::task::block_in_place;
@@ -17,7 +16,7 @@ use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
 use crate::withdrawals::parse_uuid;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct LegalHolds {
     pub(super) withdrawals: Arc<Withdrawals>,
@@ -32,11 +31,7 @@ async fn list(State(control): State<LegalHolds>) -> Answer<LegalHoldsAnswer> {
     Ok(Json(block_in_place(|| control.list())?))
 }
 
-async fn order(
-    State(control): State<LegalHolds>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<LegalHoldsAnswer> {
+async fn order(State(control): State<LegalHolds>, caller: Caller, body: Body) -> Answer<LegalHoldsAnswer> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.order(caller, order))?))
 }
@@ -65,7 +60,7 @@ impl LegalHolds {
                 (format!("release the legal hold on {}", hold.uuid.hyphenated()), reason)
             }
         };
-        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.orders.log.now().0 } });
+        self.orders.note(uid, order, reason);
         self.list()
     }
 }

@@ -114,189 +114,87 @@ pub struct Control {
 impl Control {
     /// Gives each topic its services.
     pub fn new(services: &Services, contributions: &Arc<Contributions>, queue: &Arc<SubmissionQueue>) -> Self {
+        let (log, lifecycle) = (|| services.log.clone(), || services.lifecycle.clone());
+        let (catalog, publisher) = (|| services.catalog.clone(), || services.publisher.clone());
+        let (policy, withdrawals) = (|| services.policy.clone(), || services.withdrawals.clone());
         let uploads = Uploads::new();
-        let orders = Orders {
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-        };
-        let logs = Logs {
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-        };
-        let objects = Objects {
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            catalog: services.catalog.clone(),
-            logs: logs.clone(),
-        };
-        let list = ObjectList { catalog: services.catalog.clone(), membership: services.log.membership.clone() };
-        let export = Export { lifecycle: services.lifecycle.clone() };
-        let recovery = Recovery {
-            store: services.log.store.clone(),
-            log: services.log.clone(),
-            lifecycle: services.lifecycle.clone(),
-        };
-        let policies = Policies {
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            policy: services.policy.clone(),
-            orders: orders.clone(),
-        };
-        let rosters = Rosters {
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            uploads: uploads.clone(),
-            policies: policies.clone(),
-        };
-        let publishing = Publishing { publisher: services.publisher.clone(), uploads: uploads.clone() };
-        let contacts = Contacts {
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            sync: services.sync.clone(),
-        };
-        let disk = Disk {
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            inspection: Inspection::default(),
-        };
-        let holds = Holds { log: services.log.clone(), publisher: services.publisher.clone(), orders: orders.clone() };
-        let recalls = Recalls {
-            log: services.log.clone(),
-            withdrawals: services.withdrawals.clone(),
-            sync: services.sync.clone(),
-            orders: orders.clone(),
-        };
-        let legal_holds = LegalHolds { withdrawals: services.withdrawals.clone(), orders: orders.clone() };
+        let orders = Orders { log: log() };
+        let logs = Logs { log: log() };
+        let objects = Objects { log: log(), catalog: catalog(), logs: logs.clone() };
+        let policies = Policies { log: log(), policy: policy(), orders: orders.clone() };
+        let contacts = Contacts { log: log(), sync: services.sync.clone() };
+        let disk = Disk { log: log(), inspection: Inspection::default() };
+        let holds = Holds { publisher: publisher(), orders: orders.clone() };
+        let recalls =
+            Recalls { log: log(), withdrawals: withdrawals(), sync: services.sync.clone(), orders: orders.clone() };
         let reviews = Reviews {
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            catalog: services.catalog.clone(),
+            log: log(),
+            catalog: catalog(),
             review: services.review.clone(),
-            publisher: services.publisher.clone(),
+            publisher: publisher(),
             ingest: services.ingest.clone(),
-            orders: orders.clone(),
-        };
-        let status = Status {
-            lease: services.backend.lease().cloned(),
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            policy: services.policy.clone(),
-            review: services.review.clone(),
-            publisher: services.publisher.clone(),
-            ingest: services.ingest.clone(),
-            sync: services.sync.clone(),
-            lifecycle: services.lifecycle.clone(),
-            contributions: contributions.clone(),
-            submissions: queue.clone(),
-            replication: services.replication.clone(),
-            sign_us: services.sign_us.clone(),
-            timestamps: Arc::default(),
-            targets: Arc::default(),
-            block_lists: Arc::default(),
-            started: services.log.now(),
-            disk: disk.clone(),
-            reviews: reviews.clone(),
-            contacts: contacts.clone(),
-            holds: holds.clone(),
-            recalls: recalls.clone(),
-        };
-        let explainer = Explainer {
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            policy: services.policy.clone(),
-            publisher: services.publisher.clone(),
-            uploads: uploads.clone(),
-        };
-        let consents = Consents {
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            logs: logs.clone(),
-        };
-        let submissions = Submissions {
-            log: services.log.clone(),
-            publisher: services.publisher.clone(),
-            contributions: contributions.clone(),
-            submissions: queue.clone(),
-            orders: orders.clone(),
-        };
-        let impact = ImpactReports {
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-        };
-        let leave = Leave {
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            lifecycle: services.lifecycle.clone(),
-            orders: orders.clone(),
-            logs: logs.clone(),
-        };
-        let plans = Plans {
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            policy: services.policy.clone(),
-            publisher: services.publisher.clone(),
-            uploads: uploads.clone(),
-            orders: orders.clone(),
-        };
-        let renewal = Renewal {
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-            lifecycle: services.lifecycle.clone(),
-        };
-        let search = Search {
-            catalog: services.catalog.clone(),
-            logs: logs.clone(),
-            objects: objects.clone(),
-            disk: disk.clone(),
-        };
-        let benign = BenignValues {
-            benign: services.publisher.benign.clone(),
-            uploads: uploads.clone(),
             orders: orders.clone(),
         };
         Self {
+            status: Status {
+                lease: services.backend.lease().cloned(),
+                log: log(),
+                policy: policy(),
+                review: services.review.clone(),
+                publisher: publisher(),
+                ingest: services.ingest.clone(),
+                sync: services.sync.clone(),
+                lifecycle: lifecycle(),
+                contributions: contributions.clone(),
+                submissions: queue.clone(),
+                replication: services.replication.clone(),
+                sign_us: services.sign_us.clone(),
+                timestamps: Arc::default(),
+                targets: Arc::default(),
+                block_lists: Arc::default(),
+                started: services.log.now(),
+                disk: disk.clone(),
+                reviews: reviews.clone(),
+                contacts: contacts.clone(),
+                holds: holds.clone(),
+                recalls: recalls.clone(),
+            },
+            list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
+            export: Export { lifecycle: lifecycle() },
+            recovery: Recovery { log: log(), lifecycle: lifecycle() },
+            rosters: Rosters { log: log(), uploads: uploads.clone(), policies: policies.clone() },
+            publishing: Publishing { publisher: publisher(), uploads: uploads.clone() },
+            legal_holds: LegalHolds { withdrawals: withdrawals(), orders: orders.clone() },
+            explainer: Explainer { log: log(), policy: policy(), publisher: publisher(), uploads: uploads.clone() },
+            consents: Consents { log: log(), logs: logs.clone() },
+            submissions: Submissions {
+                log: log(),
+                publisher: publisher(),
+                contributions: contributions.clone(),
+                submissions: queue.clone(),
+                orders: orders.clone(),
+            },
+            impact: ImpactReports { log: log() },
+            leave: Leave { log: log(), lifecycle: lifecycle(), orders: orders.clone(), logs: logs.clone() },
+            plans: Plans {
+                log: log(),
+                policy: policy(),
+                publisher: publisher(),
+                uploads: uploads.clone(),
+                orders: orders.clone(),
+            },
+            renewal: Renewal { log: log(), lifecycle: lifecycle() },
+            search: Search { catalog: catalog(), logs: logs.clone(), objects: objects.clone(), disk: disk.clone() },
+            benign: BenignValues { benign: services.publisher.benign.clone(), uploads, orders: orders.clone() },
             orders,
             logs,
             objects,
-            list,
-            export,
-            recovery,
             policies,
-            rosters,
-            publishing,
             contacts,
             disk,
             holds,
             recalls,
-            legal_holds,
             reviews,
-            status,
-            explainer,
-            consents,
-            submissions,
-            impact,
-            leave,
-            plans,
-            renewal,
-            search,
-            benign,
         }
     }
 }

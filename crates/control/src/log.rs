@@ -14,7 +14,6 @@ use cresset_api::log::{
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::Confirmations;
-use cresset_hub::membership::Membership;
 use cresset_hub::publish::response::LeafPosition;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId};
@@ -24,21 +23,18 @@ use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::log::proof_file::ProofFile;
-use cresset_provenance::Store;
 use data_encoding::BASE64;
 
-use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
+use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, blocking, read_json};
 
 /// Leaves of one log answer.
 const LOG_LEAVES_MAX: u64 = 1_000;
 
 const LOG_LEAVES: u64 = 20;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Logs {
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
 }
 
@@ -60,8 +56,7 @@ async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
 }
 
 async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.export_tiles(request).await?))
+    Ok(Json(control.export_tiles(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<ProofAnswer> {
@@ -75,14 +70,14 @@ impl Logs {
             None => self.log.id,
             Some(text) => self.find_log(text)?,
         };
-        let record = self.store.log(&log)?;
-        let frontier = self.store.frontier(&log)?;
+        let record = self.log.store.log(&log)?;
+        let frontier = self.log.store.frontier(&log)?;
         let size = frontier.size().0;
         let limit = query.limit.unwrap_or(LOG_LEAVES).min(LOG_LEAVES_MAX);
         let from = query.from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
         let to = from.saturating_add(limit).min(size);
         let mut leaves = Vec::new();
-        for (index, entry) in (from..).zip(self.store.entries(&log, from..to)?) {
+        for (index, entry) in (from..).zip(self.log.store.entries(&log, from..to)?) {
             leaves.push(LeafAnswer {
                 index,
                 kind: entry.leaf.kind.name().to_owned(),
@@ -92,7 +87,7 @@ impl Logs {
                 summary: self.leaf_summary(&log, LeafIndex(index), entry.leaf.kind),
             });
         }
-        let note = self.store.head(&log)?.map(|head| head.note);
+        let note = self.log.store.head(&log)?.map(|head| head.note);
         Ok(LogAnswer {
             origin: record.origin,
             log_id: log.to_string(),
@@ -105,9 +100,9 @@ impl Logs {
 
     /// Logs that signed two histories, with the proof.
     pub fn evidence(&self) -> Result<EvidenceAnswer, ServiceError> {
-        let directory = self.membership.snapshot().directory.clone();
+        let directory = self.log.membership.snapshot().directory.clone();
         let mut evidence = Vec::new();
-        for (log, _, bytes) in self.store.all_evidence()? {
+        for (log, _, bytes) in self.log.store.all_evidence()? {
             let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
             let size = |note: &str| SignedCheckpoint::claims(note).map_or(0, |(checkpoint, _)| checkpoint.size.0);
             evidence.push(EvidenceItem {
@@ -122,36 +117,36 @@ impl Logs {
     }
 
     pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
-        let head = self.store.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
+        let head = self.log.store.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
         LeafPosition {
             state: if head.is_some() { "signed" } else { "pending" }.to_owned(),
-            origin: self.store.log(log).map(|log| log.origin).unwrap_or_default(),
+            origin: self.log.store.log(log).map(|log| log.origin).unwrap_or_default(),
             index: Some(index.0),
             size: head.map(|head| head.head.size.0),
-            leaf_hash: self.store.entry(log, index).ok().map(|entry| entry.leaf.hash().to_string()),
+            leaf_hash: self.log.store.entry(log, index).ok().map(|entry| entry.leaf.hash().to_string()),
         }
     }
 
     /// Other Member States whose HEADS leaves name a head of this log that includes the leaf.
     pub(super) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
-        let log = Confirmations::of(&self.store, &self.membership.snapshot(), log)?;
+        let log = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
 
         let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
         Ok(Anchoring { level: log.level_name(index).to_owned(), confirmed_by, of: log.others })
     }
 
     pub(super) fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {
-        let Some(head) = self.store.head(log)?.filter(|head| head.head.size.0 > index.0) else {
+        let Some(head) = self.log.store.head(log)?.filter(|head| head.head.size.0 > index.0) else {
             return Ok(false);
         };
-        let leaf = self.store.entry(log, index)?.leaf.hash();
-        let tree = self.store.tree(log)?;
+        let leaf = self.log.store.entry(log, index)?.leaf.hash();
+        let tree = self.log.store.tree(log)?;
         let proof = prove_inclusion(&tree, index, head.head.size);
         Ok(proof.is_ok_and(|proof| verify_inclusion(&leaf, index, head.head.size, &proof, &head.head.root).is_ok()))
     }
 
     fn leaf_summary(&self, log: &LogId, index: LeafIndex, kind: LeafKind) -> Option<String> {
-        let opening = self.store.opening(log, index).ok().flatten()?;
+        let opening = self.log.store.opening(log, index).ok().flatten()?;
         let record = cresset_protocol::log::kinds::RecordKind::of_share(&opening.share)?;
         Some(match kind {
             LeafKind::Private => format!("{record:?}"),
@@ -160,7 +155,7 @@ impl Logs {
     }
 
     fn find_log(&self, text: &str) -> Result<LogId, ServiceError> {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         if let Some((_, log)) = snapshot.roster.log_by_origin(text) {
             return Ok(log.id);
         }
@@ -176,12 +171,10 @@ impl Logs {
         }
         let log = self.log_or_own(request.origin.as_deref())?;
         let control = self.clone();
-        let work = move || control.store.write_tiles(&log, &directory);
-        let export =
-            tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the export stopped"))??;
+        let export = blocking(move || Ok(control.log.store.write_tiles(&log, &directory)?)).await?;
         Ok(TilesAnswer {
             directory: request.directory,
-            origin: self.store.log(&log)?.origin,
+            origin: self.log.store.log(&log)?.origin,
             size: export.size.0,
             written: export.written,
             kept: export.kept,
@@ -191,7 +184,7 @@ impl Logs {
     /// Proves that a leaf is under the newest signed head that covers it.
     pub fn proof(&self, query: ProofQuery) -> Result<ProofAnswer, ServiceError> {
         let log = self.log_or_own(query.origin.as_deref())?;
-        let (store, index) = (&self.store, LeafIndex(query.index));
+        let (store, index) = (&self.log.store, LeafIndex(query.index));
         let tree = store.tree(&log)?;
         let head = store.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
         let head = head.ok_or_else(|| {

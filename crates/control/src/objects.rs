@@ -9,13 +9,12 @@ use axum::{Json, Router};
 use cresset_api::objects::{ObjectAnswer, ObjectQuery, ObjectSummary};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::membership::Membership;
+use cresset_hub::log::LocalLog;
 use cresset_hub::publish::response::UnitLabel;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Marking;
-use cresset_provenance::Store;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::http::{Answer, Asked, asked};
@@ -24,11 +23,10 @@ use crate::log::Logs;
 /// Longest wait for an object, in seconds.
 const WAIT_S_MAX: u64 = 300;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Objects {
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) logs: Logs,
 }
@@ -83,13 +81,13 @@ impl Objects {
     }
 
     pub(super) fn summary(&self, record: &ObjectRecord) -> ObjectSummary {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let owner = snapshot.roster.hub(&record.origin);
         let marking: Option<Marking> = codec::decode(&record.marking, cresset_protocol::limits::SHARE_BYTES_MAX).ok();
         ObjectSummary {
             uuid: record.object.uuid.hyphenated(),
             version: record.object.version.0,
-            origin: self.store.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
+            origin: self.log.store.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
             country: owner.map(|hub| hub.country.to_string()).unwrap_or_default(),
             units: usize::try_from(record.units).unwrap_or(usize::MAX),
             tlp: marking.map(|marking| marking.tlp.to_string()).unwrap_or_default(),

@@ -4,28 +4,24 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::orders::{BlockedHub, BrakeAnswer, BrakeOrder, GateAnswer, GateWord, OrderRecord, OrdersAnswer};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::{Block, Membership, Snapshot};
+use cresset_hub::membership::{Block, Snapshot};
 use cresset_hub::state::orders::{Order, Restrictions};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
-use cresset_provenance::Store;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Orders {
-    pub(super) me: HubId,
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
 }
 
@@ -33,13 +29,8 @@ pub fn routes(control: Orders) -> Router {
     Router::new().route("/v1/brake", post(brake)).route("/v1/orders", get(orders)).with_state(control)
 }
 
-async fn brake(
-    State(control): State<Orders>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<BrakeAnswer> {
-    let order = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.brake(caller, order)?))
+async fn brake(State(control): State<Orders>, caller: Caller, body: Body) -> Answer<BrakeAnswer> {
+    Ok(Json(control.brake(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
 async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
@@ -86,7 +77,7 @@ impl Orders {
     }
 
     fn change_brake<T>(&self, change: impl FnOnce(&mut Restrictions) -> T) -> Result<T, ServiceError> {
-        let changed = self.membership.order(self.log.now(), change);
+        let changed = self.log.membership.order(self.log.now(), change);
         changed.map_err(|error| ServiceError::internal(error.to_string()))
     }
 
@@ -94,7 +85,7 @@ impl Orders {
     pub fn orders(&self) -> Result<OrdersAnswer, ServiceError> {
         let (mut orders, mut next) = (VecDeque::new(), 0);
         loop {
-            let entries = self.store.accesses(next, ORDERS_MAX)?;
+            let entries = self.log.store.accesses(next, ORDERS_MAX)?;
             let Some((last, _)) = entries.last() else { break };
             next = last + 1;
             orders.extend(entries.iter().filter_map(|(_, entry)| order(entry)));
@@ -104,17 +95,24 @@ impl Orders {
         Ok(OrdersAnswer { orders: orders.into() })
     }
 
+    /// Records what a user has just ordered.
+    pub(super) fn note(&self, uid: u32, order: String, reason: String) -> OrderRecord {
+        let record = OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } };
+        self.record(record.clone());
+        record
+    }
+
     /// Puts an order into the access log. It is in force already: an emergency does not wait for a full disk.
     pub(super) fn record(&self, record: OrderRecord) {
         tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "an operator's order");
         let entry = serde_json::to_vec(&record).unwrap_or_default();
-        if let Err(error) = self.store.put_access(&entry) {
+        if let Err(error) = self.log.store.put_access(&entry) {
             tracing::error!(%error, "the order is in force, and the access log does not have it");
         }
     }
 
     fn stopped(&self) -> BrakeAnswer {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let blocked = snapshot.barred.iter().filter_map(|(hub, bar)| match bar {
             Block::Blocked(order) => {
                 let hub = snapshot.roster.hub(hub)?;
@@ -126,9 +124,9 @@ impl Orders {
     }
 
     fn other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
-        if hub.id == self.me {
+        if hub.id == self.log.me {
             return Err(
                 ServiceError::usage("that is this hub itself").hint("`cresset release stop` stops what it gives out")
             );

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::orders::{GateWord, OrderRecord};
@@ -11,7 +11,6 @@ use cresset_api::plans::{PlanAnswer, PlanQuery};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_hub::membership::Membership;
 use cresset_hub::policy::Policy;
 use cresset_hub::publish::approvals::{PlanApproval, approvers, read_approval, until};
 use cresset_hub::publish::intake::{self, Options};
@@ -22,17 +21,14 @@ use cresset_policy::plan::file::{PLAN_FILE_BYTES_MAX, PlanFile};
 use cresset_protocol::codec;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
-use cresset_provenance::Store;
 
 use crate::http::{Answer, Asked, Uploads, asked, read};
 use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Plans {
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) publisher: Arc<Publisher>,
@@ -53,7 +49,7 @@ async fn look(State(control): State<Plans>, query: Asked<PlanQuery>, body: Body)
 
 async fn approve(
     State(control): State<Plans>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    caller: Caller,
     query: Asked<PlanQuery>,
     body: Body,
 ) -> Answer<PlanAnswer> {
@@ -123,7 +119,7 @@ impl Plans {
         self.check_fit(native, &approved)?;
         if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
             let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
-            self.store.put_approval(&digest, user, &codec::encode(approval), is_over)?;
+            self.log.store.put_approval(&digest, user, &codec::encode(approval), is_over)?;
             let by = GateWord { uid: user, reason, at: at.0 };
             self.orders.record(OrderRecord { order: format!("approve plan {digest}"), by });
         }
@@ -139,7 +135,7 @@ impl Plans {
 
     /// What of the surroundings changed, as far as it shows without the document.
     fn outdated(&self, plan: &PlanFile) -> Option<String> {
-        let roster = self.membership.snapshot().roster.clone();
+        let roster = self.log.membership.snapshot().roster.clone();
         if plan.objects.iter().any(|object| object.table.bundles != self.policy.current().bundles()) {
             return Some("the policy in force changed since the plan was made".to_owned());
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::orders::{GateWord, OrderRecord};
@@ -14,24 +14,20 @@ use cresset_api::policy::{
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
-use cresset_hub::membership::Membership;
 use cresset_hub::policy::national::{self, Ordered, Proposal};
 use cresset_hub::policy::{self, Policy};
 use cresset_policy::PolicyBundle;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
-use cresset_provenance::Store;
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Policies {
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) orders: Orders,
@@ -53,23 +49,14 @@ async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
     Ok(Json(control.policy_history().await?))
 }
 
-async fn adopt(
-    State(control): State<Policies>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<PolicyAnswer> {
+async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
     // JSON writes some characters longer than they are.
     let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
     Ok(Json(control.adopt_policy(caller, request).await?))
 }
 
-async fn roll_back(
-    State(control): State<Policies>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<PolicyAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.roll_back_policy(caller, request).await?))
+async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+    Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 /// How the records of orders about the policy begin.
@@ -92,7 +79,7 @@ impl Policies {
             order.map(|record| record.by.clone())
         };
         let control = self.clone();
-        let changes = in_background(move || Ok(policy::history::changes(&control.store, &control.log.id)?)).await?;
+        let changes = blocking(move || Ok(policy::history::changes(&control.log.store, &control.log.id)?)).await?;
         let changes = changes.iter().map(|change| {
             let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
             let bundles = names.collect::<Result<_, ServiceError>>()?;
@@ -106,7 +93,7 @@ impl Policies {
         let by = self.word(caller, request.reason)?;
         let (control, word) = (self.clone(), said(&by));
         let proposal = Proposal { name: request.name, version: request.version, policies: request.policies };
-        let adopted = match in_background(move || Ok(national::adopt(&control.policy, &proposal, &word)?)).await? {
+        let adopted = match blocking(move || Ok(national::adopt(&control.policy, &proposal, &word)?)).await? {
             Ordered::Done(adopted) => adopted,
             Ordered::SecondWord(until) => return self.first_word("adopt another policy", by, until),
         };
@@ -123,7 +110,7 @@ impl Policies {
     ) -> Result<PolicyAnswer, ServiceError> {
         let by = self.word(caller, request.reason)?;
         let (control, word) = (self.clone(), said(&by));
-        let before = match in_background(move || Ok(national::roll_back(&control.policy, &word)?)).await? {
+        let before = match blocking(move || Ok(national::roll_back(&control.policy, &word)?)).await? {
             Ordered::Done(before) => before,
             Ordered::SecondWord(until) => return self.first_word("go back to the policy before", by, until),
         };
@@ -138,10 +125,10 @@ impl Policies {
     /// Keeps the officers' bundle, and puts it in force if the roster names it.
     pub(super) async fn import_policy(&self, bundle: PolicyBundle) -> Result<ImportedPolicy, ServiceError> {
         let digest = policy::import(&self.policy, &bundle)?;
-        let agreed = self.membership.snapshot().roster.body().policy == Some(digest);
+        let agreed = self.log.membership.snapshot().roster.body().policy == Some(digest);
         if agreed {
             let control = self.clone();
-            in_background(move || Ok(policy::settle(&control.policy)?)).await?;
+            blocking(move || Ok(policy::settle(&control.policy)?)).await?;
         }
         Ok(ImportedPolicy { name: bundle.name, version: bundle.version, digest: digest.to_string(), agreed })
     }
@@ -164,7 +151,7 @@ fn said(by: &GateWord) -> OperatorApproval {
 
 /// Name and text of a bundle; only the digest if it is not here.
 fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
-    let bundle = policy::stored(&control.store, digest)?;
+    let bundle = policy::stored(&control.log.store, digest)?;
     let title = bundle.as_ref().map(|bundle| BundleTitle {
         layer: bundle.layer.name().to_owned(),
         name: bundle.name.clone(),
@@ -172,11 +159,4 @@ fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, Ser
     });
     let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();
     Ok(BundleText { bundle: BundleName { digest: digest.to_string(), title }, policies })
-}
-
-/// The log may take a second, and the token longer.
-async fn in_background<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, ServiceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the policy stopped changing"))?
 }

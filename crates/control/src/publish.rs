@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_hub::error::ServiceError;
@@ -17,7 +17,7 @@ use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use crate::http::{Answer, Asked, Uploads, asked, read};
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Publishing {
     pub(super) publisher: Arc<Publisher>,
@@ -30,7 +30,7 @@ pub fn routes(control: Publishing) -> Router {
 
 async fn publish(
     State(control): State<Publishing>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    caller: Caller,
     query: Asked<PublishQuery>,
     body: Body,
 ) -> Answer<PublishAnswer> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::orders::{GateAnswer, GateWord};
@@ -15,16 +15,14 @@ use cresset_hub::log::status::{self, LogStatus};
 use cresset_hub::log::two_person::{Consent, OperatorApproval};
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::log::manifest::{EndReason, LogManifest};
-use cresset_provenance::Store;
 use data_encoding::HEXLOWER;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Recovery {
-    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) lifecycle: Arc<Lifecycle>,
 }
@@ -33,18 +31,12 @@ pub fn routes(control: Recovery) -> Router {
     Router::new().route("/v1/gate", post(gate)).route("/v1/generation", post(generation)).with_state(control)
 }
 
-async fn gate(
-    State(control): State<Recovery>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<GateAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.open_gate(caller, request)?))
+async fn gate(State(control): State<Recovery>, caller: Caller, body: Body) -> Answer<GateAnswer> {
+    Ok(Json(control.open_gate(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
 async fn generation(State(control): State<Recovery>, body: Body) -> Answer<GenerationAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.next_generation(request).await?))
+    Ok(Json(control.next_generation(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 impl Recovery {
@@ -73,7 +65,7 @@ impl Recovery {
             Consent::Both { first } => GateAnswer { open: true, words: vec![wire(&first), second], until: None },
         };
         let record = serde_json::to_vec(&answer).map_err(|error| ServiceError::internal(error.to_string()))?;
-        self.store.put_access(&record)?;
+        self.log.store.put_access(&record)?;
         if answer.open {
             tracing::warn!(words = ?answer.words, "two operators open the gate: the log is signed from here on");
             self.log.writer.override_gate();
@@ -96,7 +88,7 @@ impl Recovery {
             log_id: LogManifest::log_id(&next.manifest).to_string(),
             continues: next.before.origin.to_string(),
             size: next.before.size.0,
-            dropped: self.store.log_size(&self.log.id)?.0.saturating_sub(next.before.size.0),
+            dropped: self.log.store.log_size(&self.log.id)?.0.saturating_sub(next.before.size.0),
             request: HEXLOWER.encode(&next.request),
         })
     }

@@ -11,17 +11,15 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::renewal::request::{Order, make};
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::{Membership, revocation};
+use cresset_hub::membership::revocation;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, read, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
 
-/// The routes.
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Renewal {
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) lifecycle: Arc<Lifecycle>,
 }
@@ -36,8 +34,7 @@ async fn revocation_list(State(control): State<Renewal>, body: Body) -> Answer<R
 }
 
 async fn renewal(State(control): State<Renewal>, body: Body) -> Answer<RenewalAnswer> {
-    let order = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.renew(order).await?))
+    Ok(Json(control.renew(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 impl Renewal {
@@ -52,10 +49,10 @@ impl Renewal {
             at_once: order.at_once,
         };
         let control = self.clone();
-        let work = move || make(&control.lifecycle, &order);
-        let made =
-            tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the request stopped"))?;
-        let made = made.map_err(|error| ServiceError::internal(error.to_string()))?;
+        let made = blocking(move || {
+            make(&control.lifecycle, &order).map_err(|error| ServiceError::internal(error.to_string()))
+        })
+        .await?;
         Ok(RenewalAnswer {
             log_keys: made.log_keys,
             tls_key: made.tls_key,
@@ -70,10 +67,11 @@ impl Renewal {
     /// Takes in a revocation list of the issuing CA.
     pub(crate) async fn take_in_revocations(&self, list: Vec<u8>) -> Result<RevocationAnswer, ServiceError> {
         let control = self.clone();
-        let work = move || revocation::take_in(&control.membership, &list, control.log.now());
-        let taken =
-            tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the import stopped"))?;
-        let taken = taken.map_err(|error| ServiceError::integrity(error.to_string()))?;
+        let work = move || {
+            revocation::take_in(&control.log.membership, &list, control.log.now())
+                .map_err(|error| ServiceError::integrity(error.to_string()))
+        };
+        let taken = blocking(work).await?;
         Ok(RevocationAnswer {
             entries: taken.list.entries.len(),
             counting: taken.counting,

@@ -6,27 +6,23 @@ pub mod cases;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Path, State};
+use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::ingest::Ingest;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::Membership;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
-use cresset_provenance::Store;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::orders::Orders;
 use crate::socket::Caller;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Reviews {
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) review: Arc<ReviewQueue>,
@@ -52,22 +48,13 @@ async fn show(State(control): State<Reviews>, Path(id): Path<u64>) -> Answer<Cas
     Ok(Json(control.case(id)?))
 }
 
-async fn order(
-    State(control): State<Reviews>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<CaseSummary> {
+async fn order(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<CaseSummary> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.decide_case(caller, order))?))
 }
 
-async fn answer(
-    State(control): State<Reviews>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<AnsweredCase> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.answer_case(caller, request).await?))
+async fn answer(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<AnsweredCase> {
+    Ok(Json(control.answer_case(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 async fn held(State(control): State<Reviews>) -> Answer<HeldAnswer> {

@@ -9,7 +9,7 @@ use axum::{Json, Router};
 use cresset_api::roster::{RosterAnswer, SuspendedHub};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::{Block, Membership};
+use cresset_hub::membership::Block;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::RosterFile;
@@ -18,10 +18,9 @@ use cresset_protocol::membership::suspension::SignedSuspension;
 use crate::http::{Answer, Uploads, read};
 use crate::policy::Policies;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Rosters {
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) uploads: Uploads,
     pub(super) policies: Policies,
@@ -40,7 +39,7 @@ async fn roster(State(control): State<Rosters>, body: Body) -> Answer<RosterAnsw
 impl Rosters {
     /// Takes in what officers make for every hub: the next roster versions, one officer's suspension, or the policy bundle that a roster names.
     pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, ServiceError> {
-        let (membership, now) = (&self.membership, self.log.now());
+        let (membership, now) = (&self.log.membership, self.log.now());
         let mut policy = None;
         if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
             let accepted = membership.accept_suspensions(&[suspension], now);

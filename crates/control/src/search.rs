@@ -26,7 +26,7 @@ use crate::objects::{Objects, label};
 /// A thousand long URLs.
 pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Search {
     pub(super) catalog: Arc<Catalog>,

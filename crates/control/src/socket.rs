@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use axum::extract::connect_info::Connected;
+use axum::extract::rejection::ExtensionRejection;
+use axum::extract::{ConnectInfo, FromRequestParts};
+use axum::http::request::Parts;
 use axum::serve::IncomingStream;
 use cresset_hub::error::ServiceError;
 use thiserror::Error;
@@ -42,6 +45,14 @@ impl Caller {
             ServiceError::usage("the system does not say who asks")
                 .hint("ask as a user of this machine, not as one of the subordinate ids in /etc/subuid")
         })
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Caller {
+    type Rejection = ExtensionRejection;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ExtensionRejection> {
+        Ok(ConnectInfo::<Self>::from_request_parts(parts, state).await?.0)
     }
 }
 

@@ -18,7 +18,6 @@ use cresset_hub::ingest::Ingest;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::{LocalLog, opening_backup};
-use cresset_hub::membership::Membership;
 use cresset_hub::policy::Policy;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
@@ -29,7 +28,6 @@ use cresset_misp::contributions::Contributions;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{CustodyDemand, PqCustody};
-use cresset_provenance::Store;
 use cresset_provenance::desk::Desk;
 use cresset_provenance::postgres::Lease;
 use tokio::sync::watch;
@@ -46,13 +44,10 @@ use crate::withdrawals::Recalls;
 /// Rows counted for status; beyond it the figure is a floor.
 pub(super) const COUNTED_MAX: usize = 10_000;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Status {
-    pub(super) me: HubId,
     pub lease: Option<Lease>,
-    pub(super) store: Arc<Store>,
-    pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) review: Arc<ReviewQueue>,
@@ -90,10 +85,10 @@ async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
 impl Status {
     /// Every other hub of the roster.
     pub async fn peers(&self) -> Result<PeersAnswer, ServiceError> {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let connected = self.sync.network.peers();
         let mut peers = Vec::new();
-        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.me) {
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
             let session = connected.iter().find(|peer| peer.hub == hub.id);
             let connection = match session {
                 Some(peer) if peer.limited => "limited",
@@ -101,8 +96,8 @@ impl Status {
                 None => "away",
             };
             let log = hub.current_log().map(|log| log.id);
-            let mirrored = log.and_then(|log| self.store.log_size(&log).ok()).map_or(0, |size| size.0);
-            let head = log.and_then(|log| self.store.head(&log).ok().flatten());
+            let mirrored = log.and_then(|log| self.log.store.log_size(&log).ok()).map_or(0, |size| size.0);
+            let head = log.and_then(|log| self.log.store.head(&log).ok().flatten());
             let head_time = head.as_ref().map(|head| head.timestamp);
             let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
             peers.push(PeerAnswer {
@@ -124,8 +119,8 @@ impl Status {
 
     /// How this hub stands.
     pub async fn status(&self) -> Result<StatusAnswer, ServiceError> {
-        let snapshot = self.membership.snapshot();
-        let own = snapshot.roster.hub(&self.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
+        let snapshot = self.log.membership.snapshot();
+        let own = snapshot.roster.hub(&self.log.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
         let writer = self.log.writer.status();
         let replication = self.replication.borrow().clone();
         let now = self.log.now();
@@ -140,20 +135,20 @@ impl Status {
             wire_version: self.wire_versions(),
             deferred: self.deferred(),
             origin: self.log.origin.to_string(),
-            size: self.store.log_size(&self.log.id)?.0,
+            size: self.log.store.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
             gate: cresset_hub::log::status::words(&self.log),
             backed_up: opening_backup::backed_up(&self.log)?.0,
             peers,
-            objects: self.store.object_count(COUNTED_MAX)?,
+            objects: self.log.store.object_count(COUNTED_MAX)?,
             unreadable_objects: self.disk.unreadable().objects,
             unreadable_documents: self.disk.unreadable().documents,
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
-            outbox: self.store.deliveries(COUNTED_MAX)?.len() as u64,
+            outbox: self.log.store.deliveries(COUNTED_MAX)?.len() as u64,
             review: waiting.received + waiting.own,
             review_overdue: waiting.overdue,
-            holds: self.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
+            holds: self.log.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
             contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
             not_taken: self.reviews.not_taken(),
             pq: custody_name(self.lifecycle.keys.pq_custody()).to_owned(),
@@ -191,11 +186,11 @@ impl Status {
     }
 
     fn warnings_with(&self, now: UnixSeconds, backlogs: Vec<String>) -> Vec<String> {
-        let snapshot = self.membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
         let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
         warnings.extend(kept.map(|cause| cause.problem().context("an erasure is not complete").one_line()));
-        warnings.extend(orders::warnings(&snapshot, &self.me));
+        warnings.extend(orders::warnings(&snapshot, &self.log.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
             if let LogStanding::Frozen(_) = evidence::standing(&self.log, &log.id, None) {
@@ -227,7 +222,7 @@ impl Status {
         }
         warnings.extend(certificate::warnings(&self.lifecycle, now));
         warnings.extend(self.contacts.contacts_warning(now));
-        match self.store.closed_publishes() {
+        match self.log.store.closed_publishes() {
             Ok(left) if left.is_empty() => {}
             Ok(left) => warnings.push(format!(
                 "{} publishes of the generation before wait to be made again; the node's log says why",

@@ -3,30 +3,29 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::orders::OrderRecord;
+use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
-use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{
     AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Recipient, Subjects,
 };
 
-use crate::http::{Answer, read_json};
+use crate::http::{Answer, blocking, read_json};
 use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
 
 /// Largest request: the items of a plan are in it.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct SubjectRequests {
     subjects: Arc<Subjects>,
     accounts: Arc<Accounts>,
-    hub: HubInfo,
     orders: Orders,
 }
 
@@ -43,34 +42,20 @@ async fn find(State(control): State<SubjectRequests>, body: Body) -> Answer<Find
     Ok(Json(blocking(move || control.find(&request)).await?))
 }
 
-async fn erase(
-    State(control): State<SubjectRequests>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<Erasure> {
+async fn erase(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<Erasure> {
     let request: EraseRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || control.erase(caller, request)).await?))
 }
 
-async fn allow(
-    State(control): State<SubjectRequests>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<OrderRecord> {
+async fn allow(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<OrderRecord> {
     let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || control.allow(caller, &request)).await?))
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, ServiceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the work stopped"))?
 }
 
 impl SubjectRequests {
     pub fn new(context: &GatewayContext, data: Vec<Arc<dyn GatewayData>>, orders: Orders) -> Self {
         let subjects = context.subjects.with_gateways(data);
-        Self { subjects: Arc::new(subjects), accounts: context.accounts.clone(), hub: context.hub.clone(), orders }
+        Self { subjects: Arc::new(subjects), accounts: context.accounts.clone(), orders }
     }
 
     /// One step of a search, with accounts by their names.
@@ -93,7 +78,7 @@ impl SubjectRequests {
         let mut erased: Vec<String> = erasure.objects.iter().map(|object| object.uuid.clone()).collect();
         erased.extend((!erasure.items.is_empty()).then(|| format!("{} other items", erasure.items.len())));
         let order = format!("answer a data subject: {}", erased.join(", "));
-        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.hub.now().0 } });
+        self.orders.note(uid, order, reason);
         Ok(erasure)
     }
 
@@ -101,9 +86,6 @@ impl SubjectRequests {
     fn allow(&self, caller: Caller, request: &AllowRequest) -> Result<OrderRecord, ServiceError> {
         let (uid, reason) = (caller.person()?, reason_of(request.reason.clone())?);
         self.subjects.allow(request)?;
-        let by = GateWord { uid, reason, at: self.hub.now().0 };
-        let record = OrderRecord { order: "allow an erased value again".to_owned(), by };
-        self.orders.record(record.clone());
-        Ok(record)
+        Ok(self.orders.note(uid, "allow an erased value again".to_owned(), reason))
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::orders::OrderRecord;
 use cresset_api::withdrawals::{
     AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS,
     WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer,
@@ -47,7 +47,7 @@ pub struct Attention {
     pub overdue: u64,
 }
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Recalls {
     pub(super) log: Arc<LocalLog>,
@@ -65,11 +65,7 @@ pub fn routes(control: Recalls, misp: Arc<MispGateway>) -> Router {
         .with_state(control)
 }
 
-async fn withdraw(
-    State(control): State<Recalls>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<WithdrawAnswer> {
+async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawAnswer> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
 }
@@ -87,31 +83,21 @@ async fn list(
     Ok(Json(answer))
 }
 
-async fn confirm(
-    State(control): State<Recalls>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<WithdrawalsAnswer> {
+async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawalsAnswer> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.confirm(caller, request))?))
 }
 
 /// Takes a withdrawn object off the suppression list, and records who did.
-async fn allow(
-    State(control): State<Recalls>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    body: Body,
-) -> Answer<OrderRecord> {
+async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
     let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let (uid, uuid, reason) = (caller.person()?, parse_uuid(&request.object)?, reason_of(request.reason)?);
     if !block_in_place(|| control.withdrawals.allow(&uuid)).map_err(ServiceError::from)? {
         let message = format!("this hub remembers no withdrawn content of object {}", uuid.hyphenated());
         return Err(ServiceError::not_found_text(message).hint("give the UUID that the refusal names").into());
     }
-    let by = GateWord { uid, reason, at: control.log.now().0 };
-    let record = OrderRecord { order: format!("allow the content of {} again", uuid.hyphenated()), by };
-    block_in_place(|| control.orders.record(record.clone()));
-    Ok(Json(record))
+    let order = format!("allow the content of {} again", uuid.hyphenated());
+    Ok(Json(block_in_place(|| control.orders.note(uid, order, reason))))
 }
 
 pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
@@ -125,7 +111,7 @@ impl Recalls {
         let (class, reason) = (parse_class(&request.class).map_err(ServiceError::usage)?, reason_of(request.reason)?);
         let done =
             self.withdrawals.withdraw(&Order { uuid, class, reason: reason.clone(), by: format!("user {uid}") })?;
-        self.record(format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), uid, reason);
+        self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
         if request.now {
             self.withdrawals.confirm(Selection::Object(uuid))?;
         }
@@ -178,7 +164,7 @@ impl Recalls {
         if let (Selection::Object(uuid), true) = (selection, cases.is_empty()) {
             return Err(not_withdrawn(&uuid));
         }
-        self.record(format!("confirm the destruction of {name}"), uid, reason);
+        self.orders.note(uid, format!("confirm the destruction of {name}"), reason);
         Ok(WithdrawalsAnswer::new(Vec::new(), 0, self.received(cases.into_iter())?, LISTED_MAX))
     }
 
@@ -272,10 +258,6 @@ impl Recalls {
         roster
             .hub(hub)
             .map_or_else(|| (String::new(), hub.to_string()), |hub| (hub.country.to_string(), hub.domain.clone()))
-    }
-
-    fn record(&self, order: String, uid: u32, reason: String) {
-        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } });
     }
 }
 

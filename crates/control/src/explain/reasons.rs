@@ -23,13 +23,14 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
 use super::Explainer;
+use crate::http::blocking;
 use crate::objects::label;
 
 impl Explainer {
     /// Explains what a hub got of an object, or would get of a document.
     pub async fn explain(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
         let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
-        in_background(move || {
+        blocking(move || {
             let objects = match subject {
                 Subject::Published(uuid) => {
                     vec![recipient.explain_published(&Published::find(&recipient.control.publisher, &uuid)?)?]
@@ -47,7 +48,7 @@ impl Explainer {
     /// Looks for ways for a hub to get the rest, under the roster and policy in force.
     pub async fn why_not(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
         let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
-        in_background(move || {
+        blocking(move || {
             let (planned, given) = match subject {
                 Subject::Published(uuid) => {
                     let published = Published::find(&recipient.control.publisher, &uuid)?;
@@ -79,9 +80,9 @@ impl Explainer {
     }
 
     fn recipient(&self, text: &str) -> Result<Recipient, ServiceError> {
-        let (control, snapshot) = (self.clone(), self.membership.snapshot());
+        let (control, snapshot) = (self.clone(), self.log.membership.snapshot());
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
-        if hub.id == control.me {
+        if hub.id == control.log.me {
             return Err(ServiceError::usage("that is this hub itself, which has everything of its own"));
         }
         Ok(Recipient { control, snapshot, hub })
@@ -100,12 +101,6 @@ fn plan_file(control: &Explainer, file: Vec<u8>, order: &PublishOrder) -> Result
     let format = control.publisher.format(order.media_type.as_deref());
     let (native, _) = intake::take_in(&control.publisher, format, file, Options::default(), None)?;
     Ok(publish::plan(&control.publisher, &native, order)?)
-}
-
-async fn in_background<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, ServiceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the explanation stopped"))?
 }
 
 /// The hub that somebody asks about.
@@ -233,7 +228,7 @@ fn engine_of(control: &Explainer, table: &ReleaseAudit) -> Result<Arc<Engine>, S
     }
     let bundle = |digest| {
         let missing = || ServiceError::not_found("the policy that it was decided under");
-        policy::stored(&control.store, digest)?.ok_or_else(missing)
+        policy::stored(&control.log.store, digest)?.ok_or_else(missing)
     };
     let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
     Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {

@@ -26,9 +26,9 @@ use cresset_provenance::export::{
 
 use self::counterparts::Counterparts;
 use self::readme::Readme;
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 
-/// What these routes need.
+/// The service behind these routes.
 #[derive(Clone)]
 pub struct Export {
     pub(super) lifecycle: Arc<Lifecycle>,
@@ -39,16 +39,14 @@ pub fn routes(control: Export) -> Router {
 }
 
 async fn export(State(control): State<Export>, body: Body) -> Answer<ExportAnswer> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(control.export(request).await?))
+    Ok(Json(control.export(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 impl Export {
     /// Writes an audit bundle.
     pub async fn export(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {
         let control = self.clone();
-        let export = tokio::task::spawn_blocking(move || control.write(request));
-        export.await.map_err(|_| ServiceError::internal("the export stopped"))?
+        blocking(move || control.write(request)).await
     }
 
     fn write(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {

@@ -51,7 +51,7 @@ impl HubConditions {
 
     fn expiries(&self) -> Vec<Condition> {
         let (status, now) = (&self.status, self.status.log.now());
-        let roster = status.membership.snapshot().roster.body().expires;
+        let roster = status.log.membership.snapshot().roster.body().expires;
         let own = certificate::expires(&status.lifecycle);
         let https = self.https_certificate.as_deref().and_then(|path| Life::read(certificates(path).ok()?.first()?));
         let mut all = vec![
@@ -68,10 +68,10 @@ impl HubConditions {
     }
 
     fn peers(&self) -> Vec<Condition> {
-        let (status, snapshot) = (&self.status, self.status.membership.snapshot());
+        let (status, snapshot) = (&self.status, self.status.log.membership.snapshot());
         let connected: BTreeSet<_> = status.sync.network.peers().iter().map(|peer| peer.hub).collect();
         let mut away = snapshot.active();
-        away.retain(|hub| hub.id != status.me && snapshot.may_receive(&hub.id) && !connected.contains(&hub.id));
+        away.retain(|hub| hub.id != status.log.me && snapshot.may_receive(&hub.id) && !connected.contains(&hub.id));
         let text = |country, domain| {
             format!("{country} {domain} is not connected. For its duty officer, run: cresset contacts")
         };

@@ -9,7 +9,7 @@ impl Status {
     pub(crate) fn wire_versions(&self) -> WireVersions {
         let not_ready = self.peer_versions().into_iter().filter(|(_, version)| *version < Some(SUPPORTED_VERSIONS.max));
         WireVersions {
-            in_force: self.membership.snapshot().roster.body().versions.min,
+            in_force: self.log.membership.snapshot().roster.body().versions.min,
             supported: SUPPORTED_VERSIONS.max,
             not_ready: not_ready.map(|(domain, _)| domain).collect(),
         }
@@ -17,19 +17,19 @@ impl Status {
 
     /// Objects that wait for an upgrade. A database that cannot be read is reported elsewhere.
     pub fn deferred(&self) -> u64 {
-        self.store.deferred_count(COUNTED_MAX).unwrap_or(0)
+        self.log.store.deferred_count(COUNTED_MAX).unwrap_or(0)
     }
 
     pub(crate) fn upgrade_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if let Some(version) = self.membership.unsupported_wire_version() {
+        if let Some(version) = self.log.membership.unsupported_wire_version() {
             warnings.push(format!(
                 "a newer roster raises the wire version to {version}, and this program speaks up to {}: hubs with that roster \
                  exchange nothing with this one; upgrade Cresset",
                 SUPPORTED_VERSIONS.max
             ));
         }
-        let in_force = self.membership.snapshot().roster.body().versions.min;
+        let in_force = self.log.membership.snapshot().roster.body().versions.min;
         for (domain, version) in self.peer_versions() {
             if version.is_some_and(|version| version < in_force) {
                 warnings
@@ -47,8 +47,8 @@ impl Status {
 
     /// Every other hub that is or may become active again, with the wire version of its latest session.
     fn peer_versions(&self) -> Vec<(String, Option<u16>)> {
-        let snapshot = self.membership.snapshot();
-        let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.me && hub.status.in_standing());
+        let snapshot = self.log.membership.snapshot();
+        let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me && hub.status.in_standing());
         others.map(|hub| (hub.domain.clone(), self.sync.network.wire_version(&hub.id))).collect()
     }
 }
