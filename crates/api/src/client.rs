@@ -7,9 +7,11 @@ use cresset_hub::http::exchange;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::{Method, Request, StatusCode};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::net::UnixStream;
+use tokio::runtime::Builder;
 
 use crate::error::ErrorAnswer;
 
@@ -18,7 +20,7 @@ const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// A document at the size limit takes minutes to encrypt; beyond this the daemon hangs.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Talks to one daemon, one connection per call.
+/// Talks to one daemon, one connection per call. Every call blocks.
 #[derive(Clone, Debug)]
 pub struct Client {
     socket: PathBuf,
@@ -33,23 +35,32 @@ impl Client {
         Self { socket: socket.to_owned() }
     }
 
+    /// `GET` without parameters.
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        self.get_with(path, Query::default())
+    }
+
     /// `GET`.
-    pub async fn get<T: DeserializeOwned>(&self, path: &str, query: Query) -> Result<T, ClientError> {
-        self.call(Method::GET, format!("{path}{}", query.0), Bytes::new()).await
+    pub fn get_with<T: DeserializeOwned>(&self, path: &str, query: Query) -> Result<T, ClientError> {
+        decode(&self.call(Method::GET, format!("{path}{}", query.0), Bytes::new())?)
     }
 
-    /// `POST`.
-    pub async fn post<T: DeserializeOwned>(&self, path: &str, query: Query, body: Vec<u8>) -> Result<T, ClientError> {
-        self.call(Method::POST, format!("{path}{}", query.0), Bytes::from(body)).await
+    /// `POST` with a JSON body.
+    pub fn post<T: DeserializeOwned>(&self, path: &str, request: &impl Serialize) -> Result<T, ClientError> {
+        self.upload(path, Query::default(), serde_json::to_vec(request).map_err(ClientError::Json)?)
     }
 
-    async fn call<T: DeserializeOwned>(&self, method: Method, target: String, body: Bytes) -> Result<T, ClientError> {
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.exchange(method, target, body));
-        let (status, bytes) = answer.await.map_err(|_| ClientError::Silent)??;
-        if status.is_success() {
-            return serde_json::from_slice(&bytes).map_err(ClientError::Answer);
-        }
-        Err(ClientError::Refused(serde_json::from_slice(&bytes).map_err(ClientError::Answer)?))
+    /// `POST` with any body.
+    pub fn upload<T: DeserializeOwned>(&self, path: &str, query: Query, body: Vec<u8>) -> Result<T, ClientError> {
+        decode(&self.call(Method::POST, format!("{path}{}", query.0), Bytes::from(body))?)
+    }
+
+    /// Returns the body of a successful response.
+    fn call(&self, method: Method, target: String, body: Bytes) -> Result<Bytes, ClientError> {
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(ClientError::Runtime)?;
+        let answer = async { tokio::time::timeout(ANSWER_TIMEOUT, self.exchange(method, target, body)).await };
+        let (status, bytes) = runtime.block_on(answer).map_err(|_| ClientError::Silent)??;
+        if status.is_success() { Ok(bytes) } else { Err(ClientError::Refused(decode(&bytes)?)) }
     }
 
     async fn exchange(&self, method: Method, target: String, body: Bytes) -> Result<(StatusCode, Bytes), ClientError> {
@@ -63,6 +74,10 @@ impl Client {
             .map_err(ClientError::Request)?;
         exchange(stream, request, ANSWER_BYTES_MAX).await?.ok_or(ClientError::Cut)
     }
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
+    serde_json::from_slice(body).map_err(ClientError::Answer)
 }
 
 impl Query {
@@ -112,12 +127,33 @@ pub enum ClientError {
     /// The answer is not what this version expects.
     #[error("unexpected response from the hub; is it the same version as this command?")]
     Answer(#[source] serde_json::Error),
+    /// A value that JSON cannot carry.
+    #[error("cannot encode the request as JSON")]
+    Json(#[source] serde_json::Error),
+    /// No runtime.
+    #[error("the hub's runtime failed")]
+    Runtime(#[source] std::io::Error),
     /// The daemon said no.
     #[error("{}", .0.error)]
     Refused(ErrorAnswer),
 }
 
 impl ClientError {
+    /// For commands that make the running hub write somewhere: systemd lets it write to few places.
+    pub fn with_write_hint(mut self) -> Self {
+        if let Self::Refused(answer) = &mut self
+            && answer.code == "failure"
+            && answer.hint.is_none()
+        {
+            answer.hint = Some(
+                "the hub writes this itself; as a service it can write to /var/backups/cresset, /var/spool/cresset and the \
+                 ReadWritePaths of its drop-ins (docs/install.md)"
+                    .to_owned(),
+            );
+        }
+        self
+    }
+
     /// What to do next.
     pub fn hint(&self) -> Option<String> {
         match self {
@@ -129,7 +165,7 @@ impl ClientError {
             ),
             Self::Silent | Self::Http(_) | Self::Cut => Some("see the hub's log: `journalctl -u cresset`".into()),
             Self::Refused(answer) => answer.hint.clone(),
-            Self::Request(_) | Self::Answer(_) => None,
+            Self::Request(_) | Self::Answer(_) | Self::Json(_) | Self::Runtime(_) => None,
         }
     }
 }

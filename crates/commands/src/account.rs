@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_gateway::accounts::{
     AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
 };
@@ -12,7 +12,7 @@ use cresset_hub::text::{clean, time};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 /// A certificate with its chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
@@ -124,7 +124,7 @@ pub struct AccountRoleArguments {
 pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
     let order = match command {
         AccountCommand::List => {
-            let answer: AccountList = block_on(client.get("/v1/accounts", Query::default()))?;
+            let answer: AccountList = client.get("/v1/accounts")?;
             output.print(&answer, list);
             return Ok(ExitCode::Ok);
         }
@@ -139,8 +139,7 @@ pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome
         AccountCommand::Enable(named) => AccountRequest::Enable { account: named.account.clone() },
         AccountCommand::Remove(named) => AccountRequest::Remove { account: named.account.clone() },
     };
-    let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
-    let answer: AccountList = block_on(client.post("/v1/accounts", Query::default(), body))?;
+    let answer: AccountList = client.post("/v1/accounts", &order)?;
     output.print(&answer, |answer| outcome(command, answer));
     Ok(ExitCode::Ok)
 }

@@ -14,7 +14,7 @@ use cresset_interop::warninglist::LIST_BYTES_MAX;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 const ROUTE: &str = "/v1/benign";
 
@@ -74,14 +74,13 @@ pub fn run(client: &Client, command: &BenignCommand, output: Output) -> Outcome 
         BenignCommand::Remove { values, reason } => (Change::Remove, values, reason, None),
         BenignCommand::Import { paths, terms } => return import(client, paths, terms, output),
         BenignCommand::List => {
-            let answer: BenignAnswer = block_on(client.get(ROUTE, Query::default()))?;
+            let answer: BenignAnswer = client.get(ROUTE)?;
             output.print(&answer, in_force);
             return Ok(ExitCode::Ok);
         }
     };
     let request = BenignOrder { order, values: values.clone(), reason: reason.clone(), expires_in_s };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: BenignAnswer = block_on(client.post(ROUTE, Query::default(), body))?;
+    let answer: BenignAnswer = client.post(ROUTE, &request)?;
     let heading = match order {
         Change::Add => "Kept out of block lists and detection streams:",
         Change::Allow => "Allowed in block lists and detection streams:",
@@ -126,7 +125,7 @@ fn import(client: &Client, paths: &[PathBuf], terms: &TermsArguments, output: Ou
 
 fn import_one(client: &Client, path: &Path, terms: &TermsArguments) -> Result<BenignAnswer, CommandError> {
     let query = Query::default().with("reason", Some(&terms.reason)).with("expires_in_s", terms.expires);
-    block_on(client.post("/v1/benign/lists", query, files::read(path, LIST_BYTES_MAX)?))
+    Ok(client.upload("/v1/benign/lists", query, files::read(path, LIST_BYTES_MAX)?)?)
 }
 
 fn is_fault_of_list(error: &CommandError) -> bool {

@@ -2,14 +2,14 @@
 
 use clap::{Args, Subcommand};
 use cresset_api::blocklist::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_feeds::{BlockListStatus, GrowthOrder};
 use cresset_hub::text::time;
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub enum BlocklistCommand {
@@ -46,7 +46,7 @@ pub struct About {
 pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outcome {
     let (about, order) = match command {
         BlocklistCommand::Status => {
-            let status: BlockListStatus = block_on(client.get(ROUTE, Query::default()))?;
+            let status: BlockListStatus = client.get(ROUTE)?;
             output.print(&status, text);
             return Ok(ExitCode::Ok);
         }
@@ -56,8 +56,7 @@ pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outco
         BlocklistCommand::Limit { about, values } => (about, GrowthOrder::Limit(*values)),
     };
     let request = GrowthRequest { source: about.source.clone(), order, reason: about.reason.clone() };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: GrowthAnswer = block_on(client.post(ROUTE, Query::default(), body))?;
+    let answer: GrowthAnswer = client.post(ROUTE, &request)?;
     output.print(&answer, |GrowthAnswer { source, values }| match order {
         GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
         GrowthOrder::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),

@@ -11,7 +11,7 @@ use data_encoding::HEXLOWER;
 
 use crate::exit_code::ExitCode;
 use crate::output::Output;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Args)]
 pub struct RosterConsentArguments {
@@ -28,7 +28,7 @@ pub struct RosterConsentArguments {
 pub fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) -> Outcome {
     let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
     let query = Query::default().with("digest", Some(&arguments.digest));
-    let answer: ConsentAnswer = block_on(client.post("/v1/roster/consent", query, body))?;
+    let answer: ConsentAnswer = client.upload("/v1/roster/consent", query, body)?;
     let Some(logged) = &answer.logged else {
         output.print(&answer, |answer| {
             format!(

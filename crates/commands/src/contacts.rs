@@ -13,7 +13,7 @@ use serde::Deserialize;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Args)]
 pub struct ContactsArguments {
@@ -58,12 +58,12 @@ struct ContactsFile {
 
 pub fn run(client: &Client, arguments: &ContactsArguments, output: Output) -> Outcome {
     let answer: ContactsAnswer = match &arguments.command {
-        None => block_on(client.get("/v1/contacts", Query::default()))?,
+        None => client.get("/v1/contacts")?,
         Some(ContactsCommand::State(arguments)) => {
-            order(client, &ContactsOrder::State { contacts: read(&arguments.file)? })?
+            client.post("/v1/contacts", &ContactsOrder::State { contacts: read(&arguments.file)? })?
         }
-        Some(ContactsCommand::Renew) => order(client, &ContactsOrder::Renew)?,
-        Some(ContactsCommand::Erase) => order(client, &ContactsOrder::Erase)?,
+        Some(ContactsCommand::Renew) => client.post("/v1/contacts", &ContactsOrder::Renew)?,
+        Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsOrder::Erase)?,
         Some(ContactsCommand::Copy(arguments)) => return copy(client, arguments, output),
     };
     output.print(&answer, text);
@@ -77,14 +77,9 @@ fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
     Ok(file.contact)
 }
 
-fn order(client: &Client, order: &ContactsOrder) -> Result<ContactsAnswer, CommandError> {
-    let body = serde_json::to_vec(order).map_err(CommandError::Json)?;
-    block_on(client.post("/v1/contacts", Query::default(), body))
-}
-
 fn copy(client: &Client, arguments: &ContactsCopyArguments, output: Output) -> Outcome {
     let query = Query::default().with("to", Some(&arguments.to));
-    let answer: CopyAnswer = block_on(client.get("/v1/contacts/copy", query))?;
+    let answer: CopyAnswer = client.get_with("/v1/contacts/copy", query)?;
     let file = HEXLOWER.decode(answer.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
     files::write(&arguments.out, &file)?;
     output.print(&answer, |answer| {

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::contributions::ContributionAnswer;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_misp::contributions::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};
 
 use crate::exit_code::ExitCode;
 use crate::output::{Output, contributions, publish};
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{Outcome, files};
 
 #[derive(Debug, Subcommand)]
 pub enum ContributionCommand {
@@ -60,12 +60,12 @@ pub struct ContributionRefuseArguments {
 pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Outcome {
     match command {
         ContributionCommand::List => {
-            let answer: ContributionList = block_on(client.get("/v1/contributions", Query::default()))?;
+            let answer: ContributionList = client.get("/v1/contributions")?;
             output.print(&answer, contributions::list);
         }
         ContributionCommand::Show(arguments) => {
             let path = format!("/v1/contributions/{}", arguments.id);
-            let answer: ContributionAnswer = block_on(client.get(&path, Query::default()))?;
+            let answer: ContributionAnswer = client.get(&path)?;
             if let Some(path) = &arguments.out {
                 files::write_private(path, answer.native.as_bytes())?;
             }
@@ -78,16 +78,13 @@ pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Ou
                 to: arguments.to.clone(),
                 dry_run: arguments.dry_run,
             };
-            let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-            let answer: PublishAnswer = block_on(client.post("/v1/contributions/publish", Query::default(), body))?;
+            let answer: PublishAnswer = client.post("/v1/contributions/publish", &request)?;
             output.print(&answer, publish::text);
             return Ok(if arguments.dry_run { ExitCode::Ok } else { super::publish::exit_code(&answer) });
         }
         ContributionCommand::Refuse(arguments) => {
             let request = RefuseContribution { id: arguments.id, reason: arguments.reason.clone() };
-            let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-            let answer: ContributionSummary =
-                block_on(client.post("/v1/contributions/refuse", Query::default(), body))?;
+            let answer: ContributionSummary = client.post("/v1/contributions/refuse", &request)?;
             output.print(&answer, contributions::refused);
         }
     }

@@ -83,9 +83,6 @@ pub enum CommandError {
     /// New encryption keys without a copy for the recovery file.
     #[error("new encryption keys need --recovery-out FILE; without that copy they cannot be recovered")]
     RecoveryOutMissing,
-    /// No runtime, or no signals.
-    #[error("the hub's runtime failed")]
-    Runtime(#[source] io::Error),
     /// The daemon's answer does not hold what it should.
     #[error("unexpected response from the hub; is it the same version as this command?")]
     BadAnswer,
@@ -97,21 +94,6 @@ pub enum CommandError {
 impl CommandError {
     pub fn file(path: &Path, source: io::Error) -> Self {
         Self::File { path: path.to_owned(), source }
-    }
-
-    /// For commands that make the running hub write somewhere: systemd lets it write to few places.
-    pub fn with_write_hint(mut self) -> Self {
-        if let Self::Client(ClientError::Refused(answer)) = &mut self
-            && answer.code == "failure"
-            && answer.hint.is_none()
-        {
-            answer.hint = Some(
-                "the hub writes this itself; as a service it can write to /var/backups/cresset, /var/spool/cresset and the \
-                 ReadWritePaths of its drop-ins (docs/install.md)"
-                    .to_owned(),
-            );
-        }
-        self
     }
 
     /// A file that cannot be published.
@@ -158,7 +140,7 @@ fn client_exit_code(error: &ClientError) -> ExitCode {
             ExitCode::Unreachable
         }
         ClientError::Request(_) => ExitCode::Usage,
-        ClientError::Answer(_) => ExitCode::Failure,
+        ClientError::Answer(_) | ClientError::Json(_) | ClientError::Runtime(_) => ExitCode::Failure,
         ClientError::Refused(answer) => exit_code_of(&answer.code),
     }
 }

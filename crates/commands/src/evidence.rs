@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::log::{EvidenceAnswer, EvidenceItem};
 use data_encoding::BASE64;
 
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Args)]
 pub struct EvidenceArguments {
@@ -19,7 +19,7 @@ pub struct EvidenceArguments {
 }
 
 pub fn run(client: &Client, arguments: &EvidenceArguments, output: Output) -> Outcome {
-    let answer: EvidenceAnswer = block_on(client.get("/v1/evidence", Query::default()))?;
+    let answer: EvidenceAnswer = client.get("/v1/evidence")?;
     output.print(&answer, views::evidence);
     if let Some(directory) = &arguments.write {
         std::fs::create_dir_all(directory).map_err(|source| CommandError::file(directory, source))?;

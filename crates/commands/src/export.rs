@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::{Client, ClientError};
 use cresset_api::export::{ExportAnswer, ExportRequest};
 use cresset_cli::period;
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 #[derive(Debug, Args)]
 pub struct ExportArguments {
@@ -43,9 +43,7 @@ pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outc
         until: arguments.until.map(|time| time.0),
         hubs: arguments.hub.clone(),
     };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: ExportAnswer =
-        block_on(client.post("/v1/export", Query::default(), body)).map_err(CommandError::with_write_hint)?;
+    let answer: ExportAnswer = client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?;
     output.print(&answer, views::export);
     Ok(ExitCode::Ok)
 }

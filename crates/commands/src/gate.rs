@@ -1,14 +1,14 @@
 //! `cresset gate open`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::orders::GateAnswer;
 use cresset_api::recovery::GateRequest;
 use cresset_hub::text::{clean, time};
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
-use crate::{CommandError, Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub enum GateCommand {
@@ -25,8 +25,7 @@ pub struct GateOpenArguments {
 
 pub fn open(client: &Client, arguments: &GateOpenArguments, output: Output) -> Outcome {
     let request = GateRequest { reason: arguments.reason.clone() };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: GateAnswer = block_on(client.post("/v1/gate", Query::default(), body))?;
+    let answer: GateAnswer = client.post("/v1/gate", &request)?;
     output.print(&answer, text);
     Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
 }

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::recovery::{GenerationAnswer, GenerationReason, GenerationRequest};
 use data_encoding::HEXLOWER;
 
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Args)]
 pub struct NextGenerationArguments {
@@ -24,8 +24,7 @@ pub struct NextGenerationArguments {
 
 pub fn next(client: &Client, arguments: &NextGenerationArguments, output: Output) -> Outcome {
     let request = GenerationRequest { reason: arguments.reason };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: GenerationAnswer = block_on(client.post("/v1/generation", Query::default(), body))?;
+    let answer: GenerationAnswer = client.post("/v1/generation", &request)?;
     let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
     files::write(&arguments.out, &request)?;
     output.print(&answer, |answer| text(answer, arguments));

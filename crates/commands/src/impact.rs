@@ -11,7 +11,7 @@ use jiff::tz::TimeZone;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 /// Releases that text shows; `--json` has all.
 const RELEASES_SHOWN: usize = 20;
@@ -33,7 +33,7 @@ pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outc
 /// What a hub was given since a moment.
 pub fn ask(client: &Client, hub: &str, since: Option<u64>) -> Result<ImpactAnswer, CommandError> {
     let query = Query::default().with("hub", Some(hub)).with("since", since);
-    block_on(client.get("/v1/impact", query))
+    Ok(client.get_with("/v1/impact", query)?)
 }
 
 /// POSIX seconds of a day's beginning in UTC, or of a moment.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::lake::LakeList;
 use cresset_hub::text::clean;
 use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
@@ -11,7 +11,7 @@ use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
 use crate::exit_code::ExitCode;
 use crate::output::table::Table;
 use crate::output::{Output, views};
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 #[derive(Debug, Subcommand)]
 pub enum LakeCommand {
@@ -36,12 +36,11 @@ pub fn run(client: &Client, command: &LakeCommand, output: Output) -> Outcome {
             // The hub has another working directory.
             let directory = std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?;
             let request = ExportRequest { directory, account: account.clone(), training: *training };
-            let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-            let summary: Summary = block_on(client.post("/v1/lake/export", Query::default(), body))?;
+            let summary: Summary = client.post("/v1/lake/export", &request)?;
             output.print(&summary, |summary| exported(&request, summary));
         }
         LakeCommand::Status => {
-            let list: LakeList = block_on(client.get("/v1/lake", Query::default()))?;
+            let list: LakeList = client.get("/v1/lake")?;
             output.print(&list, |list| match list.lakes.is_empty() {
                 true => "This hub keeps no lake. [[lake]] in its configuration names one.\n".to_owned(),
                 false => list.lakes.iter().map(status).collect::<Vec<_>>().join("\n"),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{Client, ClientError};
 use cresset_api::leaving::{Hold, LeavingAnswer, LeavingRequest};
 use cresset_hub::text::clean;
 use data_encoding::HEXLOWER;
@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 /// How often the daemon is asked how far it is.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ fn hold(text: &str) -> Result<Hold, &'static str> {
 
 pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outcome {
     let Some(confirm) = arguments.confirm.as_ref().filter(|_| !arguments.dry_run) else {
-        let answer: LeavingAnswer = block_on(client.get("/v1/leaving", Query::default()))?;
+        let answer: LeavingAnswer = client.get("/v1/leaving")?;
         output.print(&answer, |answer| plan(answer, &arguments.hold));
         return Ok(ExitCode::Ok);
     };
@@ -52,8 +52,7 @@ pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outco
         reason: arguments.reason.clone().unwrap_or_default(),
         holds: arguments.hold.clone(),
     };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer = block_on(follow(client, body))?;
+    let answer = follow(client, &request)?;
     if let (Some(closed), Some(out)) = (&answer.closed, &arguments.out) {
         files::write(out, &HEXLOWER.decode(closed.departure.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
     }
@@ -62,8 +61,8 @@ pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outco
 }
 
 /// Gives the order and waits for the end. Interrupted, it goes on in the daemon; the same command follows it again.
-async fn follow(client: &Client, order: Vec<u8>) -> Result<LeavingAnswer, ClientError> {
-    let mut answer: LeavingAnswer = client.post("/v1/leaving", Query::default(), order).await?;
+fn follow(client: &Client, order: &LeavingRequest) -> Result<LeavingAnswer, ClientError> {
+    let mut answer: LeavingAnswer = client.post("/v1/leaving", order)?;
     let mut said = String::new();
     while answer.closed.is_none() {
         let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
@@ -75,8 +74,8 @@ async fn follow(client: &Client, order: Vec<u8>) -> Result<LeavingAnswer, Client
             eprintln!("{now}");
             said = now;
         }
-        tokio::time::sleep(LOOK_PERIOD).await;
-        answer = client.get("/v1/leaving", Query::default()).await?;
+        std::thread::sleep(LOOK_PERIOD);
+        answer = client.get("/v1/leaving")?;
     }
     Ok(answer)
 }

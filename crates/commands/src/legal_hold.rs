@@ -1,14 +1,14 @@
 //! `cresset legal-hold`.
 
 use clap::Subcommand;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::legal_holds::{LegalHoldOrder, LegalHoldsAnswer};
 use cresset_hub::text::time;
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on};
 
 const ROUTE: &str = "/v1/legal-holds";
 
@@ -35,9 +35,7 @@ pub enum LegalHoldCommand {
 }
 
 pub fn run(client: &Client, command: &LegalHoldCommand, output: Output) -> Outcome {
-    let post = |order: LegalHoldOrder| {
-        block_on(client.post(ROUTE, Query::default(), serde_json::to_vec(&order).map_err(CommandError::Json)?))
-    };
+    let post = |order: LegalHoldOrder| client.post(ROUTE, &order);
     let answer: LegalHoldsAnswer = match command {
         LegalHoldCommand::Add { uuid, ground } => {
             post(LegalHoldOrder::Add { object: uuid.clone(), ground: ground.clone() })?
@@ -45,7 +43,7 @@ pub fn run(client: &Client, command: &LegalHoldCommand, output: Output) -> Outco
         LegalHoldCommand::Release { uuid, reason } => {
             post(LegalHoldOrder::Release { object: uuid.clone(), reason: reason.clone() })?
         }
-        LegalHoldCommand::List => block_on(client.get(ROUTE, Query::default()))?,
+        LegalHoldCommand::List => client.get(ROUTE)?,
     };
     output.print(&answer, |answer| match command {
         LegalHoldCommand::Add { .. } => {

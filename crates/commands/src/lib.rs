@@ -50,12 +50,3 @@ use self::exit_code::ExitCode;
 
 /// How a command ends.
 pub type Outcome = Result<ExitCode, CommandError>;
-
-/// Runs one conversation with the daemon.
-pub fn block_on<T, E>(future: impl Future<Output = Result<T, E>>) -> Result<T, CommandError>
-where
-    CommandError: From<E>,
-{
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CommandError::Runtime)?;
-    Ok(runtime.block_on(future)?)
-}

@@ -11,7 +11,7 @@ use jiff::{Span, SpanRelativeTo, Timestamp};
 use crate::exit_code::ExitCode;
 use crate::impact::moment;
 use crate::output::Output;
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 /// How long one request of `--follow` waits for a change. A hub that stops lets it finish.
 const FOLLOW_WAIT_S: u64 = 2;
@@ -86,7 +86,7 @@ fn follow(client: &Client, arguments: &ListArguments, output: Output) -> Outcome
 }
 
 fn fetch(client: &Client, query: Query) -> Result<ListResponse, CommandError> {
-    block_on(client.get("/v1/objects", query))
+    Ok(client.get_with("/v1/objects", query)?)
 }
 
 impl ListArguments {

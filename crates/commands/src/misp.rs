@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::client::{Client, percent_encode};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::text::{clean, span, time};
 use cresset_misp::connector::{
     ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
 };
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::table::Table;
 use crate::output::{Output, publish};
 use crate::publish::exit_code;
-use crate::{Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub enum MispCommand {
@@ -50,29 +50,29 @@ pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
     let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
     let is_well = match command {
         MispCommand::List => {
-            let answer: ConnectorList = block_on(client.get("/v1/misp", Query::default()))?;
+            let answer: ConnectorList = client.get("/v1/misp")?;
             output.print(&answer, |answer| servers(&answer.servers));
             true
         }
         MispCommand::Status(server) => {
-            let answer: ConnectorStatus = block_on(client.get(&order(server, ""), Query::default()))?;
+            let answer: ConnectorStatus = client.get(&order(server, ""))?;
             output.print(&answer, status);
             true
         }
         MispCommand::Test(server) => {
-            let answer: ConnectionTest = block_on(client.post(&order(server, "/test"), Query::default(), Vec::new()))?;
+            let answer: ConnectionTest = client.post(&order(server, "/test"), &())?;
             output.print(&answer, tested);
             answer.error.is_none()
         }
         MispCommand::Pull(server) | MispCommand::Push(server) => {
             let what = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
-            let answer: SyncReport = block_on(client.post(&order(server, what), Query::default(), Vec::new()))?;
+            let answer: SyncReport = client.post(&order(server, what), &())?;
             output.print(&answer, exchange);
             answer.error.is_none()
         }
         MispCommand::Withdraw(MispWithdrawArguments { server, event }) => {
             let order = order(server, &format!("/withdraw/{}", percent_encode(event)));
-            let answer: PublishAnswer = block_on(client.post(&order, Query::default(), Vec::new()))?;
+            let answer: PublishAnswer = client.post(&order, &())?;
             output.print(&answer, publish::text);
             return Ok(exit_code(&answer));
         }

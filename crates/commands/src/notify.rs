@@ -1,15 +1,15 @@
 //! `cresset notify`: the mail and webhook channels of the configuration.
 
 use clap::Subcommand;
-use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::client::{Client, percent_encode};
 use cresset_api::notify::ChannelList;
 use cresset_hub::text::clean;
 use cresset_notify::ChannelStatus;
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::table::Table;
 use crate::output::{Output, views};
-use crate::{Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
@@ -25,7 +25,7 @@ pub enum NotifyCommand {
 pub fn run(client: &Client, command: &NotifyCommand, output: Output) -> Outcome {
     match command {
         NotifyCommand::Status => {
-            let list: ChannelList = block_on(client.get("/v1/notify", Query::default()))?;
+            let list: ChannelList = client.get("/v1/notify")?;
             output.print(&list, |list| match list.channels.is_empty() {
                 true => "This hub notifies nobody. [[notify]] in its configuration adds a channel.\n".to_owned(),
                 false => list.channels.iter().map(text).collect::<Vec<_>>().join("\n"),
@@ -34,7 +34,7 @@ pub fn run(client: &Client, command: &NotifyCommand, output: Output) -> Outcome 
         }
         NotifyCommand::Test { name } => {
             let path = format!("/v1/notify/{}/test", percent_encode(name));
-            let channel: ChannelStatus = block_on(client.post(&path, Query::default(), Vec::new()))?;
+            let channel: ChannelStatus = client.post(&path, &())?;
             output.print(&channel, |channel| match channel.target.error {
                 None => format!("The test message was accepted: {}\n", clean(&channel.destination)),
                 Some(_) => text(channel),

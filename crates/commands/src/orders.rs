@@ -1,14 +1,14 @@
 //! `cresset peer`, `cresset release` and `cresset orders`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
 use cresset_hub::text::{clean, time};
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
@@ -63,7 +63,7 @@ pub fn release(client: &Client, command: &ReleaseCommand, output: Output) -> Out
 }
 
 pub fn orders(client: &Client, output: Output) -> Outcome {
-    let answer: OrdersAnswer = block_on(client.get("/v1/orders", Query::default()))?;
+    let answer: OrdersAnswer = client.get("/v1/orders")?;
     output.print(&answer, |answer| {
         let mut table = Table::headed(0, &["when", "user", "order", "why"]);
         for record in &answer.orders {
@@ -76,8 +76,7 @@ pub fn orders(client: &Client, output: Output) -> Outcome {
 }
 
 fn send(client: &Client, order: &BrakeOrder, output: Output) -> Outcome {
-    let body = serde_json::to_vec(order).map_err(CommandError::Json)?;
-    let answer: BrakeAnswer = block_on(client.post("/v1/brake", Query::default(), body))?;
+    let answer: BrakeAnswer = client.post("/v1/brake", order)?;
     output.print(&answer, text);
     Ok(ExitCode::Ok)
 }

@@ -10,7 +10,7 @@ use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use crate::documents::{Documents, FileOptions};
 use crate::exit_code::ExitCode;
 use crate::output::{Output, plans};
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
@@ -48,12 +48,12 @@ pub fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
     let answer: PlanAnswer = match command {
         PlanCommand::Show(arguments) => {
             let (query, body) = read(&arguments.plan, &arguments.file, &arguments.options)?;
-            block_on(client.post("/v1/plans", query, body))?
+            client.upload("/v1/plans", query, body)?
         }
         PlanCommand::Approve(arguments) => {
             let (query, body) = read(&arguments.plan, &arguments.file, &arguments.options)?;
             let query = query.with("reason", arguments.reason.as_ref());
-            block_on(client.post("/v1/plans/approve", query, body))?
+            client.upload("/v1/plans/approve", query, body)?
         }
     };
     output.print(&answer, plans::plan);

@@ -17,7 +17,7 @@ use crate::documents::{Documents, FileOptions, LaneArgument};
 use crate::exit_code::ExitCode;
 use crate::output::publish::FileOutcome;
 use crate::output::{self, Output};
-use crate::{CommandError, Outcome, block_on, files, policy};
+use crate::{CommandError, Outcome, files, policy};
 
 /// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -207,7 +207,9 @@ impl Sender<'_> {
             .with("plan_out", Some(self.arguments.plan_out.is_some()))
             .with("plan_bytes", self.plan.as_ref().map(Vec::len));
         let body = self.documents.body(front.unwrap_or_default(), batch)?;
-        block_on(self.client.post("/v1/publish", query, body))
+        self.client
+            .upload("/v1/publish", query, body)
+            .map_err(CommandError::from)
             .inspect_err(|_| self.policies.iter().for_each(|source| policy::check::point_out(self.client, source)))
     }
 
@@ -225,7 +227,7 @@ impl Sender<'_> {
     }
 
     fn try_out(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishAnswer, CommandError> {
-        block_on(self.client.post("/v1/publish", self.query(true).with("media_type", media_type), body))
+        Ok(self.client.upload("/v1/publish", self.query(true).with("media_type", media_type), body)?)
     }
 
     fn is_fault_of_a_file(&self, error: &CommandError) -> bool {
@@ -290,15 +292,14 @@ fn quoted(word: &str) -> String {
 }
 
 fn waiting(client: &Client, output: Output) -> Outcome {
-    let answer: HoldsAnswer = block_on(client.get("/v1/holds", Query::default()))?;
+    let answer: HoldsAnswer = client.get("/v1/holds")?;
     output.print(&answer, output::holds::holds);
     Ok(ExitCode::Ok)
 }
 
 fn undo(client: &Client, arguments: &UndoArguments, output: Output) -> Outcome {
     let request = UndoRequest { id: arguments.id, reason: arguments.reason.clone() };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: HoldAnswer = block_on(client.post("/v1/holds/undo", Query::default(), body))?;
+    let answer: HoldAnswer = client.post("/v1/holds/undo", &request)?;
     output.print(&answer, output::holds::undone);
     Ok(ExitCode::Ok)
 }

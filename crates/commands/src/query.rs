@@ -13,7 +13,7 @@ use cresset_hub::text::clean;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
 use crate::static_log::{self, ExportTilesArguments, ProveArguments};
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Args)]
 pub struct ShowArguments {
@@ -62,7 +62,7 @@ pub enum LogCommand {
 
 pub fn show(client: &Client, arguments: &ShowArguments, output: Output) -> Outcome {
     let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
-    let answer: ObjectAnswer = block_on(client.get(&path, Query::default().with("wait_s", arguments.wait)))?;
+    let answer: ObjectAnswer = client.get_with(&path, Query::default().with("wait_s", arguments.wait))?;
     if let Some(file) = &arguments.proof {
         let leaf = &answer.summary.leaf;
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
@@ -70,7 +70,7 @@ pub fn show(client: &Client, arguments: &ShowArguments, output: Output) -> Outco
     }
     let code = if answer.included || answer.anchoring.level == "pending" { ExitCode::Ok } else { ExitCode::Integrity };
     if let Some(format) = &arguments.convert_to {
-        let conversion: Conversion = block_on(client.get(&format!("{path}/as/{format}"), Query::default()))?;
+        let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
         let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;
         let losses: String = conversion.losses.iter().map(|loss| format!("not converted: {}\n", clean(loss))).collect();
         match &arguments.out {
@@ -106,19 +106,19 @@ pub fn log(client: &Client, arguments: &LogArguments, output: Output) -> Outcome
         .with("origin", arguments.origin.as_ref())
         .with("from", arguments.from)
         .with("limit", arguments.limit);
-    let answer: LogAnswer = block_on(client.get("/v1/log", query))?;
+    let answer: LogAnswer = client.get_with("/v1/log", query)?;
     output.print(&answer, views::log);
     Ok(ExitCode::Ok)
 }
 
 pub fn peers(client: &Client, output: Output) -> Outcome {
-    let answer: PeersAnswer = block_on(client.get("/v1/peers", Query::default()))?;
+    let answer: PeersAnswer = client.get("/v1/peers")?;
     output.print(&answer, views::peers);
     Ok(ExitCode::Ok)
 }
 
 pub fn status(client: &Client, output: Output) -> Outcome {
-    let answer: StatusAnswer = block_on(client.get("/v1/status", Query::default()))?;
+    let answer: StatusAnswer = client.get("/v1/status")?;
     output.print(&answer, views::status);
     Ok(ExitCode::Ok)
 }

@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Subcommand)]
 pub enum CrlCommand {
@@ -51,8 +51,7 @@ pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outco
         return Err(CommandError::RecoveryOutMissing);
     }
     let order = RenewalOrder { keys, at_once: arguments.at_once };
-    let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
-    let answer: RenewalAnswer = block_on(client.post("/v1/renewal", Query::default(), body))?;
+    let answer: RenewalAnswer = client.post("/v1/renewal", &order)?;
     let decode = |hex: &String| HEXLOWER.decode(hex.as_bytes()).map_err(|_| CommandError::BadAnswer);
     // Before the request: keys that are asked for and cannot be recovered are worse than none.
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
@@ -66,7 +65,7 @@ pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outco
 /// `cresset crl import`.
 pub fn import_list(client: &Client, file: &Path, output: Output) -> Outcome {
     let bytes = files::read(file, REVOCATION_LIST_BYTES_MAX)?;
-    let answer: RevocationAnswer = block_on(client.post("/v1/crl", Query::default(), bytes))?;
+    let answer: RevocationAnswer = client.upload("/v1/crl", Query::default(), bytes)?;
     output.print(&answer, |answer| {
         let RevocationAnswer { entries, counting, roster, next_update } = answer;
         let overruled = match entries.saturating_sub(*counting) {

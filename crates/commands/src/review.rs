@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::review::{
     AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer, ReviewOrder,
 };
 
 use crate::exit_code::ExitCode;
 use crate::output::{Output, review};
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Subcommand)]
 pub enum ReviewCommand {
@@ -72,12 +72,12 @@ pub struct ReviewAnswerArguments {
 pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome {
     match command {
         ReviewCommand::List => {
-            let answer: ReviewAnswer = block_on(client.get("/v1/review", Query::default()))?;
+            let answer: ReviewAnswer = client.get("/v1/review")?;
             output.print(&answer, review::list);
         }
         ReviewCommand::Show(arguments) => {
             let path = format!("/v1/review/{}", arguments.id);
-            let answer: CaseAnswer = block_on(client.get(&path, Query::default()))?;
+            let answer: CaseAnswer = client.get(&path)?;
             output.print(&answer, review::case);
         }
         ReviewCommand::Release(arguments) => {
@@ -94,14 +94,13 @@ pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome 
 }
 
 pub fn held(client: &Client, output: Output) -> Outcome {
-    let answer: HeldAnswer = block_on(client.get("/v1/held", Query::default()))?;
+    let answer: HeldAnswer = client.get("/v1/held")?;
     output.print(&answer, review::held);
     Ok(ExitCode::Ok)
 }
 
 fn decide(client: &Client, order: &ReviewOrder, words: &str, output: Output) -> Result<(), CommandError> {
-    let body = serde_json::to_vec(order).map_err(CommandError::Json)?;
-    let answer: CaseSummary = block_on(client.post("/v1/review", Query::default(), body))?;
+    let answer: CaseSummary = client.post("/v1/review", order)?;
     output.print(&answer, |case| review::decided(case, words));
     Ok(())
 }
@@ -117,8 +116,7 @@ fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) ->
         units: arguments.units.clone(),
         document: arguments.out.is_some(),
     };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: AnsweredCase = block_on(client.post("/v1/review/answer", Query::default(), body))?;
+    let answer: AnsweredCase = client.post("/v1/review/answer", &request)?;
     if let Some(path) = &arguments.out {
         let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;
         files::write_private(path, document.as_bytes())?;

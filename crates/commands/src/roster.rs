@@ -9,7 +9,7 @@ use cresset_api::roster::RosterAnswer;
 use crate::consent::RosterConsentArguments;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
-use crate::{Outcome, block_on, files};
+use crate::{Outcome, files};
 
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {
@@ -27,7 +27,7 @@ pub struct RosterImportArguments {
 
 pub fn import(client: &Client, file: &Path, output: Output) -> Outcome {
     let bytes = files::read(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
-    let answer: RosterAnswer = block_on(client.post("/v1/roster", Query::default(), bytes))?;
+    let answer: RosterAnswer = client.upload("/v1/roster", Query::default(), bytes)?;
     output.print(&answer, views::roster);
     Ok(ExitCode::Ok)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder};
 use cresset_api::search::{SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
 use cresset_hub::catalog::unreadable;
@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::exit_code::ExitCode;
 use crate::output::{Output, search};
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{Outcome, files};
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 16 << 20;
@@ -60,8 +60,7 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
     let (mut unreadable_objects, mut explanations) = (0, Vec::new());
     for values in values.chunks(VALUES_MAX) {
         let order = SearchOrder { values: values.to_vec(), limit: arguments.limit };
-        let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
-        let response: SearchResponse = block_on(client.post("/v1/search", Query::default(), body))?;
+        let response: SearchResponse = client.post("/v1/search", &order)?;
         unreadable_objects = response.unreadable_objects;
         let part = response.found;
         answer.values.extend(part.values);
@@ -69,8 +68,7 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
         if arguments.explain {
             let (account, min_score) = (arguments.account.clone(), arguments.min_score.unwrap_or(0));
             let order = ListingOrder { values: order.values, limit: order.limit, account, min_score };
-            let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
-            let listing: ListingAnswer = block_on(client.post("/v1/search/explain", Query::default(), body))?;
+            let listing: ListingAnswer = client.post("/v1/search/explain", &order)?;
             explanations.extend(listing.explanations);
         }
     }

@@ -1,13 +1,13 @@
 //! `cresset siem`: the streams of indicators to search engines and syslog servers.
 
 use clap::Subcommand;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_hub::text::{clean, time};
 use cresset_siem::{StreamList, StreamStatus};
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
-use crate::{Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub enum SiemCommand {
@@ -17,7 +17,7 @@ pub enum SiemCommand {
 
 pub fn run(client: &Client, command: &SiemCommand, output: Output) -> Outcome {
     let SiemCommand::Status = command;
-    let list: StreamList = block_on(client.get("/v1/siem", Query::default()))?;
+    let list: StreamList = client.get("/v1/siem")?;
     output.print(&list, |list| match list.streams.is_empty() {
         true => "This hub feeds no SIEM. [[siem]] in its configuration names one.\n".to_owned(),
         false => list.streams.iter().map(text).collect::<Vec<_>>().join("\n"),

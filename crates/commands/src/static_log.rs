@@ -4,12 +4,12 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::log::{ProofAnswer, TilesAnswer, TilesRequest};
 
 use crate::exit_code::ExitCode;
 use crate::output::{Output, disk};
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 #[derive(Debug, Args)]
 pub struct ExportTilesArguments {
@@ -37,9 +37,7 @@ pub fn export(client: &Client, arguments: &ExportTilesArguments, output: Output)
     let absolute = std::path::absolute(&arguments.directory);
     let directory = absolute.map_err(|source| CommandError::file(&arguments.directory, source))?;
     let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: TilesAnswer =
-        block_on(client.post("/v1/tiles", Query::default(), body)).map_err(CommandError::with_write_hint)?;
+    let answer: TilesAnswer = client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?;
     output.print(&answer, disk::tiles);
     Ok(ExitCode::Ok)
 }
@@ -57,6 +55,6 @@ pub fn prove(client: &Client, arguments: &ProveArguments) -> Outcome {
 /// The proof file of a leaf.
 pub(super) fn proof(client: &Client, log: Option<&str>, index: u64) -> Result<String, CommandError> {
     let query = Query::default().with("index", Some(index)).with("origin", log);
-    let answer: ProofAnswer = block_on(client.get("/v1/proof", query))?;
+    let answer: ProofAnswer = client.get_with("/v1/proof", query)?;
     Ok(answer.proof)
 }

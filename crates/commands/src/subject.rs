@@ -3,7 +3,7 @@
 use std::io::{self, BufRead};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::orders::OrderRecord;
 use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::exit_code::ExitCode;
 use crate::output::{Output, subject as text};
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 #[derive(Debug, Subcommand)]
 pub enum SubjectCommand {
@@ -88,7 +88,7 @@ pub fn run(client: &Client, command: &SubjectCommand, output: Output) -> Outcome
         SubjectCommand::Rectify { change, to } => erase(client, change, &Rest::Replace(to.clone()), output),
         SubjectCommand::Allow { value, reason } => {
             let request = AllowRequest { value: value.read(), reason: reason.clone() };
-            let record: OrderRecord = post(client, "/v1/subject/allow", &request)?;
+            let record: OrderRecord = client.post("/v1/subject/allow", &request)?;
             output.print(&record, |_| "The value can be published and received again.".to_owned());
             Ok(ExitCode::Ok)
         }
@@ -111,15 +111,11 @@ fn progress(what: &'static str) -> ProgressBar {
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar())).with_message(what)
 }
 
-fn post<T: serde::de::DeserializeOwned>(client: &Client, path: &str, body: &impl Serialize) -> Result<T, CommandError> {
-    block_on(client.post(path, Query::default(), serde_json::to_vec(body).map_err(CommandError::Json)?))
-}
-
 fn find(client: &Client, value: &str, rest: &Rest) -> Result<Findings, CommandError> {
     let (mut all, bar) = (Findings::default(), progress("searching"));
     loop {
         let request = FindRequest { value: value.to_owned(), rest: rest.clone(), from: all.next.take() };
-        let step: Findings = post(client, "/v1/subject/find", &request)?;
+        let step: Findings = client.post("/v1/subject/find", &request)?;
         all.objects.extend(step.objects);
         all = Findings {
             objects: all.objects,
@@ -169,7 +165,7 @@ fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outco
     bar.set_length(objects.len() as u64);
     let mut done = Erasure::default();
     for request in of_items.into_iter().chain(of_objects) {
-        let step: Erasure = post(client, "/v1/subject/erase", &request).inspect_err(|_| {
+        let step: Erasure = client.post("/v1/subject/erase", &request).inspect_err(|_| {
             eprintln!("{}Keep the list above, and run the command again for the remainder.", text::erasure(&done));
         })?;
         bar.inc(step.objects.len() as u64);

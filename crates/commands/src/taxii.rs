@@ -5,9 +5,9 @@ use cresset_api::client::{Client, Query, percent_encode};
 use cresset_hub::text::{clean, span, time};
 use cresset_taxii::client::{PollState, SourceList, SourceStatus};
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
-use crate::{Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub enum TaxiiCommand {
@@ -26,7 +26,7 @@ pub enum TaxiiCommand {
 pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
     match command {
         TaxiiCommand::Status => {
-            let list: SourceList = block_on(client.get("/v1/taxii", Query::default()))?;
+            let list: SourceList = client.get("/v1/taxii")?;
             output.print(&list, |list| match list.sources.is_empty() {
                 true => "This hub polls no TAXII server. [[taxii]] in its configuration names one.\n".to_owned(),
                 false => list.sources.iter().map(text).collect::<Vec<_>>().join("\n"),
@@ -35,8 +35,7 @@ pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
         }
         TaxiiCommand::Poll { name, from_start } => {
             let (path, query) = (format!("/v1/taxii/{}/poll", percent_encode(name)), Query::default());
-            let source: SourceStatus =
-                block_on(client.post(&path, query.with("from_start", Some(from_start)), Vec::new()))?;
+            let source: SourceStatus = client.upload(&path, query.with("from_start", Some(from_start)), Vec::new())?;
             output.print(&source, text);
             Ok(if source.state.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }

@@ -7,9 +7,9 @@ use cresset_api::orders::OrderRecord;
 use cresset_api::withdrawals::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
 use cresset_hub::withdrawal::CLASSES;
 
+use crate::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, withdrawals};
-use crate::{CommandError, Outcome, block_on};
 
 #[derive(Debug, Args)]
 pub struct WithdrawArguments {
@@ -66,8 +66,7 @@ enum WithdrawalsCommand {
 pub fn withdraw(client: &Client, arguments: &WithdrawArguments, output: Output) -> Outcome {
     let WithdrawArguments { uuid, class, reason, now } = arguments;
     let request = WithdrawRequest { object: uuid.clone(), class: class.clone(), reason: reason.clone(), now: *now };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: WithdrawAnswer = block_on(client.post("/v1/withdraw", Query::default(), body))?;
+    let answer: WithdrawAnswer = client.post("/v1/withdraw", &request)?;
     output.print(&answer, withdrawals::withdrawn);
     Ok(if answer.signed { ExitCode::Ok } else { ExitCode::Pending })
 }
@@ -75,20 +74,18 @@ pub fn withdraw(client: &Client, arguments: &WithdrawArguments, output: Output) 
 pub fn list(client: &Client, arguments: &WithdrawalsArguments, output: Output) -> Outcome {
     if let Some(WithdrawalsCommand::Confirm { uuid, from, reason }) = &arguments.command {
         let request = ConfirmRequest { object: uuid.clone(), from: from.clone(), reason: reason.clone() };
-        let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-        let answer: WithdrawalsAnswer = block_on(client.post("/v1/withdrawals/confirm", Query::default(), body))?;
+        let answer: WithdrawalsAnswer = client.post("/v1/withdrawals/confirm", &request)?;
         output.print(&answer, withdrawals::confirmed);
         return Ok(ExitCode::Ok);
     }
     if let Some(WithdrawalsCommand::Allow { uuid, reason }) = &arguments.command {
         let request = AllowRequest { object: uuid.clone(), reason: reason.clone() };
-        let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-        let record: OrderRecord = block_on(client.post("/v1/withdrawals/allow", Query::default(), body))?;
+        let record: OrderRecord = client.post("/v1/withdrawals/allow", &request)?;
         output.print(&record, |_| format!("The content of {uuid} can be published again, as a new version."));
         return Ok(ExitCode::Ok);
     }
     let query = Query::default().with("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
-    let answer: WithdrawalsAnswer = block_on(client.get("/v1/withdrawals", query))?;
+    let answer: WithdrawalsAnswer = client.get_with("/v1/withdrawals", query)?;
     output.print(&answer, if arguments.uuid.is_some() { withdrawals::one } else { withdrawals::list });
     Ok(ExitCode::Ok)
 }

@@ -26,7 +26,7 @@ use cresset_hub::sync::evidence::{self, LogStanding};
 use cresset_hub::sync::replicate::ReplicationStatus;
 use cresset_misp::contributions::Contributions;
 use cresset_protocol::diagnostic::Diagnostic;
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::{CustodyDemand, PqCustody};
 use cresset_provenance::desk::Desk;
 use cresset_provenance::postgres::Lease;

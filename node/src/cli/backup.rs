@@ -4,11 +4,11 @@ use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{Client, ClientError};
 use cresset_api::disk::{BackupAnswer, BackupRequest};
+use cresset_commands::CommandError;
 use cresset_commands::exit_code::ExitCode;
 use cresset_commands::output::{Output, disk};
-use cresset_commands::{CommandError, block_on};
 use cresset_control::disk::backup::{answer, back_up, restore_warnings};
 use cresset_gateway::accounts::learn_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
@@ -52,15 +52,14 @@ pub(crate) struct RestoreArguments {
 pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
     let directory = absolute(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
-    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
     let client = Client::new(&config.api.socket);
-    let made: BackupAnswer = match block_on(client.post("/v1/backup", Query::default(), body)) {
-        Err(CommandError::Client(ClientError::Unreachable { .. })) => {
+    let made: BackupAnswer = match client.post("/v1/backup", &request) {
+        Err(ClientError::Unreachable { .. }) => {
             super::refuse_root(config)?;
             let store = open(&config.hub)?;
             back_up(&store, &SoftwareKeys::new(&config.hub), &directory, system_clock()())?
         }
-        made => made.map_err(CommandError::with_write_hint)?,
+        made => made.map_err(ClientError::with_write_hint)?,
     };
     output.print(&made, disk::backup);
     Ok(ExitCode::Ok)

@@ -11,9 +11,8 @@ mod token;
 
 use std::path::Path;
 
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::status::StatusAnswer;
-use cresset_commands::block_on;
 use cresset_commands::exit_code::ExitCode;
 use cresset_commands::output::Output;
 use cresset_commands::output::table::Table;
@@ -82,7 +81,7 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
     let config = Config::load(path)?;
     let home = DataDir::on(&crate::storage::for_reading(&config.hub).unwrap_or_default(), &config.hub);
     let client = Client::new(&config.api.socket);
-    let daemon = block_on(client.get::<StatusAnswer>("/v1/status", Query::default()));
+    let daemon = client.get::<StatusAnswer>("/v1/status");
     let running = daemon.is_ok();
 
     let mut checks = vec![environment::daemon(&daemon)];

@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use cresset_api::client::ClientError;
 use cresset_commands::CommandError;
 use cresset_commands::exit_code::ExitCode;
 use cresset_control::socket::SocketError;
@@ -141,6 +142,12 @@ pub(crate) enum NodeError {
     /// No runtime, or no signals.
     #[error("the hub's runtime failed")]
     Runtime(#[source] io::Error),
+}
+
+impl From<ClientError> for NodeError {
+    fn from(error: ClientError) -> Self {
+        Self::Command(error.into())
+    }
 }
 
 impl NodeError {

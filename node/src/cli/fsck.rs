@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{Client, ClientError};
 use cresset_api::disk::{FsckAnswer, FsckState};
 use cresset_commands::exit_code::ExitCode;
 use cresset_commands::output::{Output, disk};
 use cresset_commands::query::FsckArguments;
-use cresset_commands::{CommandError, block_on};
 use cresset_control::disk::inspection::{Scope, answer, repair_answer};
 use cresset_crypto::Verifier;
 use cresset_hub::state::clock::system_clock;
@@ -34,13 +33,13 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     let client = Client::new(&config.api.socket);
     let bar = progress_bar();
     let daemon = match arguments.repair {
-        true => block_on(client.get::<FsckState>("/v1/fsck", Query::default())),
-        false => block_on(client.post("/v1/fsck", Query::default(), Vec::new())),
+        true => client.get::<FsckState>("/v1/fsck"),
+        false => client.post("/v1/fsck", &()),
     };
     let found = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
         Ok(state) => through_daemon(&client, state, &bar)?,
-        Err(CommandError::Client(ClientError::Unreachable { .. })) => on_files(config, arguments, &bar)?,
+        Err(ClientError::Unreachable { .. }) => on_files(config, arguments, &bar)?,
         Err(error) => return Err(error.into()),
     };
     bar.finish_and_clear();
@@ -56,7 +55,7 @@ fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> R
     while state.running {
         show(bar, &state.part, state.done, state.total);
         std::thread::sleep(POLL);
-        state = block_on(client.get("/v1/fsck", Query::default()))?;
+        state = client.get("/v1/fsck")?;
     }
     state.report.ok_or(NodeError::Inspection(state.failure.unwrap_or_default()))
 }

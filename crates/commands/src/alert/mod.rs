@@ -7,14 +7,12 @@ use cresset_alerts::{
     AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, MessageKind, SensorForm, UpdateForm,
 };
 use cresset_api::client::{Client, Query, percent_encode};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use self::arguments::{Details, EarlyWarningArguments, MessageArguments, SendArguments, UpdateArguments};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
-use crate::{CommandError, Outcome, block_on, files};
+use crate::{CommandError, Outcome, files};
 
 pub use self::arguments::AlertCommand;
 
@@ -24,35 +22,31 @@ const MESSAGES: &str = "/v1/messages";
 pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
     let filter = |open: bool, limit: usize| Query::default().with("open", Some(open)).with("limit", Some(limit));
     let message = |kind, about: Option<&String>, arguments| {
-        let sent = post(client, MESSAGES, &message_form(kind, about, arguments))?;
+        let sent = client.post(MESSAGES, &message_form(kind, about, arguments))?;
         output.print(&sent, |sent| text::sent(text::message_name(kind), sent));
         Ok::<_, CommandError>(())
     };
     match command {
         AlertCommand::Send(arguments) => {
-            output.print(&post(client, ALERTS, &alert_form(arguments)?)?, |sent| text::sent("Alert", sent));
+            output.print(&client.post(ALERTS, &alert_form(arguments)?)?, |sent| text::sent("Alert", sent));
         }
-        AlertCommand::List(list) => {
-            output.print(&block_on(client.get(ALERTS, filter(list.open, list.limit)))?, text::list)
-        }
-        AlertCommand::Show { id } => {
-            output.print(&block_on(client.get(&path(id, ""), Query::default()))?, text::detail)
-        }
-        AlertCommand::Ack { id } => output.print(&post(client, &path(id, "/acknowledge"), &())?, text::acknowledged),
+        AlertCommand::List(list) => output.print(&client.get_with(ALERTS, filter(list.open, list.limit))?, text::list),
+        AlertCommand::Show { id } => output.print(&client.get(&path(id, ""))?, text::detail),
+        AlertCommand::Ack { id } => output.print(&client.post(&path(id, "/acknowledge"), &())?, text::acknowledged),
         AlertCommand::Update(arguments) => {
-            let sent = post(client, &path(&arguments.id, "/update"), &update_form(arguments)?)?;
+            let sent = client.post(&path(&arguments.id, "/update"), &update_form(arguments)?)?;
             output.print(&sent, |sent| text::sent("Update of alert", sent));
         }
         AlertCommand::Clear { id, note } => {
-            let sent = post(client, &path(id, "/clear"), &ClearForm { note: stated(note) })?;
+            let sent = client.post(&path(id, "/clear"), &ClearForm { note: stated(note) })?;
             output.print(&sent, |sent| text::sent("All-clear for alert", sent));
         }
         AlertCommand::EarlyWarning(EarlyWarningArguments { id, send, title, description, note }) => {
             let form = EarlyWarningForm { title: stated(title), description: stated(description), note: stated(note) };
             if *send {
-                output.print(&post(client, &path(id, "/early-warning"), &form)?, text::warned);
+                output.print(&client.post(&path(id, "/early-warning"), &form)?, text::warned);
             } else {
-                output.print(&post(client, &path(id, "/early-warning/draft"), &form)?, text::draft);
+                output.print(&client.post(&path(id, "/early-warning/draft"), &form)?, text::draft);
             }
         }
         AlertCommand::Ask { about, message: text } => message(MessageKind::Request, about.as_ref(), text)?,
@@ -65,14 +59,10 @@ pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
                 Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), Query::default()),
                 None => (MESSAGES.to_owned(), filter(*open, *limit)),
             };
-            output.print(&block_on(client.get(&path, query))?, text::messages);
+            output.print(&client.get_with(&path, query)?, text::messages);
         }
     }
     Ok(ExitCode::Ok)
-}
-
-fn post<T: DeserializeOwned>(client: &Client, path: &str, form: &impl Serialize) -> Result<T, CommandError> {
-    block_on(client.post(path, Query::default(), serde_json::to_vec(form).map_err(CommandError::Json)?))
 }
 
 fn path(id: &str, action: &str) -> String {

@@ -6,8 +6,9 @@ use cresset_api::explain::{ExplainAnswer, ExplainedObject, ExplainedRule, Explai
 use cresset_hub::text::{clean, time};
 use serde_json::Value;
 
-use super::publish::{alike, ranges, short_tlp};
+use super::publish::{alike, short_tlp};
 use super::table::Table;
+use crate::output::table::ranges;
 
 /// Each answer with its rule and the inputs that decided.
 pub fn reasons(answer: &ExplainAnswer) -> String {

@@ -14,6 +14,7 @@ use super::holds::on_hold;
 use super::table::Table;
 use super::{bytes, quality};
 use crate::CommandError;
+use crate::output::table::ranges;
 
 /// What became of one file of a command.
 #[derive(Default, Serialize)]
@@ -261,26 +262,6 @@ pub(super) fn alike<K: PartialEq>(units: impl Iterator<Item = (K, usize)>) -> Ve
     }
     groups
 }
-
-/// `0-3,7`, shortened in the middle when there are many.
-pub(super) fn ranges(positions: &[usize]) -> String {
-    let mut spans: Vec<(usize, usize)> = Vec::new();
-    for position in positions {
-        match spans.last_mut() {
-            Some((_, end)) if *end + 1 == *position => *end = *position,
-            _ => spans.push((*position, *position)),
-        }
-    }
-    let word = |(from, to): &(usize, usize)| if from == to { format!("#{from}") } else { format!("#{from}-{to}") };
-    match spans.as_slice() {
-        [first, second, .., last] if spans.len() > RANGES_MAX => {
-            format!("{},{},..,{} ({} units)", word(first), word(second), word(last), positions.len())
-        }
-        spans => spans.iter().map(word).collect::<Vec<_>>().join(","),
-    }
-}
-
-const RANGES_MAX: usize = 5;
 
 pub(super) fn short_tlp(tlp: &str) -> String {
     let word = tlp.strip_prefix("TLP:").or_else(|| tlp.strip_prefix("tlp:")).unwrap_or(tlp);

@@ -79,6 +79,26 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
+const RANGES_MAX: usize = 5;
+
+/// `0-3,7`, shortened in the middle when there are many.
+pub(super) fn ranges(positions: &[usize]) -> String {
+    let mut spans: Vec<(usize, usize)> = Vec::new();
+    for position in positions {
+        match spans.last_mut() {
+            Some((_, end)) if *end + 1 == *position => *end = *position,
+            _ => spans.push((*position, *position)),
+        }
+    }
+    let word = |(from, to): &(usize, usize)| if from == to { format!("#{from}") } else { format!("#{from}-{to}") };
+    match spans.as_slice() {
+        [first, second, .., last] if spans.len() > RANGES_MAX => {
+            format!("{},{},..,{} ({} units)", word(first), word(second), word(last), positions.len())
+        }
+        spans => spans.iter().map(word).collect::<Vec<_>>().join(","),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

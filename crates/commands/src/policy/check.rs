@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::policy::PolicyAnswer;
 use cresset_hub::text::clean;
 use cresset_policy::check::{Checked, Finding, Severity, check};
@@ -11,7 +11,7 @@ use cresset_policy::{Layer, PolicyBundle, Source};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::policy::arguments::PolicyCheckArguments;
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 pub fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;
@@ -40,7 +40,7 @@ pub(crate) fn point_out(client: &Client, source: &Source) {
 
 /// What the consortium agreed on, as the hub has it.
 fn agreed(client: &Client) -> Option<PolicyBundle> {
-    let answer: PolicyAnswer = block_on(client.get("/v1/policy", Query::default())).ok()?;
+    let answer: PolicyAnswer = client.get("/v1/policy").ok()?;
     answer.bundles.into_iter().find_map(|one| {
         let title = one.bundle.title.filter(|title| title.layer == Layer::Consortium.name())?;
         Some(PolicyBundle::overlay(&title.name, title.version, Layer::Consortium, &one.policies))

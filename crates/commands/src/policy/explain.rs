@@ -11,7 +11,7 @@ use crate::documents::Documents;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, explain};
 use crate::policy::arguments::PolicyExplainArguments;
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 pub(super) fn explain(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
     output.print(&ask(client, "/v1/explain", arguments)?, explain::reasons);
@@ -31,9 +31,9 @@ fn ask(client: &Client, route: &str, arguments: &PolicyExplainArguments) -> Resu
         .with("only", Some(arguments.only))
         .with("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()));
     if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
-        return block_on(client.get(route, query.with("object", Some(&arguments.object))));
+        return Ok(client.get_with(route, query.with("object", Some(&arguments.object)))?);
     }
     let mut documents = Documents::check(&[PathBuf::from(&arguments.object)], &arguments.options)?;
     let all = documents.one_batch()?;
-    block_on(client.post(route, query.with("media_type", documents.media_type(0)), documents.body(Vec::new(), all)?))
+    Ok(client.upload(route, query.with("media_type", documents.media_type(0)), documents.body(Vec::new(), all)?)?)
 }

@@ -1,6 +1,6 @@
 //! `cresset policy adopt`, `show`, `history` and `rollback`.
 
-use cresset_api::client::{Client, Query};
+use cresset_api::client::Client;
 use cresset_api::policy::{AdoptRequest, BundleText, HistoryAnswer, PolicyAnswer, RollbackRequest};
 use cresset_policy::{Layer, Source};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use super::check;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, policy};
 use crate::policy::arguments::{AdoptArguments, PolicyShowArguments, RollbackArguments};
-use crate::{CommandError, Outcome, block_on};
+use crate::{CommandError, Outcome};
 
 pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;
@@ -27,7 +27,7 @@ pub(super) fn roll_back(client: &Client, arguments: &RollbackArguments, output: 
 }
 
 pub(super) fn show(client: &Client, arguments: &PolicyShowArguments, output: Output) -> Outcome {
-    let answer: PolicyAnswer = block_on(client.get("/v1/policy", Query::default()))?;
+    let answer: PolicyAnswer = client.get("/v1/policy")?;
     let Some(layer) = arguments.layer.map(Layer::from) else {
         output.print(&answer, policy::in_force);
         return Ok(ExitCode::Ok);
@@ -39,14 +39,13 @@ pub(super) fn show(client: &Client, arguments: &PolicyShowArguments, output: Out
 }
 
 pub(super) fn history(client: &Client, output: Output) -> Outcome {
-    let answer: HistoryAnswer = block_on(client.get("/v1/policy/history", Query::default()))?;
+    let answer: HistoryAnswer = client.get("/v1/policy/history")?;
     output.print(&answer, policy::history);
     Ok(ExitCode::Ok)
 }
 
 fn order(client: &Client, path: &str, request: &impl Serialize, output: Output) -> Outcome {
-    let body = serde_json::to_vec(request).map_err(CommandError::Json)?;
-    let answer: PolicyAnswer = block_on(client.post(path, Query::default(), body))?;
+    let answer: PolicyAnswer = client.post(path, request)?;
     output.print(&answer, policy::in_force);
     Ok(if answer.second_word_until.is_some() { ExitCode::Pending } else { ExitCode::Ok })
 }

@@ -1,8 +1,7 @@
 //! Whether indicators reach the block lists.
 
 use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
-use cresset_api::client::{Client, Query};
-use cresset_commands::block_on;
+use cresset_api::client::Client;
 use cresset_feeds::BlockListStatus;
 
 use super::Finding;
@@ -11,7 +10,7 @@ const CHECK: &str = "blocklist";
 
 /// Nothing for a hub that has nothing to block, or that runs a release without the route.
 pub(super) fn check(client: &Client) -> Vec<Finding> {
-    let answer: Result<BlockListStatus, _> = block_on(client.get(ROUTE, Query::default()));
+    let answer: Result<BlockListStatus, _> = client.get(ROUTE);
     let Ok(status) = answer else { return Vec::new() };
     let waiting = status.sources.iter().filter(|source| source.waiting > 0);
     let mut findings =

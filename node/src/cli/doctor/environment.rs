@@ -4,11 +4,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{Client, ClientError};
 use cresset_api::error::STANDBY;
 use cresset_api::status::{PeersAnswer, StatusAnswer};
 use cresset_commands::output::bytes;
-use cresset_commands::{CommandError, block_on};
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, STORE_WORKS};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
@@ -22,7 +21,7 @@ use cresset_provenance::unreadable::Unreadable;
 use super::Finding;
 use crate::config::Config;
 
-pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {
+pub(super) fn daemon(answer: &Result<StatusAnswer, ClientError>) -> Finding {
     match answer {
         Ok(status) if status.gate == "open" => Finding::ok(
             "daemon",
@@ -33,16 +32,14 @@ pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {
             format!("does not sign: {}", status.gate),
             "see its log; publishes are durable meanwhile",
         ),
-        Err(CommandError::Client(ClientError::Unreachable { source, .. }))
-            if source.kind() == std::io::ErrorKind::PermissionDenied =>
-        {
+        Err(ClientError::Unreachable { source, .. }) if source.kind() == std::io::ErrorKind::PermissionDenied => {
             Finding::fail(
                 "daemon",
                 "this user may not use the control socket",
                 "ask to be added to the group `cresset`",
             )
         }
-        Err(CommandError::Client(ClientError::Unreachable { .. })) => {
+        Err(ClientError::Unreachable { .. }) => {
             Finding::warn("daemon", "not running", "`systemctl start cresset`, or `cresset run` by hand")
         }
         Err(error) if is_standby(answer) => Finding::ok("daemon", error.to_string()),
@@ -50,8 +47,8 @@ pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {
     }
 }
 
-pub(super) fn is_standby(answer: &Result<StatusAnswer, CommandError>) -> bool {
-    matches!(answer, Err(CommandError::Client(ClientError::Refused(refusal))) if refusal.code == STANDBY)
+pub(super) fn is_standby(answer: &Result<StatusAnswer, ClientError>) -> bool {
+    matches!(answer, Err(ClientError::Refused(refusal)) if refusal.code == STANDBY)
 }
 
 /// What the running node says of its store; nothing to add while it works.
@@ -102,7 +99,7 @@ pub(super) fn clock(home: &DataDir, client: &Client, running: bool) -> Finding {
             SET,
         );
     }
-    let peers = running.then(|| block_on(client.get::<PeersAnswer>("/v1/peers", Query::default())).ok()).flatten();
+    let peers = running.then(|| client.get::<PeersAnswer>("/v1/peers").ok()).flatten();
     let newest = peers.and_then(|answer| answer.peers.iter().filter_map(|peer| peer.head_time).max());
     match newest {
         Some(newest) if newest > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) => {

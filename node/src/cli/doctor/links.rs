@@ -1,14 +1,13 @@
 //! MISP servers and feeds: whether they answer, and whom they tell.
 
-use cresset_api::client::{Client, Query, percent_encode};
-use cresset_commands::block_on;
+use cresset_api::client::{Client, percent_encode};
 use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
 
 use super::Finding;
 
 /// Asks through the running hub, which has the way there.
 pub(super) fn check(client: &Client) -> Vec<Finding> {
-    let answer: Result<ConnectorList, _> = block_on(client.get("/v1/misp", Query::default()));
+    let answer: Result<ConnectorList, _> = client.get("/v1/misp");
     answer
         .map(|answer| answer.servers.iter().flat_map(|server| of_server(client, server)).collect())
         .unwrap_or_default()
@@ -16,7 +15,7 @@ pub(super) fn check(client: &Client) -> Vec<Finding> {
 
 fn of_server(client: &Client, server: &ConnectorInfo) -> Vec<Finding> {
     let path = format!("/v1/misp/{}/test", percent_encode(&server.name));
-    let test: ConnectionTest = match block_on(client.post(&path, Query::default(), Vec::new())) {
+    let test: ConnectionTest = match client.post(&path, &()) {
         Ok(test) => test,
         Err(error) => return vec![Finding::fail("misp", format!("{}: {error}", server.name), "see the hub's log")],
     };

@@ -1,6 +1,5 @@
 //! The SIEMs of a hub that does not run. A running hub checks them itself every minute.
 
-use cresset_commands::{CommandError, block_on};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_siem::SiemConfig;
 
@@ -8,7 +7,8 @@ use super::Finding;
 
 pub(super) fn check(config: &SiemConfig) -> Finding {
     let about = format!("siem `{}`", config.name);
-    let probed = block_on(async { Ok::<_, CommandError>(cresset_siem::probe(config).await) });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let probed = runtime.map(|runtime| runtime.block_on(cresset_siem::probe(config)));
     match probed
         .map_err(|error| error.to_string())
         .and_then(|probed| probed.map_err(|error| error.problem().one_line()))
