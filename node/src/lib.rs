@@ -16,7 +16,8 @@ pub use cresset_network as network;
 pub use cresset_network::transport;
 
 mod config;
-mod console;
+#[cfg(test)]
+mod console_tests;
 mod gateways;
 mod key_stores;
 mod metrics;

@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::alerts::present::{self, ShowAlert, ShowMessage};
 use crate::frame::{Nav, Page, PageResult, Viewer, render};
-use crate::operations::{Queue, Waiting};
+use crate::operations::{Queues, Waiting};
 
 /// Rows of each kind.
 const ROWS_MAX: usize = 100;
@@ -41,14 +41,14 @@ struct Task {
 }
 
 /// Without a queue, it shows warnings and requests only.
-pub(crate) fn routes(alerts: Arc<Alerts>, queue: Option<Arc<dyn Queue>>) -> Router {
+pub(crate) fn routes(alerts: Arc<Alerts>, queue: Option<Arc<Queues>>) -> Router {
     Router::new().route("/inbox", get(show)).with_state(Sources { alerts, queue })
 }
 
 #[derive(Clone)]
 struct Sources {
     alerts: Arc<Alerts>,
-    queue: Option<Arc<dyn Queue>>,
+    queue: Option<Arc<Queues>>,
 }
 
 async fn show(State(Sources { alerts, queue }): State<Sources>, viewer: Viewer) -> PageResult {

@@ -320,7 +320,7 @@ fn open_gateways(
         https_certificate: config.national.certificate.clone(),
     };
     let gateways = gateways.with_notify(&config.notify, Arc::new(conditions))?;
-    let operations = crate::console::operations(node, &gateways);
+    let operations = node.operations(&gateways);
     let folder = folder.with_store(node.services.log.store.clone());
     let gateways = gateways.with_console(config, folder.clone(), operations)?;
     let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;

@@ -14,7 +14,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::row::ObjectRow;
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
-use crate::operations::{CopyState, Operations, OwnWithdrawal, Receipt, WithdrawalList, Withdrawals};
+use crate::operations::{CopyState, Operations, OwnWithdrawal, Receipt, WithdrawalList, WithdrawalRegister};
 use crate::ui::Tone;
 use crate::ui::text::{counted, sentence, utc};
 
@@ -28,7 +28,7 @@ const CLASSES: [(&str, &str); 5] = [
     ("legal-order", "Legal order: holders review it"),
 ];
 
-type Register = State<Arc<dyn Withdrawals>>;
+type Register = State<Arc<WithdrawalRegister>>;
 
 #[derive(Template)]
 #[template(path = "objects/withdrawals.html")]

@@ -1,51 +1,101 @@
-//! What the console asks of the node that it runs in: the operator's data and actions, as traits and plain data.
+//! The operator's data and actions, from the services that the control API also calls.
 //!
 //! Every method blocks. Those that concern content take the viewer's [`Reader`](cresset_hub::access::Reader) and treat whatever it hides
-//! as absent. They do not check roles: the pages do.
+//! as absent. They do not check roles: the pages do. Actions are recorded under the person's [`user_number`].
 
+mod documents;
+mod health;
 mod log;
-#[allow(missing_docs)]
-pub mod pending;
+mod monitor;
+mod pending;
+mod planning;
+mod plans;
 mod policy;
 mod queue;
 mod release;
 mod status;
+mod waiting;
 mod withdrawal;
 
 use std::sync::Arc;
 
-use cresset_hub::access::AccountId;
-use cresset_hub::log::two_person::CONSOLE_USER_BIT;
+use cresset_control::Control;
+use cresset_feeds::BlockLists;
+use cresset_gateway::GatewayContext;
+use cresset_hub::startup::Services;
 
-pub use log::{AccessEntry, Leaf, LogSummary, Logs};
-pub use policy::{Bundle, Policies, PolicyChange, PolicyInForce, Preview};
-pub use queue::{Case, Decision, Question, Queue, Waiting, WaitingKind};
-pub use release::{
-    Approval, Draft, HubPlan, Outcome, Plan, PlannedObject, Released, ReleasedObject, Releases, Source, Terms,
-};
-pub use status::{Check, Connection, Contact, Member, Monitor, Verdict};
-pub use withdrawal::{CopyState, OwnWithdrawal, Receipt, ReceivedWithdrawal, WithdrawalList, Withdrawals};
+use self::documents::Documents;
+pub use self::documents::user_number;
+use self::log::LogReader;
+pub(crate) use self::log::{AccessEntry, Leaf, LogSummary};
+use self::monitor::NodeMonitor;
+pub use self::pending::PendingPlans;
+use self::planning::Planner;
+use self::plans::PlanIndex;
+use self::policy::PolicyReader;
+pub(crate) use self::policy::{PolicyInForce, Preview};
+pub(crate) use self::queue::Queues;
+pub(crate) use self::release::{Draft, HubPlan, Outcome, Plan, PlannedObject, Released, Source, Terms};
+pub(crate) use self::status::{Check, Connection, Member, Verdict};
+pub(crate) use self::waiting::{Case, Decision, Question, Waiting, WaitingKind};
+pub(crate) use self::withdrawal::{CopyState, OwnWithdrawal, Receipt, WithdrawalList, WithdrawalRegister};
 
-/// The node's side of the console.
+/// What the pages need beyond a [`GatewayContext`]. It keeps the database open.
 #[derive(Clone)]
 pub struct Operations {
-    /// What waits for a person.
-    pub queue: Arc<dyn Queue>,
-    /// Plans and releases.
-    pub releases: Arc<dyn Releases>,
-    /// Withdrawals and their receipts.
-    pub withdrawals: Arc<dyn Withdrawals>,
-    /// The state of this hub, the other hubs and outside systems.
-    pub monitor: Arc<dyn Monitor>,
-    /// The policy.
-    pub policies: Arc<dyn Policies>,
-    /// The provenance logs and the access log.
-    pub logs: Arc<dyn Logs>,
+    pub(crate) queue: Arc<Queues>,
+    pub(crate) releases: Arc<Planner>,
+    pub(crate) withdrawals: Arc<WithdrawalRegister>,
+    pub(crate) monitor: Arc<NodeMonitor>,
+    pub(crate) policies: Arc<PolicyReader>,
+    pub(crate) logs: Arc<LogReader>,
 }
 
-/// The number under which records name an account, where they name a Unix user for the command line. Its top bit is set, which systems
-/// leave clear in user ids. Two accounts with one number count as one person, which can only refuse a second approval.
-pub fn user_number(account: &AccountId) -> u32 {
-    let [a, b, c, d, ..] = *account.as_bytes();
-    u32::from_be_bytes([a, b, c, d]) | CONSOLE_USER_BIT
+impl Operations {
+    /// For a running hub.
+    pub fn new(
+        services: &Services,
+        control: &Control,
+        context: &GatewayContext,
+        block_lists: Arc<BlockLists>,
+        pending: Arc<PendingPlans>,
+    ) -> Self {
+        let documents = Documents {
+            access: context.access.clone(),
+            accounts: context.accounts.clone(),
+            publisher: services.publisher.clone(),
+        };
+        let plans = PlanIndex { documents: documents.clone(), pending, withdrawals: services.withdrawals.clone() };
+        let queues = Arc::new(Queues {
+            documents: documents.clone(),
+            plans: plans.clone(),
+            reviews: control.reviews.clone(),
+            submissions: control.submissions.clone(),
+            holds: control.holds.clone(),
+        });
+        Self {
+            releases: Arc::new(Planner { documents, plans, queues: queues.clone(), approvals: control.plans.clone() }),
+            queue: queues,
+            withdrawals: Arc::new(WithdrawalRegister {
+                accounts: context.accounts.clone(),
+                hub: services.log.me,
+                recalls: control.recalls.clone(),
+                withdrawals: services.withdrawals.clone(),
+            }),
+            monitor: Arc::new(NodeMonitor {
+                lifecycle: services.lifecycle.clone(),
+                log: services.log.clone(),
+                status: control.status.clone(),
+                disk: control.disk.clone(),
+                contacts: control.contacts.clone(),
+                block_lists,
+            }),
+            policies: Arc::new(PolicyReader::new(services.publisher.clone())),
+            logs: Arc::new(LogReader {
+                access: context.access.clone(),
+                log: services.log.clone(),
+                logs: control.logs.clone(),
+            }),
+        }
+    }
 }

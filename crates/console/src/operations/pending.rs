@@ -23,38 +23,38 @@ const BYTES_MAX: usize = 128 << 20;
 pub struct PendingPlans(Mutex<Vec<Arc<PendingPlan>>>);
 
 /// A plan with everything that it was made from.
-pub struct PendingPlan {
+pub(crate) struct PendingPlan {
     /// The first bytes of its digest, so that it says nothing about other plans.
-    pub id: u64,
-    pub plan: PlanFile,
+    pub(crate) id: u64,
+    pub(crate) plan: PlanFile,
     /// The plan as a file.
-    pub file: Vec<u8>,
+    pub(crate) file: Vec<u8>,
     /// The user number of its maker.
-    pub maker: u32,
-    pub input: Input,
-    pub terms: Terms,
+    pub(crate) maker: u32,
+    pub(crate) input: Input,
+    pub(crate) terms: Terms,
     /// Each object as it was planned, with why nothing of it is released and its warnings.
-    pub objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
+    pub(crate) objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
 }
 
 /// A document to be planned.
 #[derive(Clone)]
-pub struct Input {
-    pub origin: Origin,
-    pub document: Vec<u8>,
+pub(crate) struct Input {
+    pub(crate) origin: Origin,
+    pub(crate) document: Vec<u8>,
     /// Its media type, and the options that the console does not offer.
-    pub query: PublishQuery,
+    pub(crate) query: PublishQuery,
     /// Whether its MISP distribution may be overridden.
-    pub may_widen: bool,
+    pub(crate) may_widen: bool,
     /// What of the file is left out.
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     /// What became of each column and line of a list.
-    pub layout: Option<cresset_interop::Layout>,
+    pub(crate) layout: Option<cresset_interop::Layout>,
 }
 
 /// Where a document came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// The user with this number uploaded it.
     Upload(u32),
     Review(u64),
@@ -62,13 +62,13 @@ pub enum Origin {
 }
 
 impl PendingPlan {
-    pub fn expires(&self) -> UnixSeconds {
+    pub(crate) fn expires(&self) -> UnixSeconds {
         UnixSeconds(self.plan.made.0.saturating_add(LIFE_S))
     }
 }
 
 impl PendingPlans {
-    pub fn add(&self, plan: Arc<PendingPlan>) -> Result<(), ServiceError> {
+    pub(crate) fn add(&self, plan: Arc<PendingPlan>) -> Result<(), ServiceError> {
         let mut plans = self.0.lock();
         let bytes: usize = plans.iter().chain([&plan]).map(|plan| plan.input.document.len()).sum();
         if plans.len() >= PLANS_MAX || bytes > BYTES_MAX {
@@ -79,12 +79,12 @@ impl PendingPlans {
         Ok(())
     }
 
-    pub fn all(&self) -> Vec<Arc<PendingPlan>> {
+    pub(crate) fn all(&self) -> Vec<Arc<PendingPlan>> {
         self.0.lock().clone()
     }
 
     /// Returns whether it was there.
-    pub fn remove(&self, id: u64) -> bool {
+    pub(crate) fn remove(&self, id: u64) -> bool {
         self.0.lock().extract_if(.., |plan| plan.id == id).count() > 0
     }
 }

@@ -1,96 +1,190 @@
-//! Withdrawals and their receipts.
+//! Withdrawals, of the objects that a person sees or could see.
 
+use std::sync::Arc;
+
+use cresset_api::withdrawals::{CopyStatus, HubReceipt, UNSEEN_CHANNELS, WithdrawRequest};
+use cresset_control::withdrawals::Recalls;
+use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::withdrawal::{Class, Exclusion};
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_hub::withdrawal::{self, Class, Exclusion, Recall, class_name};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+
+use super::documents::{caller, user, user_name};
+
+/// Withdrawals, the newest first.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WithdrawalList {
+    /// By this hub.
+    pub(crate) own: Vec<OwnWithdrawal>,
+    /// By other hubs.
+    pub(crate) received: Vec<ReceivedWithdrawal>,
+}
+
+/// An object that this hub withdrew.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnWithdrawal {
+    /// Hyphenated UUID.
+    pub(crate) object: String,
+    /// Name of its class.
+    pub(crate) class: String,
+    /// Why.
+    pub(crate) reason: String,
+    /// Who ordered it.
+    pub(crate) by: String,
+    /// When.
+    pub(crate) at: UnixSeconds,
+    /// This hub's copy; absent if only those of others were withdrawn.
+    pub(crate) here: Option<CopyState>,
+    /// Recipients first.
+    pub(crate) receipts: Vec<Receipt>,
+}
+
+/// What another hub has reported.
+#[derive(Clone, Debug)]
+pub(crate) struct Receipt {
+    /// Two letters.
+    pub(crate) country: String,
+    /// DNS name.
+    pub(crate) domain: String,
+    /// Whether it was given the object; otherwise it only relayed ciphertext.
+    pub(crate) is_recipient: bool,
+    /// Its copy.
+    pub(crate) copy: CopyState,
+    /// Why it is not sent the withdrawal.
+    pub(crate) undelivered: Option<Exclusion>,
+    /// When it last responded.
+    pub(crate) reported: Option<UnixSeconds>,
+}
+
+/// Another hub's object of which this hub had a copy.
+#[derive(Clone, Debug)]
+pub(crate) struct ReceivedWithdrawal {
+    /// Hyphenated UUID.
+    pub(crate) object: String,
+    /// Name of its class.
+    pub(crate) class: String,
+    /// When it was withdrawn.
+    pub(crate) at: UnixSeconds,
+    /// This hub's copy.
+    pub(crate) here: CopyState,
+}
+
+/// What has become of a copy.
+#[derive(Clone, Debug)]
+pub(crate) struct CopyState {
+    /// The state as `cresset withdrawals --json` names it.
+    pub(crate) state: String,
+    /// When it was or will be destroyed.
+    pub(crate) destruction: Option<UnixSeconds>,
+    /// The ground of a legal hold.
+    pub(crate) ground: Option<String>,
+}
 
 /// Withdraws objects, and reports what the hubs have said so far.
-pub trait Withdrawals: Send + Sync {
+pub(crate) struct WithdrawalRegister {
+    pub(super) accounts: Arc<Accounts>,
+    pub(super) hub: HubId,
+    pub(super) recalls: Recalls,
+    pub(super) withdrawals: Arc<withdrawal::Withdrawals>,
+}
+
+impl WithdrawalRegister {
     /// Withdraws every version of an object of this hub that the reader sees.
-    fn withdraw(
+    pub(crate) fn withdraw(
         &self,
         reader: &Reader<'_>,
         object: &ObjectUuid,
         class: Class,
         reason: &str,
-    ) -> Result<(), ServiceError>;
+    ) -> Result<(), ServiceError> {
+        let newest = reader.versions(object)?.pop().filter(|newest| newest.origin == self.hub);
+        // One that is withdrawn already can get a stricter class.
+        if newest.map_or(Ok(None), |newest| reader.superseded_grant(&newest))?.is_none() {
+            return Err(ServiceError::not_found_text(
+                "this hub has published no such object that your account may see",
+            ));
+        }
+        let (class, reason) = (class_name(class).to_owned(), reason.to_owned());
+        let request = WithdrawRequest { object: object.hyphenated(), class, reason, now: false };
+        self.recalls.withdraw(caller(reader), request).map(drop)
+    }
 
     /// The newest `limit` withdrawals of either kind, of objects that the reader could see.
-    fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError>;
+    pub(crate) fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
+        let mut recalls = self.withdrawals.recalls()?;
+        recalls.sort_by_key(|recall| std::cmp::Reverse(recall.at));
+        let own = recalls.iter().filter_map(|recall| self.shown(reader, recall).transpose());
+        let mut list = WithdrawalList { own: own.take(limit).collect::<Result<_, _>>()?, received: Vec::new() };
+        let mut cases = self.withdrawals.cases()?;
+        cases.retain(|case| case.origin != self.hub);
+        cases.sort_by_key(|case| std::cmp::Reverse(case.since));
+        for object in cases.iter().filter_map(|case| case.object) {
+            if list.received.len() >= limit {
+                break;
+            }
+            let name = object.uuid.hyphenated();
+            if list.received.iter().all(|known| known.object != name) && self.could_see(reader, &object.uuid)? {
+                let cases = self.withdrawals.cases_of(&object.uuid)?.into_iter().filter(|case| case.origin != self.hub);
+                list.received.extend(self.recalls.received(cases)?.pop().map(|one| ReceivedWithdrawal {
+                    object: one.object,
+                    class: one.class,
+                    at: UnixSeconds(one.at),
+                    here: copy(one.here),
+                }));
+            }
+        }
+        Ok(list)
+    }
 
     /// This hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
-    fn own(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<OwnWithdrawal>, ServiceError>;
+    pub(crate) fn own(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<OwnWithdrawal>, ServiceError> {
+        self.withdrawals.recall(object)?.map_or(Ok(None), |recall| self.shown(reader, &recall))
+    }
 
     /// The places that receipts do not cover.
-    fn unseen_channels(&self) -> &'static [&'static str];
+    pub(crate) fn unseen_channels(&self) -> &'static [&'static str] {
+        &UNSEEN_CHANNELS
+    }
+
+    fn shown(&self, reader: &Reader<'_>, recall: &Recall) -> Result<Option<OwnWithdrawal>, ServiceError> {
+        let by = recall.by.strip_prefix("user ").and_then(|number| number.parse().ok());
+        if by != Some(user(reader)) && !self.could_see(reader, &recall.uuid)? {
+            return Ok(None);
+        }
+        let own = self.recalls.own(recall)?;
+        let receipt = |hub: HubReceipt| Receipt {
+            country: hub.country,
+            domain: hub.domain,
+            is_recipient: hub.recipient,
+            copy: copy(hub.copy),
+            undelivered: hub.undelivered,
+            reported: hub.reported.map(UnixSeconds),
+        };
+        Ok(Some(OwnWithdrawal {
+            object: own.object,
+            class: own.class,
+            reason: own.reason,
+            by: by.map_or(own.by, |user| user_name(&self.accounts, user)),
+            at: recall.at,
+            here: own.here.map(copy),
+            receipts: own.hubs.into_iter().map(receipt).collect(),
+        }))
+    }
+
+    /// Whether policy showed the newest version to the reader. Once that is destroyed nothing says so, and it takes the clearance for
+    /// TLP:RED.
+    fn could_see(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
+        let Some(newest) = reader.versions(object)?.pop() else { return Ok(false) };
+        if reader.superseded_grant(&newest)?.is_some() {
+            return Ok(true);
+        }
+        let cases = self.withdrawals.cases_of(object)?;
+        let is_destroyed = cases.iter().any(|case| case.object == Some(newest.object) && case.destroyed.is_some());
+        Ok(is_destroyed && reader.principal().client.cleared)
+    }
 }
 
-/// Withdrawals, the newest first.
-#[derive(Clone, Debug, Default)]
-pub struct WithdrawalList {
-    /// By this hub.
-    pub own: Vec<OwnWithdrawal>,
-    /// By other hubs.
-    pub received: Vec<ReceivedWithdrawal>,
-}
-
-/// An object that this hub withdrew.
-#[derive(Clone, Debug)]
-pub struct OwnWithdrawal {
-    /// Hyphenated UUID.
-    pub object: String,
-    /// Name of its class.
-    pub class: String,
-    /// Why.
-    pub reason: String,
-    /// Who ordered it.
-    pub by: String,
-    /// When.
-    pub at: UnixSeconds,
-    /// This hub's copy; absent if only those of others were withdrawn.
-    pub here: Option<CopyState>,
-    /// Recipients first.
-    pub receipts: Vec<Receipt>,
-}
-
-/// What another hub has reported.
-#[derive(Clone, Debug)]
-pub struct Receipt {
-    /// Two letters.
-    pub country: String,
-    /// DNS name.
-    pub domain: String,
-    /// Whether it was given the object; otherwise it only relayed ciphertext.
-    pub is_recipient: bool,
-    /// Its copy.
-    pub copy: CopyState,
-    /// Why it is not sent the withdrawal.
-    pub undelivered: Option<Exclusion>,
-    /// When it last responded.
-    pub reported: Option<UnixSeconds>,
-}
-
-/// Another hub's object of which this hub had a copy.
-#[derive(Clone, Debug)]
-pub struct ReceivedWithdrawal {
-    /// Hyphenated UUID.
-    pub object: String,
-    /// Name of its class.
-    pub class: String,
-    /// When it was withdrawn.
-    pub at: UnixSeconds,
-    /// This hub's copy.
-    pub here: CopyState,
-}
-
-/// What has become of a copy.
-#[derive(Clone, Debug)]
-pub struct CopyState {
-    /// The state as `cresset withdrawals --json` names it.
-    pub state: String,
-    /// When it was or will be destroyed.
-    pub destruction: Option<UnixSeconds>,
-    /// The ground of a legal hold.
-    pub ground: Option<String>,
+fn copy(status: CopyStatus) -> CopyState {
+    CopyState { state: status.state, destruction: status.destruction.map(UnixSeconds), ground: status.ground }
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use cresset_console::operations::pending::{Origin, PendingPlan, PendingPlans};
-use cresset_console::operations::{Waiting, WaitingKind};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::documents::{Documents, Unpublished, user_name};
+use super::pending::{Origin, PendingPlan, PendingPlans};
+use super::waiting::{Waiting, WaitingKind};
 
 #[derive(Clone)]
 pub(super) struct PlanIndex {

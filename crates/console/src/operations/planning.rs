@@ -4,11 +4,6 @@ use std::sync::Arc;
 
 use cresset_api::plans::PlanQuery;
 use cresset_api::review::AnswerRequest;
-use cresset_console::operations::pending::{Input, Origin, PendingPlan};
-use cresset_console::operations::{
-    Approval, Draft, HubPlan, Plan, PlannedObject, Queue, Released, ReleasedObject, Releases, Source, Terms,
-    WaitingKind, user_number,
-};
 use cresset_control::plans::Plans;
 use cresset_hub::access::{Reader, Visibility};
 use cresset_hub::config::SecondPerson;
@@ -25,25 +20,30 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::BASE64;
 
-use super::documents::{Documents, absent, block_on, caller, user, user_name};
+use super::documents::{Documents, absent, block_on, caller, user, user_name, user_number};
+use super::pending::{Input, Origin, PendingPlan};
 use super::plans::PlanIndex;
 use super::policy::outcomes;
 use super::queue::Queues;
+use super::release::{Approval, Draft, HubPlan, Plan, PlannedObject, Released, ReleasedObject, Source, Terms};
+use super::waiting::WaitingKind;
 
 /// Objects of one plan: a person reads it.
 const OBJECTS_MAX: usize = 1_000;
 /// What the record of orders says where the command line takes a reason.
 const REASON: &str = "in the console";
 
-pub(super) struct Planner {
+/// The plans that were made in the console. One is there only for its maker and for those who may see all of its document.
+pub(crate) struct Planner {
     pub(super) documents: Documents,
     pub(super) plans: PlanIndex,
     pub(super) queues: Arc<Queues>,
     pub(super) approvals: Plans,
 }
 
-impl Releases for Planner {
-    fn prepare(&self, reader: &Reader<'_>, draft: Draft) -> Result<u64, ServiceError> {
+impl Planner {
+    /// Makes a dry run and keeps its plan; returns the plan's number.
+    pub(crate) fn prepare(&self, reader: &Reader<'_>, draft: Draft) -> Result<u64, ServiceError> {
         let replaced = if let Source::Plan(id) = draft.source { Some(id) } else { None };
         let plan = self.dry_run(user(reader), self.input(reader, draft.source)?, draft.terms)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
@@ -59,7 +59,8 @@ impl Releases for Planner {
         Ok(id)
     }
 
-    fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
+    /// A plan with its document; `None` if it is absent or hidden.
+    pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy.current();
         let (mut objects, mut second_person, mut is_author_only) = (Vec::new(), Vec::new(), false);
@@ -90,7 +91,14 @@ impl Releases for Planner {
         }))
     }
 
-    fn approve(&self, reader: &Reader<'_>, method: SignInMethod, id: u64, digest: &str) -> Result<(), ServiceError> {
+    /// Records the reader's approval of the plan, if it has this digest and somebody else made it.
+    pub(crate) fn approve(
+        &self,
+        reader: &Reader<'_>,
+        method: SignInMethod,
+        id: u64,
+        digest: &str,
+    ) -> Result<(), ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
         if plan.maker == user(reader) || plan.input.origin == Origin::Upload(user(reader)) {
             return Err(ServiceError::usage("you cannot approve your own plan")
@@ -100,7 +108,8 @@ impl Releases for Planner {
         self.approvals.approve_as(user(reader), method, query, &body).map(drop)
     }
 
-    fn release(
+    /// Releases exactly what the plan with this digest says, or nothing.
+    pub(crate) fn release(
         &self,
         reader: &Reader<'_>,
         method: SignInMethod,
@@ -119,9 +128,7 @@ impl Releases for Planner {
             Err(error) => self.plans.pending.add(plan).and(Err(error)),
         }
     }
-}
 
-impl Planner {
     fn input(&self, reader: &Reader<'_>, source: Source) -> Result<Input, ServiceError> {
         match source {
             Source::File { content, title, columns, is_unchanged, not_inspected } => {

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
-use cresset_console::operations::{WaitingKind, user_number};
 use cresset_control::socket::Caller;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::{Access, AuthorisedView, Memo, ObjectHandle, Reader};
+use cresset_hub::access::{Access, AccountId, AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_hub::catalog::title;
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::CONSOLE_USER_BIT;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use tokio::runtime::Handle;
+
+use super::waiting::WaitingKind;
 
 /// Stands for a title that would go into the reading log.
 pub(super) const CLOSED_TITLE: &str = "Opens on request";
@@ -135,4 +137,11 @@ pub(super) fn absent() -> ServiceError {
 /// Runs asynchronous control logic from a blocking thread.
 pub(super) fn block_on<T>(work: impl Future<Output = T>) -> T {
     Handle::current().block_on(work)
+}
+
+/// The number under which records name an account, where they name a Unix user for the command line. Its top bit is set, which systems
+/// leave clear in user ids. Two accounts with one number count as one person, which can only refuse a second approval.
+pub fn user_number(account: &AccountId) -> u32 {
+    let [a, b, c, d, ..] = *account.as_bytes();
+    u32::from_be_bytes([a, b, c, d]) | CONSOLE_USER_BIT
 }

@@ -2,7 +2,6 @@
 
 use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
 use cresset_api::status::PeerAnswer;
-use cresset_console::operations::{Check, Connection, Verdict};
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk, STORE_WORKS, backup};
 use cresset_control::status::Status;
 use cresset_feeds::BlockLists;
@@ -14,6 +13,8 @@ use cresset_hub::text::span;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_protocol::membership::snapshot::Validity;
+
+use super::status::{Check, Connection, Verdict};
 
 /// A daily backup may be late by a day.
 const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;

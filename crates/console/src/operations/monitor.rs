@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use cresset_api::status::PeerAnswer;
-use cresset_console::operations::{Check, Connection, Contact, Member, Monitor, Verdict};
 use cresset_control::contacts::Contacts;
 use cresset_control::disk::Disk;
 use cresset_control::status::Status;
@@ -16,8 +15,10 @@ use cresset_protocol::ids::UnixSeconds;
 
 use super::documents::block_on;
 use super::health;
+use super::status::{Check, Connection, Contact, Member, Verdict};
 
-pub(super) struct NodeMonitor {
+/// Reports what is known; it asks no other machine.
+pub(crate) struct NodeMonitor {
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) log: Arc<LocalLog>,
     pub(super) status: Status,
@@ -26,8 +27,9 @@ pub(super) struct NodeMonitor {
     pub(super) block_lists: Arc<BlockLists>,
 }
 
-impl Monitor for NodeMonitor {
-    fn health(&self) -> Result<Vec<Check>, ServiceError> {
+impl NodeMonitor {
+    /// The checks of this hub.
+    pub(crate) fn health(&self) -> Result<Vec<Check>, ServiceError> {
         let mut checks = health::of_hub(&self.log, &self.lifecycle, &self.disk, &self.status);
         checks.push(health::of_peers(&block_on(self.status.peers())?.peers));
         checks.extend(health::of_block_lists(&self.block_lists)?);
@@ -35,7 +37,8 @@ impl Monitor for NodeMonitor {
         Ok(checks)
     }
 
-    fn members(&self) -> Result<Vec<Member>, ServiceError> {
+    /// Every hub of the roster, by country.
+    pub(crate) fn members(&self) -> Result<Vec<Member>, ServiceError> {
         let (snapshot, store) = (self.log.membership.snapshot(), &self.log.store);
         let (peers, cards) = (block_on(self.status.peers())?.peers, self.contacts.contacts()?.hubs);
         let (observations, own_head) = (store.observations(&self.log.id)?, store.head(&self.log.id)?);
@@ -69,7 +72,8 @@ impl Monitor for NodeMonitor {
         Ok(members)
     }
 
-    fn connections(&self) -> Result<Vec<Connection>, ServiceError> {
+    /// Connectors, sources and delivery targets.
+    pub(crate) fn connections(&self) -> Result<Vec<Connection>, ServiceError> {
         Ok(self.status.targets.all().into_iter().map(connection).collect())
     }
 }

@@ -19,7 +19,6 @@ use cresset_hub::config::HubConfig;
 use cresset_network::transport::spki_digest;
 use tower::ServiceExt;
 
-use crate::console::operations;
 use crate::gateways::Gateways;
 use crate::startup::fixture::TestNode;
 
@@ -56,7 +55,7 @@ impl Bench {
         let gateways =
             Gateways::open(&node.services, contributions, submissions, accounts, &directory, &config, Vec::new())
                 .unwrap();
-        let (alerts, operations) = (gateways.alerts.clone(), operations(node, &gateways));
+        let (alerts, operations) = (gateways.alerts.clone(), node.operations(&gateways));
         let console = Console::new(&gateways.context, console, alerts).unwrap().with_operations(operations);
         Self { context: gateways.context.clone(), console, hub }
     }
