@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::console::Link;
+use cresset_api::error::ErrorCode;
 use cresset_console::Console;
 use cresset_control::http::{Answer, REQUEST_BYTES_MAX, Refusal, read_json, refuse};
 use cresset_control::listing::{self, Listing};
@@ -71,7 +72,9 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .merge(taxii::routes(gateways.taxii.clone()))
         .merge(connectors::routes(gateways.misp.clone()))
         .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
-        .method_not_allowed_fallback(|| async { refuse("refused", 405, "that route does not take this method") })
+        .method_not_allowed_fallback(|| async {
+            refuse(ErrorCode::Refused, 405, "that route does not take this method")
+        })
 }
 
 async fn link(State(console): State<Option<Arc<Console>>>, caller: Caller, body: Body) -> Answer<Link> {

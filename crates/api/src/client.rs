@@ -13,7 +13,7 @@ use thiserror::Error;
 use tokio::net::UnixStream;
 use tokio::runtime::Builder;
 
-use crate::error::ErrorAnswer;
+use crate::error::{ErrorAnswer, ErrorCode};
 
 /// Largest answer; an object comes back whole.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -142,7 +142,7 @@ impl ClientError {
     /// For commands that make the running hub write somewhere: systemd lets it write to few places.
     pub fn with_write_hint(mut self) -> Self {
         if let Self::Refused(answer) = &mut self
-            && answer.code == "failure"
+            && answer.code == ErrorCode::Failure
             && answer.hint.is_none()
         {
             answer.hint = Some(

@@ -1,12 +1,13 @@
 //! Reading logs: leaves, proofs, static tiles and fork evidence.
 
+use cresset_hub::log::anchoring::Level;
 use serde::{Deserialize, Serialize};
 
 /// How firmly a leaf is anchored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Anchoring {
-    /// `pending`, `signed` or `confirmed`; `held` if the log signed two histories and this leaf is in one of them only.
-    pub level: String,
+    /// The level.
+    pub level: Level,
     /// Other Member States whose logs name a head that includes it.
     pub confirmed_by: Vec<String>,
     /// Other Member States with an active hub.

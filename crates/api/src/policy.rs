@@ -1,5 +1,6 @@
 //! The policy in force, its history, and adopting a national bundle.
 
+use cresset_policy::Layer;
 use serde::{Deserialize, Serialize};
 
 use crate::orders::GateWord;
@@ -54,8 +55,8 @@ pub struct BundleName {
 /// What a bundle says of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BundleTitle {
-    /// `baseline`, `consortium` or `national`.
-    pub layer: String,
+    /// Its layer.
+    pub layer: Layer,
     /// Name.
     pub name: String,
     /// Version.

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use cresset_gateway::TargetStatus;
+use cresset_hub::log::status::Signing;
+use cresset_hub::sync::evidence::LogStanding;
+use cresset_protocol::membership::roster::PqCustody;
 use serde::{Deserialize, Serialize};
 
 /// `GET /v1/peers`.
@@ -21,10 +24,10 @@ pub struct PeerAnswer {
     pub domain: String,
     /// Hexadecimal hub id.
     pub hub: String,
-    /// `active`, `suspended`, `removed`, `left`, or `blocked` by this hub's operators.
-    pub standing: String,
-    /// `connected`, `limited`, `away`.
-    pub connection: String,
+    /// Its membership.
+    pub standing: PeerStatus,
+    /// Whether it is connected.
+    pub connection: Session,
     /// Size of this hub's mirror of its log.
     pub mirrored: u64,
     /// Leaves known to exist and not yet held.
@@ -32,9 +35,10 @@ pub struct PeerAnswer {
     /// Last checkpoint time seen, POSIX seconds.
     pub head_time: Option<u64>,
     /// `growing`, `stale`, `closed` once its hub has left, or `frozen at N` after a fork.
-    pub log: String,
+    #[serde(with = "log_status")]
+    pub log: Option<LogStanding>,
     /// Where its post-quantum keys live.
-    pub pq: String,
+    pub pq: Custody,
     /// Highest wire version that it and this hub both speak; absent if they have not met since the start.
     #[serde(default)]
     pub wire_version: Option<u16>,
@@ -76,8 +80,8 @@ pub struct StatusAnswer {
     pub size: u64,
     /// Size of the last signed head.
     pub signed_size: u64,
-    /// `open`, or why publishes wait.
-    pub gate: String,
+    /// Whether the log is signed.
+    pub gate: Signing,
     /// Leaves of the own log whose private openings are in a backup.
     pub backed_up: u64,
     /// Connected peers.
@@ -110,8 +114,8 @@ pub struct StatusAnswer {
     /// Objects of others that were not taken as they came since the start, by code.
     #[serde(default)]
     pub not_taken: BTreeMap<String, u64>,
-    /// `token` or `software`.
-    pub pq: String,
+    /// Where its post-quantum keys live.
+    pub pq: Custody,
     /// Sharing groups that this hub is in, by name.
     pub groups: Vec<String>,
     /// Those of them that refuse hubs whose post-quantum keys live in software.
@@ -122,12 +126,108 @@ pub struct StatusAnswer {
     pub targets: Vec<TargetStatus>,
     /// Things that need attention, for people.
     pub warnings: Vec<String>,
-    /// `works`, or what is wrong with it and what to do.
+    /// Whether the store takes writes.
     #[serde(default)]
-    pub disk: String,
+    pub disk: DiskState,
     /// The primary and this writer's epoch, if the hub is on PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
     /// POSIX seconds since start.
     pub uptime_s: u64,
+}
+
+cresset_hub::states! {
+    /// The membership of another hub; `Blocked` is the order of this hub's operators.
+    PeerStatus {
+        Active = "active",
+        Suspended = "suspended",
+        Removed = "removed",
+        Left = "left",
+        Blocked = "blocked",
+    }
+}
+
+cresset_hub::states! {
+    /// The connection to another hub; `Limited` carries rosters only.
+    Session {
+        Connected = "connected",
+        Limited = "limited",
+        Away = "away",
+    }
+}
+
+cresset_hub::states! {
+    /// Where post-quantum keys live.
+    Custody {
+        Token = "token",
+        Software = "software",
+    }
+}
+
+impl From<PqCustody> for Custody {
+    fn from(custody: PqCustody) -> Self {
+        match custody {
+            PqCustody::Token => Self::Token,
+            PqCustody::Software => Self::Software,
+        }
+    }
+}
+
+/// Whether the store takes writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DiskState {
+    #[default]
+    Works,
+    /// What is wrong, and what to do.
+    #[serde(untagged)]
+    Faulty(String),
+}
+
+/// [`LogStanding`] as its text; empty for a hub without a log.
+mod log_status {
+    use cresset_hub::sync::evidence::LogStanding;
+    use cresset_protocol::ids::TreeSize;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(status: &Option<LogStanding>, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&status.map(|status| status.to_string()).unwrap_or_default())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<LogStanding>, D::Error> {
+        Ok(Some(match String::deserialize(deserializer)?.as_str() {
+            "" => return Ok(None),
+            "growing" => LogStanding::Growing,
+            "stale" => LogStanding::Stale,
+            "closed" => LogStanding::Closed,
+            text => {
+                let size = text.strip_prefix("frozen at ").and_then(|size| size.parse().ok());
+                LogStanding::Frozen(TreeSize(size.ok_or_else(|| D::Error::custom("unknown status of a log"))?))
+            }
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn states_keep_their_json() {
+        for log in ["", "growing", "stale", "closed", "frozen at 7"] {
+            let peer = json!({
+                "country": "EE", "domain": "ee.hub.example", "hub": "00", "standing": "blocked", "connection": "limited",
+                "mirrored": 7, "lag": 0, "head_time": null, "log": log, "pq": "software", "wire_version": null,
+            });
+            assert_eq!(json!(from_value::<PeerAnswer>(peer.clone()).unwrap()), peer);
+        }
+        let states =
+            (Signing::Open, Signing::Stopped("closed: x".into()), DiskState::Works, DiskState::Faulty("full".into()));
+        let texts = json!(["open", "closed: x", "works", "full"]);
+        assert_eq!(json!(states), texts);
+        assert_eq!(from_value::<(Signing, Signing, DiskState, DiskState)>(texts).unwrap(), states);
+    }
 }

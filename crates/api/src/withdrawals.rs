@@ -129,33 +129,49 @@ pub struct ReceivedWithdrawal {
 /// What has become of a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyStatus {
-    /// `destroyed`, `no-copy`, `revoked`, `scheduled`, `awaits-person`, `held`, `pending`, `overdue`, `unreachable` or `unsupported`.
-    pub state: String,
+    /// Its state.
+    pub state: CopyState,
     /// POSIX seconds at which it was, or will be, destroyed.
     pub destruction: Option<u64>,
     /// The ground of a legal hold.
     pub ground: Option<String>,
 }
 
+cresset_hub::states! {
+    /// The state of a copy of a withdrawn object.
+    CopyState {
+        Destroyed = "destroyed",
+        NoCopy = "no-copy",
+        Revoked = "revoked",
+        Scheduled = "scheduled",
+        AwaitsPerson = "awaits-person",
+        Held = "held",
+        Pending = "pending",
+        Overdue = "overdue",
+        Unreachable = "unreachable",
+        Unsupported = "unsupported",
+    }
+}
+
 impl CopyStatus {
     pub fn of(outcome: HubOutcome) -> Self {
         let (state, destruction, ground) = match outcome {
-            HubOutcome::Reported(Receipt::NoCopy) => ("no-copy", None, None),
-            HubOutcome::Reported(Receipt::Destroyed(at)) => ("destroyed", Some(at.0), None),
-            HubOutcome::Reported(Receipt::Revoked) => ("revoked", None, None),
-            HubOutcome::Reported(Receipt::Scheduled(at)) => ("scheduled", Some(at.0), None),
-            HubOutcome::Reported(Receipt::AwaitsPerson) => ("awaits-person", None, None),
-            HubOutcome::Reported(Receipt::Held(ground)) => ("held", None, Some(ground)),
-            HubOutcome::Reported(Receipt::Unaware) => ("pending", None, None),
-            HubOutcome::Overdue => ("overdue", None, None),
-            HubOutcome::Unsupported => ("unsupported", None, None),
-            HubOutcome::Unreachable => ("unreachable", None, None),
+            HubOutcome::Reported(Receipt::NoCopy) => (CopyState::NoCopy, None, None),
+            HubOutcome::Reported(Receipt::Destroyed(at)) => (CopyState::Destroyed, Some(at.0), None),
+            HubOutcome::Reported(Receipt::Revoked) => (CopyState::Revoked, None, None),
+            HubOutcome::Reported(Receipt::Scheduled(at)) => (CopyState::Scheduled, Some(at.0), None),
+            HubOutcome::Reported(Receipt::AwaitsPerson) => (CopyState::AwaitsPerson, None, None),
+            HubOutcome::Reported(Receipt::Held(ground)) => (CopyState::Held, None, Some(ground)),
+            HubOutcome::Reported(Receipt::Unaware) => (CopyState::Pending, None, None),
+            HubOutcome::Overdue => (CopyState::Overdue, None, None),
+            HubOutcome::Unsupported => (CopyState::Unsupported, None, None),
+            HubOutcome::Unreachable => (CopyState::Unreachable, None, None),
         };
-        Self { state: state.to_owned(), destruction, ground }
+        Self { state, destruction, ground }
     }
 
     pub fn awaits_person(&self) -> bool {
-        self.state == "awaits-person"
+        self.state == CopyState::AwaitsPerson
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
 use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::error::ErrorCode;
 use cresset_hub::benign::{Entry, EntryKind};
 use cresset_hub::duration;
 use cresset_hub::review::quality::list_files;
@@ -130,7 +131,7 @@ fn import_one(client: &Client, path: &Path, terms: &TermsArguments) -> Result<Be
 
 fn is_fault_of_list(error: &CommandError) -> bool {
     match error {
-        CommandError::Client(ClientError::Refused(answer)) => answer.code == "refused",
+        CommandError::Client(ClientError::Refused(answer)) => answer.code == ErrorCode::Refused,
         other => matches!(other, CommandError::TooLong { .. } | CommandError::File { .. }),
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use cresset_api::client::ClientError;
+use cresset_api::error::ErrorCode;
 use cresset_cli::FileKind;
 use cresset_interop::ParseError;
 use cresset_policy::case::CaseError;
@@ -141,19 +142,12 @@ fn client_exit_code(error: &ClientError) -> ExitCode {
         }
         ClientError::Request(_) => ExitCode::Usage,
         ClientError::Answer(_) | ClientError::Json(_) | ClientError::Runtime(_) => ExitCode::Failure,
-        ClientError::Refused(answer) => exit_code_of(&answer.code),
-    }
-}
-
-/// The exit code for an error code of the control API.
-fn exit_code_of(code: &str) -> ExitCode {
-    match code {
-        "not-found" => ExitCode::NotFound,
-        "busy" | "disk-full" | "standby" => ExitCode::Busy,
-        "integrity" => ExitCode::Integrity,
-        "token" => ExitCode::Token,
-        "unreachable" => ExitCode::Unreachable,
-        _ => ExitCode::Failure,
+        ClientError::Refused(answer) => match answer.code {
+            ErrorCode::NotFound => ExitCode::NotFound,
+            ErrorCode::Busy | ErrorCode::DiskFull | ErrorCode::Standby => ExitCode::Busy,
+            ErrorCode::Integrity => ExitCode::Integrity,
+            ErrorCode::Refused | ErrorCode::TooLarge | ErrorCode::Failure => ExitCode::Failure,
+        },
     }
 }
 

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::error::ErrorCode;
 use cresset_api::holds::{HoldsAnswer, UndoRequest};
 use cresset_hub::duration;
-use cresset_hub::publish::response::{HoldAnswer, PublishAnswer};
+use cresset_hub::publish::response::{HoldAnswer, LeafState, PublishAnswer};
 use cresset_policy::Source;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
@@ -231,7 +232,8 @@ impl Sender<'_> {
     }
 
     fn is_fault_of_a_file(&self, error: &CommandError) -> bool {
-        let is_refusal = matches!(error, CommandError::Client(ClientError::Refused(no)) if no.code == "refused");
+        let is_refusal =
+            matches!(error, CommandError::Client(ClientError::Refused(no)) if no.code == ErrorCode::Refused);
         is_refusal && self.try_out(PROBE.to_vec(), None).is_ok()
     }
 
@@ -317,25 +319,24 @@ pub fn exit_code(answer: &PublishAnswer) -> ExitCode {
     }
     let mut leaves =
         answer.objects.iter().flat_map(|object| object.views.iter().map(|view| &view.leaf).chain(&object.release));
-    if leaves.any(|leaf| leaf.state == "pending") { ExitCode::Pending } else { ExitCode::Ok }
+    if leaves.any(|leaf| leaf.state == LeafState::Pending) { ExitCode::Pending } else { ExitCode::Ok }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cresset_hub::publish::response::{HubRelease, LeafPosition, PublishedObject, UnitLabel};
+    use cresset_hub::publish::response::{Carrier, HubRelease, LeafPosition, PublishedObject, UnitLabel};
 
-    fn answer(released: usize, state: &str) -> PublishAnswer {
+    fn answer(released: usize, state: LeafState) -> PublishAnswer {
         let unit = |position| UnitLabel { position, label: "attribute url".into(), tlp: "GREEN".into() };
         let hub = HubRelease {
             country: "EE".into(),
             domain: "ee.hub.example".into(),
             released: (0..released).map(unit).collect(),
             held: [].into(),
-            carrier: "audience".into(),
+            carrier: Carrier::Audience,
         };
-        let release =
-            LeafPosition { state: state.into(), origin: "o".into(), index: None, size: None, leaf_hash: None };
+        let release = LeafPosition { state, origin: "o".into(), index: None, size: None, leaf_hash: None };
         PublishAnswer {
             objects: vec![PublishedObject {
                 uuid: "u".into(),
@@ -360,10 +361,10 @@ mod tests {
 
     #[test]
     fn the_exit_code_tells_signed_pending_and_nothing_apart() {
-        assert_eq!(exit_code(&answer(1, "signed")), ExitCode::Ok);
-        assert_eq!(exit_code(&answer(1, "pending")), ExitCode::Pending);
-        assert_eq!(exit_code(&answer(0, "signed")), ExitCode::NothingReleased);
-        let mut refused = answer(1, "signed");
+        assert_eq!(exit_code(&answer(1, LeafState::Signed)), ExitCode::Ok);
+        assert_eq!(exit_code(&answer(1, LeafState::Pending)), ExitCode::Pending);
+        assert_eq!(exit_code(&answer(0, LeafState::Signed)), ExitCode::NothingReleased);
+        let mut refused = answer(1, LeafState::Signed);
         refused.objects[0].refused = Some("it belongs to another hub".into());
         assert_eq!(exit_code(&refused), ExitCode::Failure);
     }

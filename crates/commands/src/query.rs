@@ -8,6 +8,7 @@ use cresset_api::convert::Conversion;
 use cresset_api::log::LogAnswer;
 use cresset_api::objects::ObjectAnswer;
 use cresset_api::status::{PeersAnswer, StatusAnswer};
+use cresset_hub::log::anchoring::Level;
 use cresset_hub::text::clean;
 
 use crate::exit_code::ExitCode;
@@ -68,7 +69,8 @@ pub fn show(client: &Client, arguments: &ShowArguments, output: Output) -> Outco
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
         files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
-    let code = if answer.included || answer.anchoring.level == "pending" { ExitCode::Ok } else { ExitCode::Integrity };
+    let code =
+        if answer.included || answer.anchoring.level == Level::Pending { ExitCode::Ok } else { ExitCode::Integrity };
     if let Some(format) = &arguments.convert_to {
         let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
         let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;

@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::disk::{BackupAnswer, BackupRequest, FsckState};
+use cresset_api::status::DiskState;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -86,17 +87,15 @@ impl Disk {
     }
 }
 
-/// What status says of a disk without trouble.
-pub const STORE_WORKS: &str = "works";
 /// Free space below which the disk is worth a warning, and a fault.
 pub const DISK_WARN_BYTES: u64 = 10 << 30;
 pub const DISK_FAIL_BYTES: u64 = 1 << 30;
 
 impl Disk {
     /// The disk in words, with what to do.
-    pub fn disk(&self) -> String {
+    pub fn disk(&self) -> DiskState {
         let gaps = self.log.store.gaps().map_or(0, |gaps| gaps.len());
-        match self.log.store.trouble() {
+        DiskState::Faulty(match self.log.store.trouble() {
             Some(DiskTrouble::Full) => {
                 "full: nothing is logged until there is room again; what is stored is served".to_owned()
             }
@@ -110,8 +109,8 @@ impl Disk {
                 )
             }
             None if gaps > 0 => format!("{gaps} damaged ranges are being fetched again from peers"),
-            None => STORE_WORKS.to_owned(),
-        }
+            None => return DiskState::Works,
+        })
     }
 
     /// What is stored and cannot be read.
@@ -132,9 +131,7 @@ impl Disk {
             DiskTrouble::Refused { .. } => "refused",
         })
     }
-}
 
-impl Disk {
     /// Writes a backup into a directory on this machine.
     pub async fn back_up(&self, request: BackupRequest) -> Result<BackupAnswer, ServiceError> {
         let directory = PathBuf::from(request.directory);

@@ -8,7 +8,7 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cresset_api::error::ErrorAnswer;
+use cresset_api::error::{ErrorAnswer, ErrorCode};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -50,7 +50,8 @@ pub(super) fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
 
 /// Reads a body, no further than its limit.
 pub(super) async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
-    let too_large = || refuse("too-large", 413, format!("the body is longer than {bytes_max} bytes or broke off"));
+    let too_large =
+        || refuse(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or broke off"));
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
 }
 
@@ -64,25 +65,25 @@ pub(super) async fn blocking<T: Send + 'static>(
 /// An error as HTTP reports it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refusal {
-    code: &'static str,
+    code: ErrorCode,
     status: u16,
     message: String,
     hint: Option<String>,
 }
 
-pub fn refuse(code: &'static str, status: u16, message: impl Into<String>) -> Refusal {
+pub fn refuse(code: ErrorCode, status: u16, message: impl Into<String>) -> Refusal {
     Refusal { code, status, message: message.into(), hint: None }
 }
 
 impl From<ServiceError> for Refusal {
     fn from(error: ServiceError) -> Self {
         let (code, status) = match error.kind {
-            ErrorKind::Invalid => ("refused", 400),
-            ErrorKind::NotFound => ("not-found", 404),
-            ErrorKind::Integrity => ("integrity", 422),
-            ErrorKind::ReadOnly | ErrorKind::Internal => ("failure", 500),
-            ErrorKind::Busy => ("busy", 503),
-            ErrorKind::DiskFull => ("disk-full", 507),
+            ErrorKind::Invalid => (ErrorCode::Refused, 400),
+            ErrorKind::NotFound => (ErrorCode::NotFound, 404),
+            ErrorKind::Integrity => (ErrorCode::Integrity, 422),
+            ErrorKind::ReadOnly | ErrorKind::Internal => (ErrorCode::Failure, 500),
+            ErrorKind::Busy => (ErrorCode::Busy, 503),
+            ErrorKind::DiskFull => (ErrorCode::DiskFull, 507),
         };
         Self { code, status, message: error.message, hint: error.hint }
     }
@@ -93,9 +94,9 @@ impl IntoResponse for Refusal {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if status.is_server_error() {
             // The caller may be a script, so the operator has to find it in the log.
-            tracing::error!(code = self.code, error = self.message, "a request failed");
+            tracing::error!(code = self.code.name(), error = self.message, "a request failed");
         }
-        let answer = ErrorAnswer { code: self.code.to_owned(), error: self.message, hint: self.hint };
+        let answer = ErrorAnswer { code: self.code, error: self.message, hint: self.hint };
         (status, Json(answer)).into_response()
     }
 }
@@ -117,6 +118,6 @@ mod tests {
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         let body = axum::body::to_bytes(response.into_body(), 1 << 16).await.unwrap();
         let answer: ErrorAnswer = serde_json::from_slice(&body).unwrap();
-        assert_eq!((answer.code.as_str(), answer.hint.is_some()), ("busy", true));
+        assert_eq!((answer.code, answer.hint.is_some()), (ErrorCode::Busy, true));
     }
 }

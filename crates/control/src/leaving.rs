@@ -79,7 +79,7 @@ impl Leave {
     fn can_leave(&self) -> Result<(), ServiceError> {
         let writes = self.log.state.standing() == LogStatus::Writer && self.log.writer.status().gate_open;
         if !writes {
-            let why = status::words(&self.log);
+            let why = status::signing(&self.log);
             return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
                 .hint("where that does not end, ask the officers to remove the hub"));
         }

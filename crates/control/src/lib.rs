@@ -121,7 +121,7 @@ impl Control {
         let orders = Orders { log: log() };
         let logs = Logs { log: log() };
         let objects = Objects { log: log(), catalog: catalog(), logs: logs.clone() };
-        let policies = Policies { log: log(), policy: policy(), orders: orders.clone() };
+        let policies = Policies { log: log(), policy: policy(), orders: orders.clone(), history: Arc::default() };
         let contacts = Contacts { log: log(), sync: services.sync.clone() };
         let disk = Disk { log: log(), inspection: Inspection::default() };
         let holds = Holds { publisher: publisher(), orders: orders.clone() };

@@ -14,7 +14,7 @@ use cresset_api::log::{
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::Confirmations;
-use cresset_hub::publish::response::LeafPosition;
+use cresset_hub::publish::response::{LeafPosition, LeafState};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -119,7 +119,7 @@ impl Logs {
     pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
         let head = self.log.store.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
         LeafPosition {
-            state: if head.is_some() { "signed" } else { "pending" }.to_owned(),
+            state: if head.is_some() { LeafState::Signed } else { LeafState::Pending },
             origin: self.log.store.log(log).map(|log| log.origin).unwrap_or_default(),
             index: Some(index.0),
             size: head.map(|head| head.head.size.0),
@@ -132,7 +132,7 @@ impl Logs {
         let log = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
 
         let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
-        Ok(Anchoring { level: log.level_name(index).to_owned(), confirmed_by, of: log.others })
+        Ok(Anchoring { level: log.client_level(index), confirmed_by, of: log.others })
     }
 
     pub(super) fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::orders::{BlockedHub, BrakeAnswer, BrakeOrder, GateAnswer, GateWord, OrderRecord, OrdersAnswer};
+use cresset_api::status::PeerStatus;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Block, Snapshot};
@@ -144,10 +145,15 @@ fn order(entry: &[u8]) -> Option<OrderRecord> {
 }
 
 /// How a hub stands with this one, in one word.
-pub(super) fn standing(snapshot: &Snapshot, hub: &HubEntry) -> &'static str {
-    match snapshot.barred.get(&hub.id) {
-        Some(Block::Blocked(_)) if hub.status == HubStatus::Active => "blocked",
-        _ => standing_name(snapshot.status(hub)),
+pub(super) fn standing(snapshot: &Snapshot, hub: &HubEntry) -> PeerStatus {
+    if hub.status == HubStatus::Active && matches!(snapshot.barred.get(&hub.id), Some(Block::Blocked(_))) {
+        return PeerStatus::Blocked;
+    }
+    match snapshot.status(hub) {
+        HubStatus::Active => PeerStatus::Active,
+        HubStatus::Suspended => PeerStatus::Suspended,
+        HubStatus::Removed => PeerStatus::Removed,
+        HubStatus::Left => PeerStatus::Left,
     }
 }
 
@@ -185,13 +191,4 @@ pub(super) fn reason_of(text: String) -> Result<String, ServiceError> {
         return Err(ServiceError::usage(format!("a reason of 1 to {REASON_BYTES_MAX} bytes is recorded with it")));
     }
     Ok(reason.to_owned())
-}
-
-fn standing_name(status: HubStatus) -> &'static str {
-    match status {
-        HubStatus::Active => "active",
-        HubStatus::Suspended => "suspended",
-        HubStatus::Removed => "removed",
-        HubStatus::Left => "left",
-    }
 }

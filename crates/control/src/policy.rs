@@ -14,16 +14,21 @@ use cresset_api::policy::{
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::history::Change;
 use cresset_hub::policy::national::{self, Ordered, Proposal};
 use cresset_hub::policy::{self, Policy};
-use cresset_policy::PolicyBundle;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
+use cresset_policy::{Engine, PolicyBundle};
 use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
+use parking_lot::Mutex;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
+
+/// The changes up to an engine. Reading them again goes through every leaf that was logged since.
+type History = (Arc<Engine>, Vec<Change>);
 
 /// The service behind these routes.
 #[derive(Clone)]
@@ -31,6 +36,7 @@ pub struct Policies {
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) orders: Orders,
+    pub(super) history: Arc<Mutex<Option<History>>>,
 }
 
 pub fn routes(control: Policies) -> Router {
@@ -74,18 +80,31 @@ impl Policies {
     /// What was in force when, and by whose order.
     pub(crate) async fn policy_history(&self) -> Result<HistoryAnswer, ServiceError> {
         let orders = self.orders.orders()?.orders;
-        let by = |at: UnixSeconds| {
-            let order = orders.iter().find(|record| record.by.at == at.0 && record.order.starts_with(ORDER));
-            order.map(|record| record.by.clone())
-        };
         let control = self.clone();
-        let changes = blocking(move || Ok(policy::history::changes(&control.log.store, &control.log.id)?)).await?;
-        let changes = changes.iter().map(|change| {
+        let mut changes = blocking(move || control.changes()).await?;
+        for change in &mut changes {
+            let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
+            change.by = order.map(|record| record.by.clone());
+        }
+        Ok(HistoryAnswer { changes })
+    }
+
+    /// What was in force when, oldest first, without who ordered it. It blocks.
+    pub fn changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
+        let (engine, mut known) = (self.policy.current(), self.history.lock());
+        let is_current = |(of, changes): &History| {
+            Arc::ptr_eq(of, &engine)
+                && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
+        };
+        if !known.as_ref().is_some_and(is_current) {
+            *known = Some((engine, policy::history::changes(&self.log.store, &self.log.id)?));
+        }
+        let changes = known.iter().flat_map(|(_, changes)| changes).map(|change| {
             let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
             let bundles = names.collect::<Result<_, ServiceError>>()?;
-            Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: by(change.at) })
+            Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: None })
         });
-        Ok(HistoryAnswer { changes: changes.collect::<Result<_, ServiceError>>()? })
+        changes.collect()
     }
 
     /// Puts a national bundle in force.
@@ -153,7 +172,7 @@ fn said(by: &GateWord) -> OperatorApproval {
 fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
     let bundle = policy::stored(&control.log.store, digest)?;
     let title = bundle.as_ref().map(|bundle| BundleTitle {
-        layer: bundle.layer.name().to_owned(),
+        layer: bundle.layer,
         name: bundle.name.clone(),
         version: bundle.version,
     });

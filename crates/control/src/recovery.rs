@@ -47,7 +47,7 @@ impl Recovery {
         if !can_open || self.log.writer.status().halted {
             return Err(ServiceError::usage(format!(
                 "signing now would fork this log; it is {}",
-                status::words(&self.log)
+                status::signing(&self.log)
             )));
         }
         if self.log.writer.status().gate_open {

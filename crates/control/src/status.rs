@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicU64;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::status::{PeerAnswer, PeersAnswer, StatusAnswer};
+use cresset_api::status::{PeerAnswer, PeersAnswer, Session, StatusAnswer};
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::Ingest;
@@ -27,7 +27,7 @@ use cresset_hub::sync::replicate::ReplicationStatus;
 use cresset_misp::contributions::Contributions;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::roster::{CustodyDemand, PqCustody};
+use cresset_protocol::membership::roster::CustodyDemand;
 use cresset_provenance::desk::Desk;
 use cresset_provenance::postgres::Lease;
 use tokio::sync::watch;
@@ -91,9 +91,9 @@ impl Status {
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
             let session = connected.iter().find(|peer| peer.hub == hub.id);
             let connection = match session {
-                Some(peer) if peer.limited => "limited",
-                Some(_) => "connected",
-                None => "away",
+                Some(peer) if peer.limited => Session::Limited,
+                Some(_) => Session::Connected,
+                None => Session::Away,
             };
             let log = hub.current_log().map(|log| log.id);
             let mirrored = log.and_then(|log| self.log.store.log_size(&log).ok()).map_or(0, |size| size.0);
@@ -104,13 +104,13 @@ impl Status {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
                 hub: hub.id.to_string(),
-                standing: orders::standing(&snapshot, hub).to_owned(),
-                connection: connection.to_owned(),
+                standing: orders::standing(&snapshot, hub),
+                connection,
                 mirrored,
                 lag: head.as_ref().map_or(0, |head| head.head.size.0.saturating_sub(mirrored)),
                 head_time: head_time.map(|time| time.0),
-                log: standing.map(|standing| standing.to_string()).unwrap_or_default(),
-                pq: custody_name(hub.pq).to_owned(),
+                log: standing,
+                pq: hub.pq.into(),
                 wire_version: self.sync.network.wire_version(&hub.id),
             });
         }
@@ -137,7 +137,7 @@ impl Status {
             origin: self.log.origin.to_string(),
             size: self.log.store.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
-            gate: cresset_hub::log::status::words(&self.log),
+            gate: cresset_hub::log::status::signing(&self.log),
             backed_up: opening_backup::backed_up(&self.log)?.0,
             peers,
             objects: self.log.store.object_count(COUNTED_MAX)?,
@@ -151,7 +151,7 @@ impl Status {
             holds: self.log.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
             contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
             not_taken: self.reviews.not_taken(),
-            pq: custody_name(self.lifecycle.keys.pq_custody()).to_owned(),
+            pq: self.lifecycle.keys.pq_custody().into(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
             groups_refusing_software_keys: snapshot
                 .groups
@@ -177,15 +177,17 @@ impl Status {
         backlogs.extend(self.recalls.warnings());
         backlogs.extend(self.block_lists.warnings());
         backlogs.extend(self.reviews.review_warning());
-        self.warnings_with(now, backlogs)
+        self.warnings_with(now, Some(backlogs))
     }
 
-    /// The same without those that count what waits, for people who may not see all of it.
+    /// The same for the console. It leaves out the token and the certificate, which have checks of their own there, and what counts
+    /// waiting items, because a person may not see all of them.
     pub fn faults(&self, now: UnixSeconds) -> Vec<String> {
-        self.warnings_with(now, Vec::new())
+        self.warnings_with(now, None)
     }
 
-    fn warnings_with(&self, now: UnixSeconds, backlogs: Vec<String>) -> Vec<String> {
+    fn warnings_with(&self, now: UnixSeconds, backlogs: Option<Vec<String>>) -> Vec<String> {
+        let is_complete = backlogs.is_some();
         let snapshot = self.log.membership.snapshot();
         let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
         let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
@@ -200,7 +202,7 @@ impl Status {
                 ));
             }
         }
-        if let Some(trouble) = self.lifecycle.keys.trouble() {
+        if let Some(trouble) = self.lifecycle.keys.trouble().filter(|_| is_complete) {
             warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
         }
         if snapshot.roster.signed().rescue.is_some() {
@@ -211,7 +213,7 @@ impl Status {
         }
         warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
         warnings.extend(self.upgrade_warnings());
-        warnings.extend(backlogs);
+        warnings.extend(backlogs.unwrap_or_default());
         warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));
         let foreign = self.lifecycle.renewal.foreign();
         if !foreign.is_empty() {
@@ -220,7 +222,8 @@ impl Status {
                 foreign.join(", ")
             ));
         }
-        warnings.extend(certificate::warnings(&self.lifecycle, now));
+        warnings.extend(certificate::expiry_warning(&self.lifecycle, now).filter(|_| is_complete));
+        warnings.extend(certificate::revocation_warnings(&self.lifecycle, now));
         warnings.extend(self.contacts.contacts_warning(now));
         match self.log.store.closed_publishes() {
             Ok(left) if left.is_empty() => {}
@@ -232,12 +235,5 @@ impl Status {
         }
         warnings.extend(snapshot.roster.warnings(now).iter().map(ToString::to_string));
         warnings
-    }
-}
-
-fn custody_name(custody: PqCustody) -> &'static str {
-    match custody {
-        PqCustody::Token => "token",
-        PqCustody::Software => "software",
     }
 }

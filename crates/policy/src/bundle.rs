@@ -4,7 +4,7 @@ use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::domain;
 use cresset_protocol::ids::PolicyDigest;
 use minicbor::{Decode, Encode};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// Encoded size of a bundle.
@@ -14,7 +14,7 @@ const BASELINE_SCHEMA: &str = include_str!("schema.cedarschema");
 const BASELINE_POLICIES: &str = include_str!("baseline.cedar");
 
 /// Which layer a bundle belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]
 pub enum Layer {

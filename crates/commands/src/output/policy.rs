@@ -11,7 +11,7 @@ pub(crate) fn in_force(answer: &PolicyAnswer) -> String {
     let mut table = Table::headed(0, &["layer", "bundle", "version", "digest"]);
     for BundleText { bundle, .. } in &answer.bundles {
         match &bundle.title {
-            Some(title) => table.row([&title.layer, &title.name, &title.version.to_string(), &bundle.digest]),
+            Some(title) => table.row([title.layer.name(), &title.name, &title.version.to_string(), &bundle.digest]),
             None => table.row(["?", "not here any more", "", &bundle.digest]),
         }
     }
@@ -54,7 +54,7 @@ pub(crate) fn history(answer: &HistoryAnswer) -> String {
 
 fn name(bundle: &BundleName) -> String {
     match &bundle.title {
-        Some(title) if title.layer == Layer::Consortium.name() => {
+        Some(title) if title.layer == Layer::Consortium => {
             format!("{} {} (consortium)", title.name, title.version)
         }
         Some(title) => format!("{} {}", title.name, title.version),
@@ -72,7 +72,7 @@ mod tests {
     fn a_history_names_who_changed_what() {
         let bundle = |layer: Layer| BundleName {
             digest: "ab".to_owned(),
-            title: Some(BundleTitle { layer: layer.name().to_owned(), name: "law".to_owned(), version: 2 }),
+            title: Some(BundleTitle { layer, name: "law".to_owned(), version: 2 }),
         };
         let bundles = vec![bundle(Layer::Baseline), bundle(Layer::Consortium), bundle(Layer::National)];
         let by = GateWord { uid: 7, reason: "the law changed".to_owned(), at: 9 };

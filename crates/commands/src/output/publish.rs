@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cresset_hub::publish::response::{HubRelease, LeafPosition, PublishAnswer, PublishedObject, UnitLabel};
+use cresset_hub::publish::response::{Carrier, HubRelease, LeafPosition, PublishAnswer, PublishedObject, UnitLabel};
 use cresset_hub::text::clean;
 use cresset_interop::Layout;
 use serde::Serialize;
@@ -100,7 +100,7 @@ fn totals(objects: &[PublishedObject], noun: &str) -> String {
 }
 
 /// What a hub gets of the object, as far as it is the same for several hubs.
-type Fate<'a> = (Vec<&'a UnitLabel>, Vec<(&'a UnitLabel, &'a str)>, &'a str);
+type Fate<'a> = (Vec<&'a UnitLabel>, Vec<(&'a UnitLabel, &'a str)>, Carrier);
 
 /// One object.
 pub fn object(object: &PublishedObject) -> String {
@@ -207,9 +207,9 @@ fn blocks(hubs: &[HubRelease]) -> Vec<(Vec<&HubRelease>, Fate<'_>)> {
             let positions: Vec<usize> = released.iter().map(|unit| unit.position).collect();
             let held: Vec<(usize, String)> =
                 held.iter().map(|(unit, rule)| (unit.position, (*rule).to_owned())).collect();
-            (positions, held, (*carrier).to_owned())
+            (positions, held, *carrier)
         };
-        let fate = (released, held, hub.carrier.as_str());
+        let fate = (released, held, hub.carrier);
         let same = key(&fate);
         match blocks.iter_mut().find(|(_, known)| key(known) == same) {
             Some((members, _)) => members.push(hub),
@@ -219,11 +219,11 @@ fn blocks(hubs: &[HubRelease]) -> Vec<(Vec<&HubRelease>, Fate<'_>)> {
     blocks
 }
 
-fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: &str) -> String {
+fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: Carrier) -> String {
     let how = match carrier {
-        "audience" => "for its audience",
-        "direct" => "by direct delivery",
-        _ => "nothing goes",
+        Carrier::Audience => "for its audience",
+        Carrier::Direct => "by direct delivery",
+        Carrier::Nothing => "nothing goes",
     };
     // Up to three hubs are named in full, a crowd by country.
     let names: Vec<String> = match hubs {
@@ -273,10 +273,16 @@ fn leaves(object: &PublishedObject) -> String {
     for view in &object.views {
         let direct = if view.direct { " (direct)" } else { "" };
         let recipients = format!("{}{direct}", view.recipients.join(" "));
-        table.row([&leaf(&view.leaf), &view.leaf.state, &view.units.to_string(), &bytes(view.bytes), &recipients]);
+        table.row([
+            &leaf(&view.leaf),
+            view.leaf.state.name(),
+            &view.units.to_string(),
+            &bytes(view.bytes),
+            &recipients,
+        ]);
     }
     if let Some(release) = &object.release {
-        table.row([&leaf(release), &release.state, "", "", "decision record"]);
+        table.row([&leaf(release), release.state.name(), "", "", "decision record"]);
     }
     table.render()
 }
@@ -296,6 +302,7 @@ fn units(count: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cresset_hub::publish::response::LeafState;
     use cresset_hub::publish::response::{HeldUnit, PublishedView, RuleWords, UnclearUnits};
 
     fn unit(position: usize, label: &str, tlp: &str) -> UnitLabel {
@@ -317,7 +324,7 @@ mod tests {
                 .iter()
                 .map(|(unit, rule)| HeldUnit { unit: unit.clone(), rule: (*rule).into(), words: words(rule).into() })
                 .collect(),
-            carrier: if released.is_empty() { "nothing".into() } else { "audience".into() },
+            carrier: if released.is_empty() { Carrier::Nothing } else { Carrier::Audience },
         }
     }
 
@@ -330,7 +337,7 @@ mod tests {
         hubs.extend(["AT", "BE", "EE", "FI"].map(|country| hub(country, &green, &[red.clone(), strict.clone()])));
         hubs.push(hub("NO", &[], &[red, strict]));
         let leaf = |index| LeafPosition {
-            state: "signed".into(),
+            state: LeafState::Signed,
             origin: "de.hub.example/prov/1".into(),
             index: Some(index),
             size: Some(44),

@@ -85,7 +85,8 @@ mod tests {
     use cresset_api::log::Anchoring;
     use cresset_api::objects::ObjectSummary;
     use cresset_api::search::FoundUnit;
-    use cresset_hub::publish::response::{LeafPosition, UnitLabel};
+    use cresset_hub::log::anchoring::Level;
+    use cresset_hub::publish::response::{LeafPosition, LeafState, UnitLabel};
 
     fn value(objects: Vec<FoundObject>) -> SoughtValue {
         let (value, kind) = ("198[.]51.100.7".into(), "IPv4 address".into());
@@ -94,7 +95,7 @@ mod tests {
 
     fn found() -> FoundObject {
         let leaf =
-            LeafPosition { state: "signed".into(), origin: "o".into(), index: Some(7), size: None, leaf_hash: None };
+            LeafPosition { state: LeafState::Signed, origin: "o".into(), index: Some(7), size: None, leaf_hash: None };
         FoundObject {
             summary: ObjectSummary {
                 uuid: "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e".into(),
@@ -109,7 +110,7 @@ mod tests {
             },
             hub: None,
             title: "Beacons".into(),
-            anchoring: Anchoring { level: "confirmed".into(), confirmed_by: vec!["LU".into()], of: 2 },
+            anchoring: Anchoring { level: Level::Confirmed, confirmed_by: vec!["LU".into()], of: 2 },
             units: vec![FoundUnit {
                 unit: UnitLabel { position: 2, label: "attribute ip-dst".into(), tlp: "GREEN".into() },
                 value: "198.51.100.7".into(),

@@ -4,7 +4,7 @@ use cresset_api::export::ExportAnswer;
 use cresset_api::log::{Anchoring, EvidenceAnswer, LogAnswer};
 use cresset_api::objects::ObjectAnswer;
 use cresset_api::roster::RosterAnswer;
-use cresset_api::status::{PeersAnswer, StatusAnswer, WireVersions};
+use cresset_api::status::{Custody, DiskState, PeersAnswer, StatusAnswer, WireVersions};
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::{clean, span, time};
 use cresset_protocol::diagnostic::Problem;
@@ -46,7 +46,7 @@ pub fn object(answer: &ObjectAnswer) -> String {
 /// How firmly a leaf is anchored.
 pub(super) fn anchoring(anchoring: &Anchoring) -> String {
     if anchoring.confirmed_by.is_empty() {
-        return anchoring.level.clone();
+        return anchoring.level.to_string();
     }
     let by = anchoring.confirmed_by.join(" ");
     format!("{} by {} of {} other Member States ({by})", anchoring.level, anchoring.confirmed_by.len(), anchoring.of)
@@ -82,12 +82,12 @@ pub fn peers(answer: &PeersAnswer) -> String {
         table.row([
             &peer.country,
             &peer.domain,
-            &peer.standing,
-            &peer.connection,
+            peer.standing.name(),
+            peer.connection.name(),
             &mirrored,
             &lag,
-            &peer.pq,
-            &peer.log,
+            peer.pq.name(),
+            &peer.log.map(|status| status.to_string()).unwrap_or_default(),
             &head,
             &peer.wire_version.map_or_else(|| "unknown".to_owned(), |version| version.to_string()),
         ]);
@@ -123,12 +123,12 @@ pub fn status(answer: &StatusAnswer) -> String {
     let groups = answer.groups.iter().map(group).collect::<Vec<_>>().join(", ");
     table.row(["groups", if groups.is_empty() { "none" } else { &groups }]);
     table.row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
-    table.row(["signing", &answer.gate]);
+    table.row(["signing", &answer.gate.to_string()]);
     answer.database.iter().for_each(|database| table.row(["database", database]));
     table.row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
     table.row([
         "post-quantum keys",
-        &format!("on {}", if answer.pq == "token" { "the token" } else { "disk, wrapped by the token" }),
+        &format!("on {}", if answer.pq == Custody::Token { "the token" } else { "disk, wrapped by the token" }),
     ]);
     table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
     let objects = match answer.unreadable_objects {
@@ -152,7 +152,7 @@ pub fn status(answer: &StatusAnswer) -> String {
     for one in &answer.targets {
         table.row([&format!("{} {}", one.kind, one.name), &target(one)]);
     }
-    table.row(["disk", &answer.disk]);
+    table.row(["disk", if let DiskState::Faulty(fault) = &answer.disk { fault } else { "works" }]);
     table.row(["up", &span(answer.uptime_s)]);
     for warning in &answer.warnings {
         table.row(["warning", warning]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_api::withdrawals::{
-    CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
+    CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
 };
 use cresset_hub::text::{clean, time};
 
@@ -50,7 +50,7 @@ pub fn one(answer: &WithdrawalsAnswer) -> String {
     let own = answer.own.iter().map(|own| {
         let mut table = Table::headed(2, &["hub", "role", "state", "detail"]);
         match &own.here {
-            Some(copy) => table.row(["this hub", "owner", &copy.state, &detail(copy)]),
+            Some(copy) => table.row(["this hub", "owner", copy.state.name(), &detail(copy)]),
             None => table.row(["this hub", "owner", "kept", "a later version is in force"]),
         }
         for hub in &own.hubs {
@@ -104,7 +104,7 @@ fn received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
              cresset withdrawals confirm --from {0}\n",
             mass.domain
         ));
-    } else if withdrawals.iter().any(|one| one.here.awaits_person() || one.here.state == "scheduled") {
+    } else if withdrawals.iter().any(|one| one.here.awaits_person() || one.here.state == CopyState::Scheduled) {
         let commands = "Destroy one now: cresset withdrawals confirm UUID\nKeep one:        cresset legal-hold add UUID --ground TEXT\n";
         parts.push(commands.to_owned());
     }
@@ -120,29 +120,29 @@ fn summary(own: &OwnWithdrawal) -> String {
 }
 
 fn state(hub: &HubReceipt) -> &str {
-    if hub.undelivered.is_some() { "undelivered" } else { &hub.copy.state }
+    if hub.undelivered.is_some() { "undelivered" } else { hub.copy.state.name() }
 }
 
 fn sentence(copy: &CopyStatus) -> String {
-    match copy.state.as_str() {
-        "destroyed" => format!("destroyed {}", detail(copy)),
+    match copy.state {
+        CopyState::Destroyed => format!("destroyed {}", detail(copy)),
         _ => detail(copy),
     }
 }
 
 fn detail(copy: &CopyStatus) -> String {
     let at = copy.destruction.map(time).unwrap_or_default();
-    match copy.state.as_str() {
-        "destroyed" => at,
-        "scheduled" => format!("not served; to be destroyed {at}"),
-        "held" => format!("not served; legal hold: {}", copy.ground.as_deref().unwrap_or_default()),
-        "no-copy" => "never stored it, and does not relay it".to_owned(),
-        "revoked" => "not served; kept".to_owned(),
-        "awaits-person" => "not served; a person decides on destruction".to_owned(),
-        "pending" => "has not seen the withdrawal yet".to_owned(),
-        "overdue" => "neither destroyed nor held after 72 hours; call that hub".to_owned(),
-        "unsupported" => "still serves it: its release ignores withdrawals".to_owned(),
-        _ => "has not answered; it complies when it reconnects".to_owned(),
+    match copy.state {
+        CopyState::Destroyed => at,
+        CopyState::Scheduled => format!("not served; to be destroyed {at}"),
+        CopyState::Held => format!("not served; legal hold: {}", copy.ground.as_deref().unwrap_or_default()),
+        CopyState::NoCopy => "never stored it, and does not relay it".to_owned(),
+        CopyState::Revoked => "not served; kept".to_owned(),
+        CopyState::AwaitsPerson => "not served; a person decides on destruction".to_owned(),
+        CopyState::Pending => "has not seen the withdrawal yet".to_owned(),
+        CopyState::Overdue => "neither destroyed nor held after 72 hours; call that hub".to_owned(),
+        CopyState::Unsupported => "still serves it: its release ignores withdrawals".to_owned(),
+        CopyState::Unreachable => "has not answered; it complies when it reconnects".to_owned(),
     }
 }
 

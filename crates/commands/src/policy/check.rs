@@ -42,7 +42,7 @@ pub(crate) fn point_out(client: &Client, source: &Source) {
 fn agreed(client: &Client) -> Option<PolicyBundle> {
     let answer: PolicyAnswer = client.get("/v1/policy").ok()?;
     answer.bundles.into_iter().find_map(|one| {
-        let title = one.bundle.title.filter(|title| title.layer == Layer::Consortium.name())?;
+        let title = one.bundle.title.filter(|title| title.layer == Layer::Consortium)?;
         Some(PolicyBundle::overlay(&title.name, title.version, Layer::Consortium, &one.policies))
     })
 }

@@ -32,7 +32,7 @@ pub(super) fn show(client: &Client, arguments: &PolicyShowArguments, output: Out
         output.print(&answer, policy::in_force);
         return Ok(ExitCode::Ok);
     };
-    let is_it = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer.name());
+    let is_it = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer);
     let bundle = answer.bundles.iter().find(is_it).ok_or(CommandError::NoPolicy(layer.name()))?;
     output.print(bundle, policy::text);
     Ok(ExitCode::Ok)

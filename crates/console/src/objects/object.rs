@@ -9,6 +9,7 @@ use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
 use cresset_hub::detection::Detector;
+use cresset_hub::log::anchoring::Level;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::short_name;
@@ -168,10 +169,10 @@ fn add_scores(
 
 fn anchoring(summary: AnchoringSummary) -> (Tone, String) {
     match summary.level {
-        "confirmed" => (Tone::Ok, format!("Confirmed by {}", counted(summary.confirmed_by, "other state"))),
-        "signed" => (Tone::Info, "Signed, not confirmed yet".to_owned()),
-        "pending" => (Tone::Idle, "Not signed yet".to_owned()),
-        _ => (Tone::Bad, "Its log has forked".to_owned()),
+        Level::Confirmed => (Tone::Ok, format!("Confirmed by {}", counted(summary.confirmed_by, "other state"))),
+        Level::Signed => (Tone::Info, "Signed, not confirmed yet".to_owned()),
+        Level::Pending => (Tone::Idle, "Not signed yet".to_owned()),
+        Level::Held => (Tone::Bad, "Its log has forked".to_owned()),
     }
 }
 

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
+use cresset_api::withdrawals::{CopyState, CopyStatus, HubReceipt, OwnWithdrawal, UNSEEN_CHANNELS};
 use cresset_hub::access::Listed;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
@@ -14,7 +15,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::row::ObjectRow;
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
-use crate::operations::{CopyState, Operations, OwnWithdrawal, Receipt, WithdrawalList, WithdrawalRegister};
+use crate::operations::{Operations, WithdrawalList, WithdrawalRegister};
 use crate::ui::Tone;
 use crate::ui::text::{counted, sentence, utc};
 
@@ -88,7 +89,7 @@ async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }
 }
 
 async fn receipts(State(register): Register, viewer: Viewer, Path(object): Path<String>) -> PageResult {
-    let (object, unseen) = (uuid(&object).map_err(|_| PageError::not_found())?, register.unseen_channels());
+    let (object, unseen) = (uuid(&object).map_err(|_| PageError::not_found())?, &UNSEEN_CHANNELS);
     let withdrawal = viewer.read(move |reader| register.own(reader, &object)?.ok_or_else(PageError::not_found)).await?;
     render(&ReceiptsPage { page: viewer.page(Nav::Withdrawals, "Withdrawal"), withdrawal, unseen })
 }
@@ -97,40 +98,46 @@ fn uuid(text: &str) -> Result<ObjectUuid, &'static str> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| "Invalid UUID. Each object's page shows its UUID.")
 }
 
-impl CopyState {
+/// How a page shows the state of a copy.
+trait ShowCopy {
+    fn tone(&self) -> Tone;
+    fn words(&self) -> &str;
+    fn detail(&self) -> String;
+}
+
+impl ShowCopy for CopyStatus {
     fn tone(&self) -> Tone {
-        match self.state.as_str() {
-            "destroyed" | "no-copy" | "revoked" | "scheduled" => Tone::Ok,
-            "pending" | "unreachable" => Tone::Idle,
-            "awaits-person" | "held" => Tone::Warn,
-            _ => Tone::Bad,
+        match self.state {
+            CopyState::Destroyed | CopyState::NoCopy | CopyState::Revoked | CopyState::Scheduled => Tone::Ok,
+            CopyState::Pending | CopyState::Unreachable => Tone::Idle,
+            CopyState::AwaitsPerson | CopyState::Held => Tone::Warn,
+            CopyState::Overdue | CopyState::Unsupported => Tone::Bad,
         }
     }
 
     fn words(&self) -> &str {
-        match self.state.as_str() {
-            "destroyed" => "Destroyed",
-            "no-copy" => "Has no copy",
-            "revoked" | "scheduled" => "No longer served",
-            "awaits-person" => "Waits for a person",
-            "held" => "Under legal hold",
-            "pending" | "unreachable" => "No receipt yet",
-            "overdue" => "Overdue",
-            "unsupported" => "Ignores withdrawals",
-            other => other,
+        match self.state {
+            CopyState::Destroyed => "Destroyed",
+            CopyState::NoCopy => "Has no copy",
+            CopyState::Revoked | CopyState::Scheduled => "No longer served",
+            CopyState::AwaitsPerson => "Waits for a person",
+            CopyState::Held => "Under legal hold",
+            CopyState::Pending | CopyState::Unreachable => "No receipt yet",
+            CopyState::Overdue => "Overdue",
+            CopyState::Unsupported => "Ignores withdrawals",
         }
     }
 
     fn detail(&self) -> String {
-        match (self.state.as_str(), self.destruction) {
-            ("scheduled", Some(time)) => format!("To be destroyed {}", utc(time)),
+        match (self.state, self.destruction) {
+            (CopyState::Scheduled, Some(time)) => format!("To be destroyed {}", utc(time)),
             (_, Some(time)) => utc(time),
             (_, None) => self.ground.clone().unwrap_or_default(),
         }
     }
 }
 
-impl Receipt {
+impl ShowCopy for HubReceipt {
     fn tone(&self) -> Tone {
         if self.undelivered.is_some() { Tone::Bad } else { self.copy.tone() }
     }
@@ -144,11 +151,15 @@ impl Receipt {
     }
 }
 
-impl OwnWithdrawal {
+trait ShowWithdrawal {
     /// How far the recipients have complied.
+    fn progress(&self) -> (Tone, String);
+}
+
+impl ShowWithdrawal for OwnWithdrawal {
     fn progress(&self) -> (Tone, String) {
-        let recipients = self.receipts.iter().filter(|receipt| receipt.is_recipient);
-        let tones: Vec<Tone> = recipients.map(Receipt::tone).collect();
+        let recipients = self.hubs.iter().filter(|receipt| receipt.recipient);
+        let tones: Vec<Tone> = recipients.map(HubReceipt::tone).collect();
         let done = tones.iter().filter(|tone| **tone == Tone::Ok).count();
         let worst = tones.iter().copied().filter(|tone| *tone != Tone::Ok).max().unwrap_or(Tone::Ok);
         match tones.len() {

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::extract::State;
+use cresset_api::contacts::ContactEntry;
 
 use crate::frame::{Nav, Page, PageResult, Viewer, render};
 use crate::operations::{Member, Operations, Verdict};
@@ -41,5 +42,11 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -
 impl Member {
     fn tone(&self) -> Tone {
         if self.is_local { Tone::Info } else { self.verdict.tone() }
+    }
+}
+
+impl ConsortiumPage {
+    fn addresses(&self, contact: &ContactEntry) -> String {
+        [contact.phones.as_slice(), &contact.emails].concat().join(" · ")
     }
 }

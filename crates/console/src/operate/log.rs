@@ -4,6 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
+use cresset_hub::log::anchoring::Level;
 
 use crate::frame::{Fields, Nav, Page, PageError, PageResult, Role, Viewer, render, render_with};
 use crate::operations::{AccessEntry, Leaf, LogSummary, Operations};
@@ -77,11 +78,15 @@ pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewe
 impl Leaf {
     fn tone(&self) -> Tone {
         match self.level {
-            "confirmed" => Tone::Ok,
-            "signed" => Tone::Info,
-            "pending" => Tone::Idle,
-            _ => Tone::Bad,
+            Level::Confirmed => Tone::Ok,
+            Level::Signed => Tone::Info,
+            Level::Pending => Tone::Idle,
+            Level::Held => Tone::Bad,
         }
+    }
+
+    fn has_proof(&self) -> bool {
+        self.level != Level::Pending
     }
 
     fn short_hash(&self) -> &str {

@@ -1,14 +1,15 @@
 //! The checks of the health page. Unlike `cresset status` they count nothing that is stored or waits.
 
 use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
-use cresset_api::status::PeerAnswer;
-use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk, STORE_WORKS, backup};
+use cresset_api::status::{DiskState, PeerAnswer, PeerStatus, Session};
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk, backup};
 use cresset_control::status::Status;
 use cresset_feeds::BlockLists;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::renewal::certificate::{self, WARN_SECONDS};
-use cresset_hub::log::{LocalLog, status};
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::status::{self, Signing};
 use cresset_hub::text::span;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::PqCustody;
@@ -26,20 +27,15 @@ pub(super) fn of_hub(log: &LocalLog, lifecycle: &Lifecycle, disk: &Disk, status:
     let mut checks = vec![signing(log), token(lifecycle), storage(log, disk), expiry(lifecycle, now), roster(log)];
     // PostgreSQL may be backed up with its own tools, of which the hub learns nothing.
     checks.extend((!log.store.is_postgres() || backup::last_time(&log.store).is_some()).then(|| last_backup(log)));
-    // These have a check of their own.
-    let is_new = |fault: &String| {
-        !fault.starts_with("the certificate ") && !lifecycle.keys.trouble().is_some_and(|it| fault.starts_with(it))
-    };
-    checks.extend(status.faults(now).into_iter().filter(is_new).map(|fault| {
-        let (finding, remedy) = split_remedy(&fault);
-        check("Notice", Verdict::Warning, finding, remedy.unwrap_or("`cresset doctor` checks further"))
-    }));
+    let notice = |fault: String| check("Notice", Verdict::Warning, fault, "`cresset doctor` checks further");
+    checks.extend(status.faults(now).into_iter().map(notice));
     checks
 }
 
 pub(super) fn of_peers(peers: &[PeerAnswer]) -> Check {
-    let active = || peers.iter().filter(|peer| peer.standing == "active");
-    let away: Vec<&str> = active().filter(|peer| peer.connection != "connected").map(|peer| &*peer.domain).collect();
+    let active = || peers.iter().filter(|peer| peer.standing == PeerStatus::Active);
+    let away: Vec<&str> =
+        active().filter(|peer| peer.connection != Session::Connected).map(|peer| &*peer.domain).collect();
     let remedy = "`cresset peers` shows each connection; the Consortium page has the duty contacts";
     match away.len() {
         0 => check("Other hubs", Verdict::Ok, "every active hub is connected", ""),
@@ -63,9 +59,11 @@ pub(super) fn of_block_lists(lists: &BlockLists) -> Result<Vec<Check>, ServiceEr
 }
 
 fn signing(log: &LocalLog) -> Check {
-    match status::words(log) {
-        state if state == "open" => check("Signing", Verdict::Ok, "the log is open and signs what is published", ""),
-        state => check("Signing", Verdict::Fault, state, "publishes are kept meanwhile; see `cresset status`"),
+    match status::signing(log) {
+        Signing::Open => check("Signing", Verdict::Ok, "the log is open and signs what is published", ""),
+        Signing::Stopped(state) => {
+            check("Signing", Verdict::Fault, state, "publishes are kept meanwhile; see `cresset status`")
+        }
     }
 }
 
@@ -78,8 +76,7 @@ fn token(lifecycle: &Lifecycle) -> Check {
 }
 
 fn storage(log: &LocalLog, disk: &Disk) -> Check {
-    let state = disk.disk();
-    if state != STORE_WORKS {
+    if let DiskState::Faulty(state) = disk.disk() {
         return check("Disk", Verdict::Fault, state, "`cresset doctor` checks the disk and the data keys");
     }
     if log.store.is_postgres() {
@@ -132,13 +129,6 @@ fn roster(log: &LocalLog) -> Check {
         expires: Some(expires),
         ..check("Roster", verdict, format!("version {} {state}", roster.version()), remedy)
     }
-}
-
-/// The warnings of `cresset status` end with what to do.
-fn split_remedy(warning: &str) -> (&str, Option<&str>) {
-    let start = warning.rfind("; ").or_else(|| warning.rfind(": `"));
-    let parts = start.and_then(|start| Some((warning.get(..start)?, warning.get(start + 2..))));
-    parts.unwrap_or((warning, None))
 }
 
 fn check(name: &str, verdict: Verdict, finding: impl Into<String>, remedy: &str) -> Check {

@@ -7,7 +7,7 @@ use cresset_control::log as control;
 use cresset_hub::access::Access;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::log::anchoring::Confirmations;
+use cresset_hub::log::anchoring::{Confirmations, Level};
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, UnixSeconds};
 
 /// The state of one log, as this hub holds it.
@@ -38,8 +38,8 @@ pub(crate) struct Leaf {
     pub(crate) time: UnixSeconds,
     /// Its hexadecimal hash.
     pub(crate) hash: String,
-    /// `pending`, `signed`, `confirmed` or `held`.
-    pub(crate) level: &'static str,
+    /// How firmly it is anchored.
+    pub(crate) level: Level,
     /// Countries whose logs confirm it.
     pub(crate) confirmed_by: Vec<String>,
 }
@@ -139,7 +139,7 @@ impl LogReader {
             kind: entry.leaf.kind.name(),
             time: entry.leaf.time,
             hash: entry.leaf.hash().to_string(),
-            level: confirmations.level_name(LeafIndex(index)),
+            level: confirmations.client_level(LeafIndex(index)),
             confirmed_by: confirmations.states(LeafIndex(index)).map(|country| country.to_string()).collect(),
         });
         Ok(leaves.collect())

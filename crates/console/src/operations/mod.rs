@@ -25,20 +25,21 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::startup::Services;
 
 use self::documents::Documents;
-pub use self::documents::user_number;
 use self::log::LogReader;
-pub(crate) use self::log::{AccessEntry, Leaf, LogSummary};
 use self::monitor::NodeMonitor;
-pub use self::pending::PendingPlans;
 use self::planning::Planner;
 use self::plans::PlanIndex;
 use self::policy::PolicyReader;
+
+pub use self::documents::user_number;
+pub(crate) use self::log::{AccessEntry, Leaf, LogSummary};
+pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, Preview};
 pub(crate) use self::queue::Queues;
 pub(crate) use self::release::{Draft, HubPlan, Outcome, Plan, PlannedObject, Released, Source, Terms};
 pub(crate) use self::status::{Check, Connection, Member, Verdict};
 pub(crate) use self::waiting::{Case, Decision, Question, Waiting, WaitingKind};
-pub(crate) use self::withdrawal::{CopyState, OwnWithdrawal, Receipt, WithdrawalList, WithdrawalRegister};
+pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
 
 /// What the pages need beyond a [`GatewayContext`]. It keeps the database open.
 #[derive(Clone)]
@@ -60,6 +61,8 @@ impl Operations {
         block_lists: Arc<BlockLists>,
         pending: Arc<PendingPlans>,
     ) -> Self {
+        // The start has just read the log, so this fills the cache quickly. After an error the page tries again and reports it.
+        let _ = control.policies.changes();
         let documents = Documents {
             access: context.access.clone(),
             accounts: context.accounts.clone(),
@@ -90,7 +93,10 @@ impl Operations {
                 contacts: control.contacts.clone(),
                 block_lists,
             }),
-            policies: Arc::new(PolicyReader::new(services.publisher.clone())),
+            policies: Arc::new(PolicyReader {
+                publisher: services.publisher.clone(),
+                policies: control.policies.clone(),
+            }),
             logs: Arc::new(LogReader {
                 access: context.access.clone(),
                 log: services.log.clone(),

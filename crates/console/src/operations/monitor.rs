@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_api::status::PeerAnswer;
+use cresset_api::status::{PeerAnswer, PeerStatus, Session};
 use cresset_control::contacts::Contacts;
 use cresset_control::disk::Disk;
 use cresset_control::status::Status;
@@ -11,11 +11,12 @@ use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::log::LocalLog;
+use cresset_hub::sync::evidence::LogStanding;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::documents::block_on;
 use super::health;
-use super::status::{Check, Connection, Contact, Member, Verdict};
+use super::status::{Check, Connection, Member, Verdict};
 
 /// Reports what is known; it asks no other machine.
 pub(crate) struct NodeMonitor {
@@ -47,11 +48,6 @@ impl NodeMonitor {
             let (verdict, status) = peer.map_or((Verdict::Ok, "this hub"), status_of);
             let confirmation = observations.iter().find(|(by, seen)| *by == hub.id && seen.confirmed_by.is_some());
             let contacts = cards.iter().filter(|card| card.domain == hub.domain).flat_map(|card| &card.contacts);
-            let contacts = contacts.map(|contact| Contact {
-                name: contact.name.clone(),
-                hours: contact.hours.clone(),
-                addresses: contact.phones.iter().chain(&contact.emails).cloned().collect(),
-            });
             Member {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
@@ -64,7 +60,7 @@ impl NodeMonitor {
                     None => own_head.as_ref().map(|head| head.timestamp),
                 },
                 confirmed: confirmation.map(|(_, seen)| seen.heard),
-                contacts: contacts.collect(),
+                contacts: contacts.cloned().collect(),
             }
         });
         let mut members: Vec<Member> = members.collect();
@@ -79,12 +75,12 @@ impl NodeMonitor {
 }
 
 fn status_of(peer: &PeerAnswer) -> (Verdict, &str) {
-    match (peer.standing.as_str(), peer.connection.as_str()) {
-        _ if peer.log.starts_with("frozen") => (Verdict::Fault, "log forked"),
-        ("active", "connected") if peer.log == "stale" => (Verdict::Warning, "log is stale"),
-        ("active", "connected") => (Verdict::Ok, "connected"),
-        ("active", connection) => (Verdict::Warning, connection),
-        (status, _) => (Verdict::Fault, status),
+    match (peer.standing, peer.connection, peer.log) {
+        (_, _, Some(LogStanding::Frozen(_))) => (Verdict::Fault, "log forked"),
+        (PeerStatus::Active, Session::Connected, Some(LogStanding::Stale)) => (Verdict::Warning, "log is stale"),
+        (PeerStatus::Active, Session::Connected, _) => (Verdict::Ok, "connected"),
+        (PeerStatus::Active, session, _) => (Verdict::Warning, session.name()),
+        (status, ..) => (Verdict::Fault, status.name()),
     }
 }
 

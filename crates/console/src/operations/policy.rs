@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use cresset_api::policy::{BundleName, PolicyChange};
+use cresset_control::policy::Policies;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
-use cresset_hub::policy::history::{self, Change};
 use cresset_hub::publish::{self, Publisher};
 use cresset_policy::explain::explain;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Engine, Obligation, Rule};
 use cresset_protocol::diagnostic::Diagnostic;
-use cresset_protocol::ids::{HubId, PolicyDigest, UnixSeconds};
+use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
-use parking_lot::Mutex;
 use serde_json::json;
 
 use super::release::Outcome;
@@ -22,35 +22,13 @@ use super::release::Outcome;
 #[derive(Clone, Debug)]
 pub(crate) struct PolicyInForce {
     /// Its bundles, baseline first.
-    pub(crate) bundles: Vec<Bundle>,
+    pub(crate) bundles: Vec<BundleName>,
     /// Their rules.
     pub(crate) rules: Vec<Arc<Rule>>,
     /// Why nothing is released under it.
     pub(crate) fault: Option<String>,
     /// Every change, the newest first.
     pub(crate) history: Vec<PolicyChange>,
-}
-
-/// A set of rules.
-#[derive(Clone, Debug)]
-pub(crate) struct Bundle {
-    /// `baseline`, `consortium` or `national`; empty if the bundle is not stored any more.
-    pub(crate) layer: &'static str,
-    /// Its name and version.
-    pub(crate) name: String,
-    /// Hexadecimal digest.
-    pub(crate) digest: String,
-}
-
-/// A policy that came into force.
-#[derive(Clone, Debug)]
-pub(crate) struct PolicyChange {
-    /// When.
-    pub(crate) at: UnixSeconds,
-    /// Its leaf in this hub's log; absent while that waits for the writer.
-    pub(crate) index: Option<u64>,
-    /// Its bundles.
-    pub(crate) bundles: Vec<Bundle>,
 }
 
 /// The decisions on an indicator with one TLP.
@@ -73,24 +51,19 @@ impl Preview {
 
 /// Reads the policy; changing it stays on the command line.
 pub(crate) struct PolicyReader {
-    publisher: Arc<Publisher>,
-    /// The changes up to an engine. Reading them again goes through every leaf that was logged since.
-    history: Mutex<Option<(Arc<Engine>, Vec<Change>)>>,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) policies: Policies,
 }
 
 impl PolicyReader {
     /// What is in force, and what was.
     pub(crate) fn in_force(&self) -> Result<PolicyInForce, ServiceError> {
         let engine = self.publisher.policy.current();
-        let change = |change: &Change| {
-            let index = change.index.map(|index| index.0);
-            Ok(PolicyChange { at: change.at, index, bundles: self.bundles(&change.bundles)? })
-        };
         Ok(PolicyInForce {
-            bundles: self.bundles(engine.bundles())?,
+            bundles: self.policies.policy()?.bundles.into_iter().map(|text| text.bundle).collect(),
             rules: engine.rules().cloned().collect(),
             fault: self.publisher.policy.fault().map(|fault| fault.problem().one_line()),
-            history: self.changes()?.iter().rev().map(change).collect::<Result<_, ServiceError>>()?,
+            history: self.policies.changes()?.into_iter().rev().collect(),
         })
     }
 
@@ -105,37 +78,6 @@ impl PolicyReader {
             Ok(Preview { tlp, unaddressed, addressed: self.try_out(tlp, &named, &hub)? })
         };
         Tlp::ALL.into_iter().map(preview).collect()
-    }
-
-    pub(super) fn new(publisher: Arc<Publisher>) -> Self {
-        let reader = Self { publisher, history: Mutex::default() };
-        // The start has just read the log, so this is quick. After an error the page tries again and reports it.
-        let _ = reader.changes();
-        reader
-    }
-
-    fn changes(&self) -> Result<Vec<Change>, ServiceError> {
-        let (engine, mut known) = (self.publisher.policy.current(), self.history.lock());
-        if let Some((of, changes)) = &*known
-            && Arc::ptr_eq(of, &engine)
-            && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
-        {
-            return Ok(changes.clone());
-        }
-        let changes = history::changes(&self.publisher.store, &self.publisher.log.id)?;
-        *known = Some((engine, changes.clone()));
-        Ok(changes)
-    }
-
-    fn bundles(&self, digests: &[PolicyDigest]) -> Result<Vec<Bundle>, ServiceError> {
-        let bundle = |digest: &PolicyDigest| {
-            let stored = cresset_hub::policy::stored(&self.publisher.store, digest)?;
-            let (layer, name) = stored
-                .map(|bundle| (bundle.layer.name(), format!("{} version {}", bundle.name, bundle.version)))
-                .unwrap_or_default();
-            Ok(Bundle { layer, name, digest: digest.to_string() })
-        };
-        digests.iter().map(bundle).collect()
     }
 
     /// Plans an event with one file hash, which names no person. Nothing is stored.

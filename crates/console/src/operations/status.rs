@@ -1,5 +1,6 @@
 //! The state of this hub, the other hubs and outside systems. None of it depends on what is stored.
 
+use cresset_api::contacts::ContactEntry;
 use cresset_protocol::ids::UnixSeconds;
 
 /// How something is doing, the best first.
@@ -48,18 +49,7 @@ pub(crate) struct Member {
     /// When it was last heard to confirm this hub's log.
     pub(crate) confirmed: Option<UnixSeconds>,
     /// Whom to call there.
-    pub(crate) contacts: Vec<Contact>,
-}
-
-/// A person or desk on duty.
-#[derive(Clone, Debug)]
-pub(crate) struct Contact {
-    /// Its name.
-    pub(crate) name: String,
-    /// For example `24/7`.
-    pub(crate) hours: String,
-    /// Telephone numbers and mail addresses.
-    pub(crate) addresses: Vec<String>,
+    pub(crate) contacts: Vec<ContactEntry>,
 }
 
 /// An outside system that this hub reads from or delivers to.

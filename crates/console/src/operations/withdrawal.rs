@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use cresset_api::withdrawals::{CopyStatus, HubReceipt, UNSEEN_CHANNELS, WithdrawRequest};
+use cresset_api::withdrawals::{OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest};
 use cresset_control::withdrawals::Recalls;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::withdrawal::{self, Class, Exclusion, Recall, class_name};
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_hub::withdrawal::{self, Class, Recall, class_name};
+use cresset_protocol::ids::{HubId, ObjectUuid};
 
 use super::documents::{caller, user, user_name};
 
@@ -19,66 +19,6 @@ pub(crate) struct WithdrawalList {
     pub(crate) own: Vec<OwnWithdrawal>,
     /// By other hubs.
     pub(crate) received: Vec<ReceivedWithdrawal>,
-}
-
-/// An object that this hub withdrew.
-#[derive(Clone, Debug)]
-pub(crate) struct OwnWithdrawal {
-    /// Hyphenated UUID.
-    pub(crate) object: String,
-    /// Name of its class.
-    pub(crate) class: String,
-    /// Why.
-    pub(crate) reason: String,
-    /// Who ordered it.
-    pub(crate) by: String,
-    /// When.
-    pub(crate) at: UnixSeconds,
-    /// This hub's copy; absent if only those of others were withdrawn.
-    pub(crate) here: Option<CopyState>,
-    /// Recipients first.
-    pub(crate) receipts: Vec<Receipt>,
-}
-
-/// What another hub has reported.
-#[derive(Clone, Debug)]
-pub(crate) struct Receipt {
-    /// Two letters.
-    pub(crate) country: String,
-    /// DNS name.
-    pub(crate) domain: String,
-    /// Whether it was given the object; otherwise it only relayed ciphertext.
-    pub(crate) is_recipient: bool,
-    /// Its copy.
-    pub(crate) copy: CopyState,
-    /// Why it is not sent the withdrawal.
-    pub(crate) undelivered: Option<Exclusion>,
-    /// When it last responded.
-    pub(crate) reported: Option<UnixSeconds>,
-}
-
-/// Another hub's object of which this hub had a copy.
-#[derive(Clone, Debug)]
-pub(crate) struct ReceivedWithdrawal {
-    /// Hyphenated UUID.
-    pub(crate) object: String,
-    /// Name of its class.
-    pub(crate) class: String,
-    /// When it was withdrawn.
-    pub(crate) at: UnixSeconds,
-    /// This hub's copy.
-    pub(crate) here: CopyState,
-}
-
-/// What has become of a copy.
-#[derive(Clone, Debug)]
-pub(crate) struct CopyState {
-    /// The state as `cresset withdrawals --json` names it.
-    pub(crate) state: String,
-    /// When it was or will be destroyed.
-    pub(crate) destruction: Option<UnixSeconds>,
-    /// The ground of a legal hold.
-    pub(crate) ground: Option<String>,
 }
 
 /// Withdraws objects, and reports what the hubs have said so far.
@@ -126,12 +66,7 @@ impl WithdrawalRegister {
             let name = object.uuid.hyphenated();
             if list.received.iter().all(|known| known.object != name) && self.could_see(reader, &object.uuid)? {
                 let cases = self.withdrawals.cases_of(&object.uuid)?.into_iter().filter(|case| case.origin != self.hub);
-                list.received.extend(self.recalls.received(cases)?.pop().map(|one| ReceivedWithdrawal {
-                    object: one.object,
-                    class: one.class,
-                    at: UnixSeconds(one.at),
-                    here: copy(one.here),
-                }));
+                list.received.extend(self.recalls.received(cases)?.pop());
             }
         }
         Ok(list)
@@ -142,34 +77,14 @@ impl WithdrawalRegister {
         self.withdrawals.recall(object)?.map_or(Ok(None), |recall| self.shown(reader, &recall))
     }
 
-    /// The places that receipts do not cover.
-    pub(crate) fn unseen_channels(&self) -> &'static [&'static str] {
-        &UNSEEN_CHANNELS
-    }
-
     fn shown(&self, reader: &Reader<'_>, recall: &Recall) -> Result<Option<OwnWithdrawal>, ServiceError> {
         let by = recall.by.strip_prefix("user ").and_then(|number| number.parse().ok());
         if by != Some(user(reader)) && !self.could_see(reader, &recall.uuid)? {
             return Ok(None);
         }
         let own = self.recalls.own(recall)?;
-        let receipt = |hub: HubReceipt| Receipt {
-            country: hub.country,
-            domain: hub.domain,
-            is_recipient: hub.recipient,
-            copy: copy(hub.copy),
-            undelivered: hub.undelivered,
-            reported: hub.reported.map(UnixSeconds),
-        };
-        Ok(Some(OwnWithdrawal {
-            object: own.object,
-            class: own.class,
-            reason: own.reason,
-            by: by.map_or(own.by, |user| user_name(&self.accounts, user)),
-            at: recall.at,
-            here: own.here.map(copy),
-            receipts: own.hubs.into_iter().map(receipt).collect(),
-        }))
+        let by = by.map_or(own.by, |user| user_name(&self.accounts, user));
+        Ok(Some(OwnWithdrawal { by, ..own }))
     }
 
     /// Whether policy showed the newest version to the reader. Once that is destroyed nothing says so, and it takes the clearance for
@@ -183,8 +98,4 @@ impl WithdrawalRegister {
         let is_destroyed = cases.iter().any(|case| case.object == Some(newest.object) && case.destroyed.is_some());
         Ok(is_destroyed && reader.principal().client.cleared)
     }
-}
-
-fn copy(status: CopyStatus) -> CopyState {
-    CopyState { state: status.state, destruction: status.destruction.map(UnixSeconds), ground: status.ground }
 }

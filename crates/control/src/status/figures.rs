@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use cresset_hub::lifecycle::renewal::certificate;
-use cresset_hub::log::status as log_status;
+use cresset_hub::log::status::{self as log_status, Signing};
 use cresset_hub::sync::evidence::{self, LogStanding};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::roster::HubEntry;
@@ -135,7 +135,7 @@ impl Status {
     pub fn not_ready(&self) -> Vec<&'static str> {
         let now = self.log.now();
         let faults = [
-            (log_status::words(&self.log) != "open", "the log is not open for signing; see `cresset status`"),
+            (log_status::signing(&self.log) != Signing::Open, "the log is not open for signing; see `cresset status`"),
             (self.lifecycle.keys.trouble().is_some(), "the token does not answer"),
             (self.disk.disk_trouble().is_some(), "the disk is full, damaged or refuses writes"),
             (self.log.membership.snapshot().roster.validity(now) == Validity::Expired, "the roster has expired"),

@@ -63,7 +63,7 @@ fn recorded(hub: &Control, object: &PublishedObject) -> Option<Overrides> {
 }
 
 fn state(object: &PublishedObject) -> &str {
-    &object.release.as_ref().unwrap().state
+    object.release.as_ref().unwrap().state.name()
 }
 
 fn is_released(object: &PublishedObject) -> bool {

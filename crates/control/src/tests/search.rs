@@ -44,7 +44,7 @@ async fn a_value_is_found_in_any_spelling_and_by_its_network() {
         (EVENT, "Beacons", "AT")
     );
     assert_eq!((found.units.len(), found.units[0].value.as_str()), (1, "203.0.114.7"));
-    assert_eq!(found.anchoring.level, "signed");
+    assert_eq!(found.anchoring.level.name(), "signed");
     assert_eq!(answer.values[1].objects[0].units.len(), 2);
 
     // What its owner took out of the newest version is not in it any more.

@@ -18,7 +18,7 @@ use super::default_pap::DefaultPap;
 use super::handle::ObjectHandle;
 use crate::catalog::{Catalog, ChangeKind, Cursor, Follower, Summary};
 use crate::log::LocalLog;
-use crate::log::anchoring::Confirmations;
+use crate::log::anchoring::{Confirmations, Level};
 use crate::policy::Policy;
 
 /// Reads that run at a time, each on a blocking thread: reading many objects is processor work.
@@ -41,8 +41,8 @@ pub struct Access {
 /// How firmly an object's leaf is anchored. It names no countries: they would reveal the origin, the only one that cannot confirm.
 #[derive(Clone, Copy, Debug)]
 pub struct AnchoringSummary {
-    /// `pending`, `signed` or `confirmed`; `held` if the log has forked.
-    pub level: &'static str,
+    /// The level.
+    pub level: Level,
     /// Other Member States whose logs confirm it.
     pub confirmed_by: usize,
 }
@@ -95,7 +95,7 @@ impl Access {
     pub fn anchoring(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
         let ObjectRef { log, index, .. } = &handle.object;
         let log = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
-        Ok(AnchoringSummary { level: log.level_name(*index), confirmed_by: log.states(*index).count() })
+        Ok(AnchoringSummary { level: log.client_level(*index), confirmed_by: log.states(*index).count() })
     }
 
     /// The handle of a document that is not published yet, so that it is read as if this hub had published it at `since`. `number` must

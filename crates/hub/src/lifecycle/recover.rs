@@ -59,7 +59,7 @@ pub async fn run(
 ) -> Result<Recovered, StoreError> {
     let mut said = String::new();
     while !lifecycle.log.writer.status().gate_open {
-        let words = status::words(&lifecycle.log);
+        let words = status::signing(&lifecycle.log).to_string();
         if words != said {
             say(&words);
             said = words;

@@ -12,6 +12,20 @@ use crate::membership::Snapshot;
 /// With fewer other Member States, a majority says no more than a single confirmation. The auditor counts in the same way.
 const MAJORITY_STATES_MIN: usize = 3;
 
+crate::states! {
+    /// How firmly a leaf is anchored, as clients read it.
+    Level {
+        /// Not signed yet.
+        Pending = "pending",
+        /// Signed by its owner only.
+        Signed = "signed",
+        /// Another Member State confirms it.
+        Confirmed = "confirmed",
+        /// Behind a fork.
+        Held = "held",
+    }
+}
+
 /// The confirmations of one log at one moment.
 #[derive(Clone, Debug)]
 pub struct Confirmations {
@@ -55,13 +69,13 @@ impl Confirmations {
         self.confirmed.iter().filter(move |(_, size)| **size > index.0).map(|(country, _)| *country)
     }
 
-    /// The level of a leaf as clients read it: `held` behind a fork, else `pending`, `signed` or `confirmed`.
-    pub fn level_name(&self, index: LeafIndex) -> &'static str {
+    /// The level of a leaf as clients read it.
+    pub fn client_level(&self, index: LeafIndex) -> Level {
         match self.level(index) {
-            None => "held",
-            Some(Anchoring::Pending) => "pending",
-            Some(Anchoring::Signed) => "signed",
-            Some(Anchoring::Any | Anchoring::Majority | Anchoring::Full) => "confirmed",
+            None => Level::Held,
+            Some(Anchoring::Pending) => Level::Pending,
+            Some(Anchoring::Signed) => Level::Signed,
+            Some(Anchoring::Any | Anchoring::Majority | Anchoring::Full) => Level::Confirmed,
         }
     }
 

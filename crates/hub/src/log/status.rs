@@ -1,10 +1,11 @@
 //! The status of the local log, and why it is not signing.
 
+use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use cresset_protocol::ids::{HubId, TreeSize, UnixSeconds};
 use parking_lot::Mutex;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::LocalLog;
@@ -107,17 +108,35 @@ impl LogState {
     }
 }
 
-/// `open`, or why publishes wait and what to do.
-pub fn words(local: &LocalLog) -> String {
+/// Whether the local log is signed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Signing {
+    /// It is.
+    Open,
+    /// Why publishes wait, and what to do.
+    #[serde(untagged)]
+    Stopped(String),
+}
+
+impl fmt::Display for Signing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if let Self::Stopped(reason) = self { reason } else { "open" })
+    }
+}
+
+/// Whether the log is signed now.
+pub fn signing(local: &LocalLog) -> Signing {
     if let Some(leaving) = local.leaving.order() {
-        return format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
+        let reason = format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
+        return Signing::Stopped(reason);
     }
     let writer = local.writer.status();
     let domain = |hub: &HubId| {
         let roster = local.membership.snapshot().roster.clone();
         roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone())
     };
-    match local.state.standing() {
+    Signing::Stopped(match local.state.standing() {
         LogStatus::PullingBack { held, of, trouble } => {
             let trouble = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
             format!("closed: this disk was restored; {held} of {of} leaves are back from peers{trouble}")
@@ -151,7 +170,7 @@ pub fn words(local: &LocalLog) -> String {
                 .to_owned()
         }
         LogStatus::Writer if writer.halted => "halted: the fence was moved by another process".to_owned(),
-        LogStatus::Writer if writer.gate_open => "open".to_owned(),
+        LogStatus::Writer if writer.gate_open => return Signing::Open,
         LogStatus::Writer => match local.state.operators.waiting(local.now()) {
             Some(word) => format!(
                 "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
@@ -159,7 +178,7 @@ pub fn words(local: &LocalLog) -> String {
             ),
             None => "closed: asking peers for the newest head of this log".to_owned(),
         },
-    }
+    })
 }
 
 /// What a pass over recovered leaves found.

@@ -18,8 +18,8 @@ use super::Publisher;
 use crate::error::ServiceError;
 use crate::publish::hold::HeldPublish;
 use crate::publish::response::{
-    EarlierVersion, HeldObject, HeldUnit, HoldAnswer, HubRelease, LeafPosition, NotReleased, PublishedObject,
-    PublishedView, RuleWords, UnclearUnits, UnitLabel,
+    Carrier, EarlierVersion, HeldObject, HeldUnit, HoldAnswer, HubRelease, LeafPosition, LeafState, NotReleased,
+    PublishedObject, PublishedView, RuleWords, UnclearUnits, UnitLabel,
 };
 use crate::publish::{Outcome, Planned, Published};
 use crate::review;
@@ -143,12 +143,12 @@ fn hub_releases(
             None => (hub.released.iter().map(|unit| label(*unit)).collect(), held_units(hub, label)),
         };
         let carrier = match carriage(hub) {
-            Some(Carriage::Audience) => "audience",
-            Some(Carriage::Direct) => "direct",
-            None => "nothing",
+            Some(Carriage::Audience) => Carrier::Audience,
+            Some(Carriage::Direct) => Carrier::Direct,
+            None => Carrier::Nothing,
         };
         let (country, domain) = (hub.country.to_string(), hub.domain.clone());
-        releases.push(HubRelease { country, domain, released, held, carrier: carrier.to_owned() });
+        releases.push(HubRelease { country, domain, released, held, carrier });
     }
     releases
 }
@@ -192,10 +192,10 @@ pub(crate) fn outcome_answer(
 
 fn published_answer(service: &Publisher, published: &Published) -> Result<PublishedObject, ServiceError> {
     let (first, size, state) = match published.answer {
-        AppendAnswer::Signed { first, size } => (Some(first), Some(size), "signed"),
-        AppendAnswer::Pending { first } => (Some(first), None, "pending"),
-        AppendAnswer::Queued => (None, None, "pending"),
-        AppendAnswer::Repeated { first } => (first, None, "repeated"),
+        AppendAnswer::Signed { first, size } => (Some(first), Some(size), LeafState::Signed),
+        AppendAnswer::Pending { first } => (Some(first), None, LeafState::Pending),
+        AppendAnswer::Queued => (None, None, LeafState::Pending),
+        AppendAnswer::Repeated { first } => (first, None, LeafState::Repeated),
         AppendAnswer::Busy => return Err(ServiceError::busy()),
         AppendAnswer::TooLarge => {
             return Err(
@@ -212,9 +212,9 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
         }
         AppendAnswer::Refused(ref error) => return Err(ServiceError::from(&**error)),
     };
-    let repeated = state == "repeated";
+    let repeated = state == LeafState::Repeated;
     let position = |offset: usize| LeafPosition {
-        state: state.to_owned(),
+        state,
         origin: service.log.origin.to_string(),
         index: first.filter(|_| !repeated || offset == 0).map(|first| first.0 + offset as u64),
         size: size.map(|size| size.0),

@@ -122,8 +122,8 @@ pub struct HubRelease {
     pub released: Arc<[UnitLabel]>,
     /// Units held back.
     pub held: Arc<[HeldUnit]>,
-    /// `audience`, `direct` or `nothing`.
-    pub carrier: String,
+    /// How they travel.
+    pub carrier: Carrier,
 }
 
 /// A unit named without its value.
@@ -163,11 +163,35 @@ pub struct PublishedView {
     pub leaf: LeafPosition,
 }
 
+crate::states! {
+    /// How far a leaf is.
+    LeafState {
+        /// Under a signed head.
+        Signed = "signed",
+        /// Durable, and not signed yet.
+        Pending = "pending",
+        /// An earlier publish logged it.
+        Repeated = "repeated",
+    }
+}
+
+crate::states! {
+    /// How a release reaches a hub.
+    Carrier {
+        /// In an envelope that every hub may relay.
+        Audience = "audience",
+        /// By direct delivery.
+        Direct = "direct",
+        /// Nothing is released to it.
+        Nothing = "nothing",
+    }
+}
+
 /// The position of a leaf in a log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeafPosition {
-    /// `signed` or `pending`.
-    pub state: String,
+    /// Whether it is signed.
+    pub state: LeafState,
     /// Origin of the log.
     pub origin: String,
     /// Index; absent while the start-up gate holds publishes.

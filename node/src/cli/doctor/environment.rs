@@ -5,13 +5,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cresset_api::client::{Client, ClientError};
-use cresset_api::error::STANDBY;
-use cresset_api::status::{PeersAnswer, StatusAnswer};
+use cresset_api::error::ErrorCode;
+use cresset_api::status::{DiskState, PeersAnswer, StatusAnswer};
 use cresset_commands::output::bytes;
-use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, STORE_WORKS};
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
+use cresset_hub::log::status::Signing;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::text::{span, time};
@@ -23,7 +24,7 @@ use crate::config::Config;
 
 pub(super) fn daemon(answer: &Result<StatusAnswer, ClientError>) -> Finding {
     match answer {
-        Ok(status) if status.gate == "open" => Finding::ok(
+        Ok(status) if status.gate == Signing::Open => Finding::ok(
             "daemon",
             format!("{} has run for {}, {} peers", status.hub, span(status.uptime_s), status.peers),
         ),
@@ -48,14 +49,13 @@ pub(super) fn daemon(answer: &Result<StatusAnswer, ClientError>) -> Finding {
 }
 
 pub(super) fn is_standby(answer: &Result<StatusAnswer, ClientError>) -> bool {
-    matches!(answer, Err(ClientError::Refused(refusal)) if refusal.code == STANDBY)
+    matches!(answer, Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Standby)
 }
 
 /// What the running node says of its store; nothing to add while it works.
 pub(super) fn store(status: &StatusAnswer) -> Option<Finding> {
-    let is_well = status.disk == STORE_WORKS || status.disk.is_empty();
-    (!is_well)
-        .then(|| Finding::fail("store", status.disk.clone(), "publishes wait or are refused until this is mended"))
+    let DiskState::Faulty(fault) = &status.disk else { return None };
+    Some(Finding::fail("store", fault.clone(), "publishes wait or are refused until this is mended"))
 }
 
 /// Whether what is stored can be decrypted. Of a stopped hub only the loss of all keys shows; `log fsck` looks at each.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, Router};
-use cresset_api::error::{ErrorAnswer, STANDBY};
+use cresset_api::error::{ErrorAnswer, ErrorCode};
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
 use cresset_protocol::diagnostic::Diagnostic;
@@ -126,5 +126,5 @@ async fn refusal(State(role): State<watch::Receiver<Role>>) -> (StatusCode, Json
         ),
     };
     let error = format!("this process is a standby: {reason}");
-    (StatusCode::SERVICE_UNAVAILABLE, Json(ErrorAnswer { code: STANDBY.to_owned(), error, hint: Some(hint) }))
+    (StatusCode::SERVICE_UNAVAILABLE, Json(ErrorAnswer { code: ErrorCode::Standby, error, hint: Some(hint) }))
 }

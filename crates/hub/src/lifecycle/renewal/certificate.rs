@@ -136,16 +136,20 @@ pub fn expires(lifecycle: &Lifecycle) -> UnixSeconds {
     life.map_or(UnixSeconds(0), |life| life.until)
 }
 
-/// Warnings about this hub's certificate and about revoked ones.
-pub fn warnings(lifecycle: &Lifecycle, now: UnixSeconds) -> Vec<String> {
-    let mut warnings = Vec::new();
+/// A warning if the hub's certificate has expired, or will soon.
+pub fn expiry_warning(lifecycle: &Lifecycle, now: UnixSeconds) -> Option<String> {
     match expires(lifecycle).0.checked_sub(now.0) {
-        None => warnings.push("the certificate has expired: no hub can be called, and none can call".to_owned()),
+        None => Some("the certificate has expired: no hub can be called, and none can call".to_owned()),
         Some(left) if left < WARN_SECONDS => {
-            warnings.push(format!("the certificate ends in {}: `cresset renew --certificate-only`", span(left)));
+            Some(format!("the certificate ends in {}: `cresset renew --certificate-only`", span(left)))
         }
-        Some(_) => {}
+        Some(_) => None,
     }
+}
+
+/// Warnings about revoked certificates and the revocation list.
+pub fn revocation_warnings(lifecycle: &Lifecycle, now: UnixSeconds) -> Vec<String> {
+    let mut warnings = Vec::new();
     let snapshot = lifecycle.membership.snapshot();
     for hub in lifecycle.membership.revocations().refused(snapshot.roster.version()) {
         let domain = snapshot.roster.hub(&hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());

@@ -70,5 +70,5 @@ async fn a_feed_is_logged_in_its_order_with_one_grant() {
     assert_eq!(entries.iter().filter(|entry| entry.leaf.kind == LeafKind::KeyGrant).count(), 1);
 
     let again = hub.publish(ALICE, feed.into_bytes(), PublishQuery::default()).await.unwrap();
-    assert!(again.objects.iter().all(|object| object.release.as_ref().unwrap().state == "repeated"));
+    assert!(again.objects.iter().all(|object| object.release.as_ref().unwrap().state.name() == "repeated"));
 }
