@@ -15,7 +15,7 @@ use super::error::{ApiError, forbidden};
 use super::read::with_reader;
 use super::saving::{NOT_SAVED, respond, run_to_completion, save};
 use super::upload::Upload;
-use super::{ApiState, schemas};
+use super::{Api, ApiState, schemas};
 use crate::contributions::{Entry, Status};
 use crate::organisations::organisation_of;
 use crate::reader::EventReader;
@@ -35,7 +35,7 @@ const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, an
     request_body = Value,
     responses((status = 200, description = "The event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Response, ApiError> {
+pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response, ApiError> {
     let work = async move {
         let Upload { writer, is_brief, body, _permit, .. } = upload;
         let _permit = _permit.filter(|_| body.len() > SMALL_BYTES_MAX);

@@ -20,7 +20,7 @@ use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
-use super::{ApiState, params, schemas};
+use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, Listing};
 
@@ -43,11 +43,7 @@ type Versions = BTreeMap<String, BTreeMap<String, String>>;
     request_body = schemas::Creators,
     responses((status = 200, description = "Times by type and UUID.", body = Value))
 )]
-pub(super) async fn versions(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Versions>, ApiError> {
+pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) -> Result<Json<Versions>, ApiError> {
     let rules = params.fields.get("orgc_name").cloned().unwrap_or_default();
     let work = move |reader: &EventReader<'_>| {
         let rules =
@@ -83,11 +79,7 @@ pub(super) async fn versions(
     params(("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note")),
     responses((status = 200, description = "Each wrapped in its type.", body = [Value]))
 )]
-pub(super) async fn index(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
     let kind = kind_of(&params.subject)?;
     let uuids: Option<HashSet<ObjectUuid>> = params.fields.get("uuid").map(|uuids| {
         let uuids = uuids.as_array().map_or(std::slice::from_ref(uuids), Vec::as_slice);
@@ -116,11 +108,7 @@ pub(super) async fn index(
     params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Wrapped in its type.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
     shown(api, caller, name).await
 }
@@ -134,7 +122,7 @@ pub(super) async fn view(
     responses((status = 200, description = "Times by type and UUID.", body = Value)),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn wanted(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Versions>, ApiError> {
+pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versions>, ApiError> {
     let invalid = || {
         ApiError::bad_request(format!(
             "The body must have times by type and UUID, in {OFFERED_BYTES_MAX} bytes at most."
@@ -171,11 +159,7 @@ pub(super) async fn wanted(State(api): State<Arc<ApiState>>, upload: Upload) -> 
     request_body = Value,
     responses((status = 200, description = "It is stored.", body = schemas::Done))
 )]
-pub(super) async fn push(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let body: Fields = params::parse(&upload.body)?;
         let wrapped =
@@ -204,10 +188,10 @@ pub(super) async fn push(
     responses((status = 200, description = "Wrapped in its type.", body = Value))
 )]
 pub(super) async fn add(
-    State(api): State<Arc<ApiState>>,
+    State(api): Api,
     Path((kind, subject, subject_type)): Path<(String, String, String)>,
     upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult {
     let work = async move {
         let (kind, subject_type) = (kind_of(&kind)?, subject_kind(Some(&subject_type))?);
         let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| no_subject())?;
@@ -226,7 +210,7 @@ pub(super) async fn add(
     request_body = Value,
     responses((status = 200, description = "Wrapped in its type.", body = Value))
 )]
-pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let name = EventName::parse(&upload.subject).ok_or_else(none)?;
         let known =
@@ -248,11 +232,7 @@ pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Re
     params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is gone.", body = schemas::Done))
 )]
-pub(super) async fn delete(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = EventName::parse(&upload.subject).ok_or_else(none)?;
         let remove = move |reader: &EventReader<'_>| {
@@ -362,7 +342,7 @@ fn find(reader: &EventReader<'_>, name: EventName) -> Result<Annotation, ApiErro
     reader.annotation(&ElementKind::is_analyst_data, name)?.ok_or_else(none)
 }
 
-async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> Result<Json<Value>, ApiError> {
+async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResult {
     let found = look_up(api, caller, move |reader| find(reader, name)).await?;
     Ok(Json(json!({ found.own.kind.key(): found.fields })))
 }

@@ -1,7 +1,6 @@
 //! Single attributes, and free-text import.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
@@ -15,7 +14,7 @@ use super::params::Params;
 use super::read::look_up;
 use super::saving::run_to_completion;
 use super::upload::Upload;
-use super::{ApiState, elements, schemas};
+use super::{Api, JsonResult, elements, schemas};
 use crate::reader::EventReader;
 
 const ATTRIBUTE: ElementKind = ElementKind::Attribute;
@@ -30,11 +29,7 @@ const INDICATORS_MAX: usize = 50_000;
     params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The attribute.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     elements::view(api, caller, ATTRIBUTE, &params.subject).await
 }
 
@@ -47,7 +42,7 @@ pub(super) async fn view(
     request_body = Value,
     responses((status = 200, description = "The new attributes.", body = Value))
 )]
-pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     let body = std::mem::take(&mut upload.body);
     let work = async move { elements::add(&api, &upload, ATTRIBUTE, move |_, _| Ok(Some(body))).await };
     Ok(elements::added(ATTRIBUTE, run_to_completion(work).await?))
@@ -62,7 +57,7 @@ pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) ->
     request_body = Value,
     responses((status = 200, description = "The attribute as it is now.", body = Value))
 )]
-pub(super) async fn edit(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     let (name, body) = (upload.name()?, std::mem::take(&mut upload.body));
     let work = async move {
         elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, move |attribute| {
@@ -81,7 +76,7 @@ pub(super) async fn edit(State(api): State<Arc<ApiState>>, mut upload: Upload) -
     params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is deleted in the draft.", body = Value))
 )]
-pub(super) async fn delete(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[ATTRIBUTE]).await }).await?;
     Ok(Json(json!({ "message": "Attribute deleted." })))
 }
@@ -94,7 +89,7 @@ pub(super) async fn delete(State(api): State<Arc<ApiState>>, upload: Upload) -> 
     params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The attribute as it is now.", body = Value))
 )]
-pub(super) async fn restore(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.name()?, |attribute| {
             Change::fields(attribute, &json!({ "deleted": false }))
@@ -113,10 +108,7 @@ pub(super) async fn restore(State(api): State<Arc<ApiState>>, upload: Upload) ->
     request_body = schemas::FreeText,
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
-pub(super) async fn import_text(
-    State(api): State<Arc<ApiState>>,
-    upload: Upload,
-) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>, ApiError> {
     let (name, params) = (upload.name()?, upload.fields(ATTRIBUTE)?);
     if is_true(params.get("returnMetaAttributes")) {
         let list = move |reader: &EventReader<'_>| {

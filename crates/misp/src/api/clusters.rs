@@ -20,7 +20,7 @@ use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
 use super::saving::{run_to_completion, save, success};
 use super::upload::{Upload, is_misp_server};
-use super::{ApiState, params, schemas};
+use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, EventView, Listing};
 
@@ -39,11 +39,7 @@ const OTHER_PARAMETERS: [&str; 8] =
     request_body = [Value],
     responses((status = 200, description = "How many are new.", body = schemas::Done))
 )]
-pub(super) async fn push(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let (writer, pushed) = (&upload.writer, params::parse::<Vec<Value>>(&upload.body)?);
         let read = |cluster| CustomCluster::pushed(cluster, &organisation_of(writer), upload.is_server);
@@ -101,11 +97,11 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
     responses((status = 200, description = "The newest version of each.", body = Value))
 )]
 pub(super) async fn search(
-    State(api): State<Arc<ApiState>>,
+    State(api): Api,
     caller: Caller,
     headers: HeaderMap,
     Params { fields: params, .. }: Params,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult {
     let is_known = |key: &&String| FIELD_FILTERS.contains(&key.as_str()) || OTHER_PARAMETERS.contains(&key.as_str());
     if let Some(key) = params.keys().find(|key| !is_known(key)) {
         return Err(ApiError::bad_request(format!("This server cannot search clusters by `{key}`.")));
@@ -162,12 +158,7 @@ pub(super) async fn search(
     params(("cluster" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The cluster.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    headers: HeaderMap,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: Params) -> JsonResult {
     let is_server = is_server(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.without_embargoed() } else { reader.clone() };

@@ -17,7 +17,7 @@ use super::error::ApiError;
 use super::read::with_reader;
 use super::saving::{Saved, respond, run_to_completion, save};
 use super::upload::Upload;
-use super::{ApiState, schemas};
+use super::{Api, ApiState, JsonResult, schemas};
 use crate::contributions::{Contribution, Status};
 use crate::reader::EventReader;
 
@@ -34,7 +34,7 @@ const WITHDRAWN: &str =
     request_body = Value,
     responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Response, ApiError> {
+pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response, ApiError> {
     let work = async move {
         let body = std::mem::take(&mut upload.body);
         let pending = change(&api, &upload.writer, upload.name()?, upload.is_push, body).await?;
@@ -53,7 +53,7 @@ pub(super) async fn event(State(api): State<Arc<ApiState>>, mut upload: Upload) 
     request_body = Value,
     responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event_in_place(api: State<Arc<ApiState>>, upload: Upload) -> Result<Response, ApiError> {
+pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response, ApiError> {
     event(api, upload).await
 }
 
@@ -78,11 +78,7 @@ async fn change(
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "What became of it.", body = schemas::Done))
 )]
-pub(super) async fn publish(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let pending = match at(&api, &upload.writer, upload.name()?).await? {
             Next::Nothing(event) => {
@@ -114,11 +110,7 @@ pub(super) async fn publish(
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "What became of it.", body = schemas::Done))
 )]
-pub(super) async fn alert(
-    api: State<Arc<ApiState>>,
-    uri: OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     publish(api, uri, upload).await
 }
 
@@ -146,11 +138,7 @@ async fn at(api: &Arc<ApiState>, caller: &Caller, name: EventName) -> Result<Nex
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "There is a draft, and no hub serves the event.", body = schemas::Done))
 )]
-pub(super) async fn unpublish(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.name()?;
         let draft = move |reader: &EventReader<'_>| {
@@ -177,11 +165,7 @@ pub(super) async fn unpublish(
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The draft is gone, or the event is withdrawn.", body = schemas::Done))
 )]
-pub(super) async fn delete(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.name()?;
         let delete_draft = move |reader: &EventReader<'_>| {
@@ -232,11 +216,7 @@ async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The draft is gone, or the event is withdrawn.", body = schemas::Done))
 )]
-pub(super) async fn delete_in_place(
-    api: State<Arc<ApiState>>,
-    uri: OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete_in_place(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     delete(api, uri, upload).await
 }
 

@@ -13,12 +13,12 @@ use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
-use super::ApiState;
 use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
 use super::error::{ApiError, forbidden};
 use super::read::{look_up, with_reader};
 use super::saving::{save, show};
 use super::upload::Upload;
+use super::{ApiState, JsonResult};
 use crate::reader::{EventReader, Listing};
 
 /// What is done to an element.
@@ -54,12 +54,7 @@ impl Changed {
 }
 
 /// One element that the caller sees, wrapped in its kind.
-pub(super) async fn view(
-    api: Arc<ApiState>,
-    caller: Caller,
-    kind: ElementKind,
-    name: &str,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, name: &str) -> JsonResult {
     let name = EventName::parse(name).ok_or_else(|| none(kind))?;
     let work = move |reader: &EventReader<'_>| {
         let found = reader.with_other_formats().locate(Listing::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;

@@ -21,7 +21,7 @@ use super::index::{Index, IndexRequest, conditional, known_etags};
 use super::params::Params;
 use super::read::{pad_not_found, with_reader};
 use super::streaming::stream;
-use super::{ApiState, schemas};
+use super::{Api, ApiState, schemas};
 use crate::reader::{Drafts, EventReader, EventView, Listing};
 
 /// The events that the caller may see, indicators of other formats among them; with `minimal` those that a server that pulls
@@ -37,7 +37,7 @@ use crate::reader::{Drafts, EventReader, EventView, Listing};
     )
 )]
 pub(super) async fn index(
-    State(api): State<Arc<ApiState>>,
+    State(api): Api,
     caller: Caller,
     headers: HeaderMap,
     params: Params,
@@ -77,11 +77,7 @@ pub(super) async fn index(
     request_body = schemas::Shown,
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     let name = EventName::parse(&params.subject).ok_or_else(ApiError::event_not_found)?;
     let started = Instant::now();
     // Sent by servers that pull, which get no drafts.
@@ -136,11 +132,7 @@ pub(super) async fn view(
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view_in_place(
-    api: State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(super) async fn view_in_place(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     view(api, caller, params).await
 }
 

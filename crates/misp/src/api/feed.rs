@@ -2,8 +2,6 @@
 //!
 //! The feed needs an API key in its headers. There is no `hashes.csv`, because short values are easily recovered from hashes.
 
-use std::sync::Arc;
-
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
@@ -18,7 +16,7 @@ use serde_json::{Value, json};
 use super::error::ApiError;
 use super::index::{conditional, known_etags};
 use super::read::{RESPONSE_BYTES_MAX, with_reader};
-use super::{ApiState, pull, schemas};
+use super::{Api, pull, schemas};
 use crate::reader::EventReader;
 
 /// The feed's manifest: its events by UUID.
@@ -31,11 +29,7 @@ use crate::reader::EventReader;
         (status = 304, description = "The manifest is the one whose `ETag` the caller showed in `If-None-Match`.")
     )
 )]
-pub(super) async fn manifest(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
+pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response, ApiError> {
     let tagged = with_reader(api, caller, Surface::Feed, |reader| {
         let reader = &reader.for_pull();
         reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
@@ -74,11 +68,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String, ApiError> {
     params(("event" = String, Path, description = "UUID with `.json` behind it")),
     responses((status = 200, description = "The event; of what was deleted or withheld since an earlier version, only a tombstone.", body = schemas::EventDocument))
 )]
-pub(super) async fn event(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    Path(file): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<String>) -> Result<Response, ApiError> {
     // Numeric ids are for the API only.
     let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
     let name = name.ok_or_else(ApiError::event_not_found)?;

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, with_reader};
-use super::{ApiState, schemas};
+use super::{Api, ApiState, JsonResult, schemas};
 
 /// Galaxies that something visible belongs to.
 #[utoipa::path(
@@ -24,11 +24,7 @@ use super::{ApiState, schemas};
     request_body = schemas::GalaxyText,
     responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyLine]))
 )]
-pub(super) async fn index(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
     let sought = params.fields.get("value").and_then(Value::as_str).unwrap_or_default().to_lowercase();
     let is_sought = |line: &Value| {
         let text = |key| line.get("Galaxy")?.get(key)?.as_str();
@@ -47,11 +43,7 @@ pub(super) async fn index(
     params(("galaxy" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The galaxy.", body = schemas::GalaxyLine))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    Path(name): Path<String>,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
     let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid galaxy.");
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name)).ok_or_else(none)?;
     let mut found = gather(api, caller, Galaxies::only(name)).await?.into_documents();

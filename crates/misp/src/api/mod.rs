@@ -48,6 +48,11 @@ use self::paths::{also_at, named};
 pub(crate) use proposals::import_proposals;
 pub(crate) use state::ApiState;
 
+/// How a handler gets the state.
+type Api = axum::extract::State<Arc<ApiState>>;
+/// What most handlers return.
+type JsonResult = Result<axum::Json<serde_json::Value>, error::ApiError>;
+
 /// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so most routes have a wildcard tail.
 pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     OpenApiRouter::new()

@@ -1,7 +1,6 @@
 //! Single objects, and the references between them.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{OriginalUri, State};
@@ -16,7 +15,7 @@ use super::error::{ApiError, forbidden};
 use super::params::Params;
 use super::saving::{run_to_completion, success};
 use super::upload::Upload;
-use super::{ApiState, elements, schemas};
+use super::{Api, JsonResult, elements, schemas};
 use crate::reader::EventReader;
 
 const OBJECT: ElementKind = ElementKind::Object;
@@ -30,11 +29,7 @@ const REFERENCE: ElementKind = ElementKind::Reference;
     params(("object" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The object.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     elements::view(api, caller, OBJECT, &params.subject).await.map(without_deleted)
 }
 
@@ -47,7 +42,7 @@ pub(super) async fn view(
     request_body = Value,
     responses((status = 200, description = "The new object.", body = Value))
 )]
-pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     let is_in_path = upload.has_parameter("breakOnDuplicate:1");
     let unique = upload.fields(OBJECT).ok().filter(|new| is_in_path || is_true(new.get("breakOnDuplicate")));
     let body = std::mem::take(&mut upload.body);
@@ -74,7 +69,7 @@ pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) ->
     request_body = Value,
     responses((status = 200, description = "The object as it is now.", body = Value))
 )]
-pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let (name, mut given) = (upload.name()?, upload.fields(OBJECT)?);
     let make = move |object: &Element<'_>| {
         // The object's timestamp has to advance with its attributes', or servers that pull skip them.
@@ -99,11 +94,7 @@ pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Re
     params(("object" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
 )]
-pub(super) async fn delete(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[OBJECT]).await }).await?;
     Ok(success(uri.path(), "Object deleted"))
 }
@@ -116,7 +107,7 @@ pub(super) async fn delete(
     request_body = schemas::NewReference,
     responses((status = 200, description = "The new reference.", body = Value))
 )]
-pub(super) async fn add_reference(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult {
     let mut given = upload.fields(REFERENCE)?;
     let uuid_at = |key: &str| ObjectUuid::parse_hyphenated(given.get(key)?.as_str()?).ok();
     let (Some(object), Some(_)) = (uuid_at("object_uuid"), uuid_at("referenced_uuid")) else {
@@ -138,11 +129,7 @@ pub(super) async fn add_reference(State(api): State<Arc<ApiState>>, upload: Uplo
     params(("reference" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
 )]
-pub(super) async fn delete_reference(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[REFERENCE]).await }).await?;
     Ok(success(uri.path(), "ObjectReference deleted"))
 }

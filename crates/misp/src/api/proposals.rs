@@ -23,7 +23,7 @@ use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
-use super::{ApiState, params, schemas};
+use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, Listing};
 
@@ -32,7 +32,7 @@ const PROPOSAL: ElementKind = ElementKind::Proposal;
 /// Proposals on the events that the caller sees, or on the one whose UUID or number follows in the path.
 #[utoipa::path(get, path = "/shadow_attributes/index", tag = "Proposals", responses((status = 200, description = "Each wrapped in `ShadowAttribute`.", body = [Value])))]
 pub(super) async fn index(
-    State(api): State<Arc<ApiState>>,
+    State(api): Api,
     caller: Caller,
     path: RawPathParams,
     params: Params,
@@ -83,7 +83,7 @@ pub(super) async fn index(
 /// The same under the name that PyMISP uses.
 #[utoipa::path(get, path = "/shadowAttributes/index", tag = "Proposals", responses((status = 200, description = "Each wrapped in `ShadowAttribute`.", body = [Value])))]
 pub(super) async fn index_of_clients(
-    api: State<Arc<ApiState>>,
+    api: Api,
     caller: Caller,
     path: RawPathParams,
     params: Params,
@@ -99,11 +99,7 @@ pub(super) async fn index_of_clients(
     params(("proposal" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let found = look_up(api, caller, move |reader| find(reader, &params.subject)).await?;
     Ok(Json(json!({ PROPOSAL.key(): found.fields })))
 }
@@ -117,7 +113,7 @@ pub(super) async fn view(
     request_body = [Value],
     responses((status = 200, description = "How many are new or changed.", body = Value))
 )]
-pub(super) async fn push(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let (name, pushed) = (upload.name()?, params::parse::<Vec<Fields>>(&upload.body)?);
         let (stored, failed) = write(&api, &upload.writer, move |reader| import(reader, name, &pushed)).await?;
@@ -208,7 +204,7 @@ fn import(
     request_body = Value,
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
-pub(super) async fn add(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     let given = upload.fields(PROPOSAL)?;
     Ok(Json(json!({ PROPOSAL.key(): run_to_completion(propose(api, upload, ElementKind::Event, given)).await? })))
 }
@@ -222,7 +218,7 @@ pub(super) async fn add(State(api): State<Arc<ApiState>>, upload: Upload) -> Res
     request_body = Value,
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
-pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let given = upload.fields(PROPOSAL)?;
     Ok(Json(json!({ PROPOSAL.key(): run_to_completion(propose(api, upload, ElementKind::Attribute, given)).await? })))
 }
@@ -235,11 +231,7 @@ pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Re
     params(("attribute" = String, Path, description = "UUID or number of the attribute")),
     responses((status = 200, description = "It is proposed.", body = schemas::Done))
 )]
-pub(super) async fn delete(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
     run_to_completion(propose(api, upload, ElementKind::Attribute, given)).await?;
     Ok(success(uri.path(), "The proposal to delete the attribute has been saved"))
@@ -280,11 +272,7 @@ fn pick_state(proposal: &Fields) -> Fields {
     params(("proposal" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is in the draft.", body = schemas::Done))
 )]
-pub(super) async fn accept(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(close(api, upload, true)).await?;
     Ok(success(uri.path(), "Proposed change accepted."))
 }
@@ -297,11 +285,7 @@ pub(super) async fn accept(
     params(("proposal" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is closed.", body = schemas::Done))
 )]
-pub(super) async fn discard(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(close(api, upload, false)).await?;
     Ok(success(uri.path(), "Proposal discarded."))
 }

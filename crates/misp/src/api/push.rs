@@ -1,7 +1,6 @@
 //! What a MISP server asks before it pushes.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
@@ -14,7 +13,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::ApiState;
+use super::Api;
 use super::error::ApiError;
 use super::read::with_reader;
 use super::saving::run_to_completion;
@@ -50,7 +49,7 @@ fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
     responses((status = 200, description = "UUIDs of the events that are wanted.", body = [String])),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn wanted(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Vec<String>>, ApiError> {
+pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>, ApiError> {
     let work = async move {
         let Upload { writer, body, _permit, .. } = upload;
         let offers: Vec<Offer> = serde_json::from_slice(&body)

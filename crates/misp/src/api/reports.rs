@@ -1,7 +1,6 @@
 //! Single event reports.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{OriginalUri, State};
@@ -15,18 +14,14 @@ use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, look_up};
 use super::saving::{run_to_completion, success};
 use super::upload::Upload;
-use super::{ApiState, elements, schemas};
+use super::{Api, JsonResult, elements, schemas};
 use crate::reader::{EventReader, EventView, Listing};
 
 const REPORT: ElementKind = ElementKind::Report;
 
 /// The reports of the events that the caller sees, or of the one that `event_id` names.
 #[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "Each wrapped in `EventReport`.", body = [Value])))]
-pub(super) async fn index(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
     let event = params
         .fields
         .get("event_id")
@@ -67,11 +62,7 @@ pub(super) async fn index(
     params(("report" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The report.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     elements::view(api, caller, REPORT, &params.subject).await
 }
 
@@ -84,7 +75,7 @@ pub(super) async fn view(
     request_body = Value,
     responses((status = 200, description = "The new report.", body = Value))
 )]
-pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     let body = std::mem::take(&mut upload.body);
     let work = async move { elements::add(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await };
     Ok(elements::added(REPORT, run_to_completion(work).await?))
@@ -99,7 +90,7 @@ pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) ->
     request_body = Value,
     responses((status = 200, description = "The report as it is now.", body = Value))
 )]
-pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let (name, mut given) = (upload.name()?, upload.fields(REPORT)?);
     // Clients send back the time that they were shown.
     given.remove("timestamp");
@@ -117,11 +108,7 @@ pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Re
     params(("report" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
 )]
-pub(super) async fn delete(
-    State(api): State<Arc<ApiState>>,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let changed = run_to_completion(async move { elements::delete(&api, &upload, &[REPORT]).await }).await?;
     let remains = changed.event.is_some_and(|event| event.find(REPORT, EventName::Uuid(changed.uuid)).is_some());
     let how = if remains { "soft" } else { "hard" };

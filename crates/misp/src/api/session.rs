@@ -1,7 +1,5 @@
 //! What clients ask first: the server's version, their own account, and a connection test.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderName};
@@ -14,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::error::ApiError;
 use super::params::Params;
-use super::{ApiState, schemas};
+use super::{Api, JsonResult, schemas};
 use crate::organisations::{host, organisation_of};
 
 /// The MISP version that this API mimics: servers of another minor version do not push.
@@ -22,7 +20,7 @@ const MISP_VERSION: &str = "2.5.1";
 
 /// Which version of MISP this server speaks, and what the caller may do.
 #[utoipa::path(get, path = "/servers/getVersion", tag = "Server", responses((status = 200, description = "The version.", body = schemas::Version)))]
-pub(super) async fn version(State(api): State<Arc<ApiState>>, account: Caller) -> Json<Value> {
+pub(super) async fn version(State(api): Api, account: Caller) -> Json<Value> {
     Json(json!({
         "version": MISP_VERSION,
         "pymisp_recommended_version": MISP_VERSION,
@@ -69,7 +67,7 @@ pub(super) async fn echo(headers: HeaderMap, params: Params) -> Json<Value> {
     params(("user" = String, Path, description = "`me`, or its own number", example = "me")),
     responses((status = 200, description = "The caller.", body = schemas::Account))
 )]
-pub(super) async fn user(account: Caller, Path(user): Path<String>) -> Result<Json<Value>, ApiError> {
+pub(super) async fn user(account: Caller, Path(user): Path<String>) -> JsonResult {
     let id = user_number(&account);
     let params = user.strip_suffix(".json").unwrap_or(&user);
     if params != "me" && params != id {
@@ -136,7 +134,7 @@ fn role(account: &Account) -> Value {
 
 /// The hub's organisation and the caller's.
 #[utoipa::path(get, path = "/organisations/index", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationLine])))]
-pub(super) async fn organisations(State(api): State<Arc<ApiState>>, account: Caller) -> Json<Value> {
+pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Value> {
     let own = organisation_of(&account);
     let host = host(&api.hub);
     let others = (own.uuid != host.uuid).then_some(own);
@@ -155,11 +153,7 @@ pub(super) async fn organisations(State(api): State<Arc<ApiState>>, account: Cal
     params(("organisation" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The organisation.", body = schemas::OrganisationLine))
 )]
-pub(super) async fn organisation(
-    State(api): State<Arc<ApiState>>,
-    account: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn organisation(State(api): Api, account: Caller, params: Params) -> JsonResult {
     let name = EventName::parse(&params.subject);
     let found = [organisation_of(&account), host(&api.hub)]
         .into_iter()

@@ -1,7 +1,6 @@
 //! The hubs' sharing groups, in MISP's form.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -14,7 +13,7 @@ use cresset_protocol::membership::roster::GroupDocument;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::{ApiState, schemas};
+use super::{Api, ApiState, JsonResult, schemas};
 use crate::organisations::{host, organisation_of};
 
 /// Sharing groups whose content reaches the caller.
@@ -24,7 +23,7 @@ use crate::organisations::{host, organisation_of};
     tag = "Sharing groups",
     responses((status = 200, description = "Sharing groups.", body = schemas::Found))
 )]
-pub(super) async fn index(State(api): State<Arc<ApiState>>, account: Caller) -> Json<Value> {
+pub(super) async fn index(State(api): Api, account: Caller) -> Json<Value> {
     let groups: Vec<Value> = groups(&api, &account).values().map(|group| line(&api, &account, group)).collect();
     Json(json!({ "response": groups }))
 }
@@ -36,7 +35,7 @@ pub(super) async fn index(State(api): State<Arc<ApiState>>, account: Caller) -> 
     tag = "Sharing groups",
     responses((status = 200, description = "Sharing groups.", body = schemas::Found))
 )]
-pub(super) async fn index_of_clients(api: State<Arc<ApiState>>, caller: Caller) -> Json<Value> {
+pub(super) async fn index_of_clients(api: Api, caller: Caller) -> Json<Value> {
     index(api, caller).await
 }
 
@@ -48,11 +47,7 @@ pub(super) async fn index_of_clients(api: State<Arc<ApiState>>, caller: Caller) 
     params(("group" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The sharing group.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    account: Caller,
-    Path(name): Path<String>,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, account: Caller, Path(name): Path<String>) -> JsonResult {
     let groups = groups(&api, &account);
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name));
     let group = name.and_then(|name| groups.values().find(|group| name.is_of(&uuid_of(group))));

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::error::ApiError;
 use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
-use super::{ApiState, params, schemas};
+use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::reader::{EventReader, EventView, Reporters};
 
 /// Largest list of sightings that a server pushes at once.
@@ -39,11 +39,7 @@ const OFFERED_BYTES_MAX: usize = 1 << 20;
     request_body = schemas::NewSighting,
     responses((status = 200, description = "The sighting, the last one if there are several.", body = schemas::SightingLine))
 )]
-pub(super) async fn add(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let report = SightingReport::read(&params.fields, &params.subject, api.hub.now().0)?;
     let started = Instant::now();
     let added = with_reader(api.clone(), caller, Surface::Misp, move |reader| {
@@ -72,7 +68,7 @@ pub(super) async fn add(
     request_body = schemas::NewSighting,
     responses((status = 200, description = "The sighting.", body = schemas::SightingLine))
 )]
-pub(super) async fn add_to(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add_to(api: Api, caller: Caller, params: Params) -> JsonResult {
     add(api, caller, params).await
 }
 
@@ -84,11 +80,7 @@ pub(super) async fn add_to(api: State<Arc<ApiState>>, caller: Caller, params: Pa
     params(("sighting" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "It is gone.", body = Value))
 )]
-pub(super) async fn delete(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn delete(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid sighting.");
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
     with_reader(api, caller, Surface::Misp, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none))
@@ -105,11 +97,7 @@ pub(super) async fn delete(
     request_body = schemas::SightingSubject,
     responses((status = 200, description = "The newest first.", body = [schemas::SightingLine]))
 )]
-pub(super) async fn list(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn list(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let mut fields = params.fields;
     // This list has no time limit.
     fields.insert("last".to_owned(), 0.into());
@@ -128,11 +116,7 @@ pub(super) async fn list(
     tag = "Sightings",
     responses((status = 200, description = "The newest first.", body = [schemas::SightingLine]))
 )]
-pub(super) async fn index(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let mut fields = params.fields;
     fields.insert("last".to_owned(), 0.into());
     let criteria = SightingCriteria::read(&fields, api.hub.now().0)?;
@@ -147,7 +131,7 @@ pub(super) async fn index(
     request_body = schemas::SightingFilters,
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
 )]
-pub(super) async fn search(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn search(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     let context = params.fields.get("context").and_then(Value::as_str).map_or(Ok(Context::Anything), Context::of)?;
     search_in(api, caller, params, context).await
 }
@@ -161,21 +145,12 @@ pub(super) async fn search(api: State<Arc<ApiState>>, caller: Caller, params: Pa
     request_body = schemas::SightingFilters,
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
 )]
-pub(super) async fn search_context(
-    api: State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(super) async fn search_context(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     let context = Context::of(&params.subject)?;
     search_in(api, caller, params, context).await
 }
 
-async fn search_in(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-    context: Context,
-) -> Result<Response, ApiError> {
+async fn search_in(State(api): Api, caller: Caller, params: Params, context: Context) -> Result<Response, ApiError> {
     let criteria = SightingCriteria::read(&params.fields, api.hub.now().0)?;
     SightingCriteria::refuse_unknown(&params.fields)?;
     if context == Context::Anything && criteria.subjects.is_some() {
@@ -343,7 +318,7 @@ impl Found {
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn known(
-    State(api): State<Arc<ApiState>>,
+    State(api): Api,
     caller: Caller,
     Path(event): Path<String>,
     body: Body,
@@ -368,12 +343,7 @@ pub(super) async fn known(
     request_body = [schemas::PushedSighting],
     responses((status = 200, description = "How many are new.", body = Value))
 )]
-pub(super) async fn take(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    Path(event): Path<String>,
-    body: Body,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<String>, body: Body) -> JsonResult {
     let (now, body) = (api.hub.now().0, params::read_body(body, PUSHED_BYTES_MAX).await?);
     let taken = of_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);

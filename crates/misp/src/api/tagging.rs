@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request, State};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
@@ -16,7 +15,7 @@ use super::elements::{Change, Changed, edit, shown};
 use super::error::ApiError;
 use super::read::with_reader;
 use super::saving::{run_to_completion, success};
-use super::{ApiState, params, schemas};
+use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, Listing};
 
@@ -33,10 +32,10 @@ const TAGGABLE: [ElementKind; 3] = [ElementKind::Event, ElementKind::Attribute, 
     responses((status = 200, description = "The tag stands in the draft, or on the event for the own organisation.", body = schemas::Done))
 )]
 pub(super) async fn attach_tag(
-    State(api): State<Arc<ApiState>>,
+    State(api): Api,
     OriginalUri(uri): OriginalUri,
     Tagging { caller, element, tag, is_local }: Tagging,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult {
     let work = async move {
         let name = tag.clone();
         let note = move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
@@ -64,10 +63,10 @@ pub(super) async fn attach_tag(
     responses((status = 200, description = "The tag is gone from the draft, or from what the own organisation sees.", body = schemas::Done))
 )]
 pub(super) async fn remove_tag(
-    State(api): State<Arc<ApiState>>,
+    State(api): Api,
     OriginalUri(uri): OriginalUri,
     Tagging { caller, element, tag, .. }: Tagging,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult {
     let work = async move {
         let name = tag.clone();
         let forget =

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::error::ApiError;
 use super::params::Params;
 use super::read::with_reader;
-use super::{ApiState, schemas};
+use super::{Api, ApiState, JsonResult, schemas};
 
 /// How many events and attributes have a tag.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,7 +25,7 @@ pub(super) struct Uses {
 
 /// Tags in use on anything visible.
 #[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their numbers.", body = schemas::Tags)))]
-pub(super) async fn index(State(api): State<Arc<ApiState>>, caller: Caller) -> Result<Json<Value>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
     let tags = visible(api, caller).await?;
     Ok(Json(json!({ "Tag": tags.iter().map(line).collect::<Vec<Value>>() })))
 }
@@ -38,11 +38,7 @@ pub(super) async fn index(State(api): State<Arc<ApiState>>, caller: Caller) -> R
     request_body = schemas::TagName,
     responses((status = 200, description = "Tags with their numbers.", body = [Value]))
 )]
-pub(super) async fn search(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn search(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
     let sought = TagCriteria::read(&params.fields)?;
     let tags = visible(api, caller).await?;
     let found = tags.iter().filter(|((name, _), _)| sought.accept(name));
@@ -58,7 +54,7 @@ pub(super) async fn search(
     responses((status = 200, description = "The tag.", body = Value)),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn add(params: Params) -> Result<Json<Value>, ApiError> {
+pub(super) async fn add(params: Params) -> JsonResult {
     let given = params.fields.get("Tag").and_then(Value::as_object).unwrap_or(&params.fields);
     let text = |key: &str| given.get(key).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned);
     let is_set = |key: &str| is_true(given.get(key)) || text(key).is_some_and(|text| text != "0");
@@ -76,7 +72,7 @@ pub(super) async fn add(params: Params) -> Result<Json<Value>, ApiError> {
 
 /// The tags and organisations that a server's administrator can choose from for pull rules.
 #[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names, of what the caller sees.", body = Value)))]
-pub(super) async fn filtering_rules(State(api): State<Arc<ApiState>>, caller: Caller) -> Result<Json<Value>, ApiError> {
+pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResult {
     let names = with_reader(api, caller, Surface::Misp, |reader| {
         let (mut organisations, mut tags) = (BTreeSet::new(), BTreeSet::new());
         reader.index(&Selection::default(), &mut |_, entry| {

@@ -9,9 +9,9 @@ use axum::http::StatusCode;
 use cresset_gateway::Caller;
 use serde_json::Value;
 
-use super::ApiState;
 use super::error::ApiError;
 use super::tags::visible;
+use super::{Api, ApiState, JsonResult};
 
 /// Every taxonomy that this hub knows.
 #[utoipa::path(
@@ -20,7 +20,7 @@ use super::tags::visible;
     tag = "Tags",
     responses((status = 200, description = "Each with the number of its tags that the caller sees.", body = [Value]))
 )]
-pub(super) async fn index(State(api): State<Arc<ApiState>>, caller: Caller) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>, ApiError> {
     let used = used(&api, caller).await?;
     Ok(Json(api.taxonomies.iter().map(|taxonomy| taxonomy.line(|tag| used.contains(tag))).collect()))
 }
@@ -33,11 +33,7 @@ pub(super) async fn index(State(api): State<Arc<ApiState>>, caller: Caller) -> R
     params(("taxonomy" = String, Path, description = "Number or namespace", example = "tlp")),
     responses((status = 200, description = "The taxonomy.", body = Value))
 )]
-pub(super) async fn view(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    Path(name): Path<String>,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
     let name = name.strip_suffix(".json").unwrap_or(&name);
     let found = api.taxonomies.iter().find(|one| one.namespace() == name || one.number().to_string() == name);
     let taxonomy = found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "Taxonomy not found."))?;

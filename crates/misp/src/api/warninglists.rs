@@ -1,7 +1,5 @@
 //! The hub's warning lists in MISP's form. They hold no event content, so every account may query them.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -13,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::error::ApiError;
 use super::read::with_reader;
-use super::{ApiState, params, schemas};
+use super::{Api, JsonResult, params, schemas};
 
 /// Largest request.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -27,7 +25,7 @@ const VALUES_MAX: usize = 5_000;
     tag = "Warning lists",
     responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
 )]
-pub(super) async fn index(State(api): State<Arc<ApiState>>, _: Caller) -> Json<Value> {
+pub(super) async fn index(State(api): Api, _: Caller) -> Json<Value> {
     let lists: Vec<Value> = api.publisher.benign.guard().warning_lists().iter().map(line).collect();
     Json(json!({ "Warninglists": lists }))
 }
@@ -57,11 +55,7 @@ fn line(list: &WarningList) -> Value {
     request_body = Vec<String>,
     responses((status = 200, description = "By value the lists that it is on; an empty list if there is none.", body = Value))
 )]
-pub(super) async fn check(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    body: Body,
-) -> Result<Json<Value>, ApiError> {
+pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonResult {
     let values = values(&params::read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
     let found = with_reader(api, caller, Surface::Misp, move |_| {
