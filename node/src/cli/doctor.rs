@@ -18,62 +18,16 @@ use cresset_commands::output::Output;
 use cresset_commands::output::table::Table;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_token::{Check as Finding, Verdict};
 use serde::Serialize;
 
 use crate::cli::error::Outcome;
 use crate::config::Config;
 
-/// How one check ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Verdict {
-    /// As it should be.
-    Ok,
-    /// Works, and should be better.
-    Warn,
-    /// Does not work.
-    Fail,
-}
-
-/// One check.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Finding {
-    check: &'static str,
-    verdict: Verdict,
-    finding: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    remedy: Option<&'static str>,
-}
-
-impl From<cresset_token::Check> for Finding {
-    fn from(check: cresset_token::Check) -> Self {
-        let verdict = match check.verdict {
-            cresset_token::Verdict::Ok => Verdict::Ok,
-            cresset_token::Verdict::Warn => Verdict::Warn,
-            cresset_token::Verdict::Fail => Verdict::Fail,
-        };
-        Self { check: check.check, verdict, finding: check.finding, remedy: check.remedy }
-    }
-}
-
 #[derive(Debug, Serialize)]
 struct Report {
     config: String,
     checks: Vec<Finding>,
-}
-
-impl Finding {
-    fn ok(check: &'static str, finding: impl Into<String>) -> Self {
-        Self { check, verdict: Verdict::Ok, finding: finding.into(), remedy: None }
-    }
-
-    fn warn(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
-        Self { check, verdict: Verdict::Warn, finding: finding.into(), remedy: Some(remedy) }
-    }
-
-    fn fail(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
-        Self { check, verdict: Verdict::Fail, finding: finding.into(), remedy: Some(remedy) }
-    }
 }
 
 /// Checks everything; a failed check does not stop the others.

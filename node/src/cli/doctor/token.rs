@@ -10,7 +10,7 @@ use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::csr::HubKeyNames;
-use cresset_token::{Check, Examination, KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, Verdict};
+use cresset_token::{Examination, KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, Verdict};
 
 use super::Finding;
 use crate::config::Config;
@@ -101,8 +101,9 @@ fn complaints(token: &Pkcs11Config) -> Vec<Finding> {
     let examination = Examination::begin(&token.module, Some(token.token.clone()), token.profile.clone());
     // A token that cannot be looked at cannot be opened either, which is said next.
     let said = examination.and_then(|examination| examination.look()).unwrap_or_default();
-    let matters = |check: &Check| check.verdict != Verdict::Ok && ["pin", "sessions", "module"].contains(&check.check);
-    said.into_iter().filter(matters).map(Finding::from).collect()
+    let matters =
+        |check: &Finding| check.verdict != Verdict::Ok && ["pin", "sessions", "module"].contains(&check.check);
+    said.into_iter().filter(matters).collect()
 }
 
 fn login(config: &Config, where_: &str, custody: PqCustody) -> Finding {

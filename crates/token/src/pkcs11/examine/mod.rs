@@ -96,15 +96,18 @@ impl Examination {
 }
 
 impl Check {
-    fn ok(check: &'static str, finding: impl Into<String>) -> Self {
+    /// A check that passed.
+    pub fn ok(check: &'static str, finding: impl Into<String>) -> Self {
         Self { check, verdict: Verdict::Ok, finding: finding.into(), remedy: None }
     }
 
-    fn warn(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
+    /// A check that passed with a warning.
+    pub fn warn(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
         Self { check, verdict: Verdict::Warn, finding: finding.into(), remedy: Some(remedy) }
     }
 
-    fn fail(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
+    /// A check that failed.
+    pub fn fail(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
         Self { check, verdict: Verdict::Fail, finding: finding.into(), remedy: Some(remedy) }
     }
 }
