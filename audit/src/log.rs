@@ -243,7 +243,7 @@ fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogF
     let opening = sidecar.get(0).and_then(|item| item.opening.as_ref());
     let opening = opening.ok_or(LogFault::Genesis("its first leaf does not open"))?;
     let share: GenesisShare = codec::decode(&opening.share, SHARE_BYTES_MAX)
-        .map_err(|_| LogFault::Genesis("its first leaf is no GENESIS"))?;
+        .map_err(|_| LogFault::Genesis("its first leaf is not a GENESIS"))?;
     if log_id_of(&share.manifest) != listed.log {
         return Err(LogFault::Genesis("its manifest is another log's"));
     }

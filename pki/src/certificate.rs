@@ -157,7 +157,7 @@ pub(crate) enum CertificateError {
     Signature,
     #[error("issuer and subject names do not chain")]
     Issuer,
-    #[error("issuer is no certification authority")]
+    #[error("issuer is not a certification authority")]
     NotAnAuthority,
     #[error("outside its validity")]
     Validity,

@@ -141,7 +141,7 @@ impl Records<'_, '_> {
             match codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) {
                 Ok(share) => self.evidence(None, &share, gathered),
                 Err(error) => {
-                    let what = format!("`{path}` is no evidence: {}", chain(&error));
+                    let what = format!("`{path}` is not valid evidence: {}", chain(&error));
                     gathered.findings.of_log(Verdict::Invalid, &self.log, what);
                 }
             }

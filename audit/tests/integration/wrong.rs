@@ -233,7 +233,7 @@ fn two_signed_roots_for_one_size_are_a_fork() {
     story.logs[0].evidence = vec![codec::encode(&nothing)];
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "proves nothing");
     story.logs[0].evidence = vec![vec![0xa0]];
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "is no evidence");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "is not valid evidence");
 }
 
 #[test]

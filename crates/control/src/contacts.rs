@@ -39,7 +39,7 @@ async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
 async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // The parser's words may repeat what was sent.
-    let order = serde_json::from_slice(&body).map_err(|_| ServiceError::usage("that is no order about contacts"))?;
+    let order = serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid request about contacts"))?;
     Ok(Json(control.order_contacts(order)?))
 }
 

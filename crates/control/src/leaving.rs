@@ -96,7 +96,7 @@ impl Leave {
         }
         let checked = holds.into_iter().map(|hold| {
             let object = ObjectUuid::parse_hyphenated(&hold.object)
-                .map_err(|_| ServiceError::usage(format!("`{}` is no UUID", hold.object)))?;
+                .map_err(|_| ServiceError::usage(format!("`{}` is not a UUID", hold.object)))?;
             let versions = self.log.store.object_versions(&object)?;
             if !versions.iter().any(|record| record.origin != self.log.me && record.data_key.is_some()) {
                 return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));

@@ -46,7 +46,7 @@ async fn object(
 impl Objects {
     /// The newest version of an object that this hub holds, rebuilt, with its proof; waits for it where asked to.
     pub async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectAnswer, ServiceError> {
-        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("that is no UUID"))?;
+        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let patience = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let mut changes = self.catalog.subscribe();

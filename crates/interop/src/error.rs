@@ -61,7 +61,7 @@ pub enum RebuildError {
     #[error("view of media type `{0}`")]
     MediaType(String),
     /// A value that is no JSON scalar or empty container.
-    #[error("value of an attribute is no JSON scalar")]
+    #[error("value of an attribute is not a JSON scalar")]
     Value(#[source] JsonError),
     /// A value that is a container with content.
     #[error("value of an attribute is a container with content")]

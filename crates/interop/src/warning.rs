@@ -30,7 +30,7 @@ pub enum Warning {
         place: String,
     },
     /// A PAP label that does not exist.
-    #[error("label `{label}` on this {place} is no PAP label: read as PAP:RED")]
+    #[error("label `{label}` on this {place} is not a PAP label: read as PAP:RED")]
     UnknownPap {
         /// The label, control characters escaped.
         label: String,

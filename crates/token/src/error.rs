@@ -67,7 +67,7 @@ pub enum KeyStoreError {
         name: String,
     },
     /// A secret or context too long to wrap, or a wrapped secret of an impossible length.
-    #[error("{len} bytes is no valid length for a wrapped or unwrapped secret")]
+    #[error("{len} bytes is not a valid length for a wrapped or unwrapped secret")]
     BadLength {
         /// The length offered.
         len: usize,

@@ -275,7 +275,7 @@ fn approvals(court: &Court, hub: &Hub) {
     });
     next("a rejection", &rejected, "`officer-3` has rejected the request: no designation act");
     let stranger = consortium.approval(&hub.body, "officer-2", |body| body.role = "officer-9".to_owned());
-    next("a stranger", &stranger, "`officer-9` is no officer");
+    next("a stranger", &stranger, "`officer-9` is not an officer");
     let forged = consortium.approval(&hub.body, "officer-2", |body| body.role = "officer-3".to_owned());
     next("in another officer's name", &forged, "signature of `officer-3` does not verify");
     let mut half = good.clone();
@@ -329,7 +329,7 @@ fn signatures_and_chains(court: &Court) {
     verify("signatures out of order", with(unsorted), "do not strictly ascend by role");
     let mut stranger = consortium.signed(&body, &["officer-1", "officer-2"]);
     stranger.signatures[1].role = "officer-9".to_owned();
-    verify("a stranger", with(stranger), "`officer-9` is no officer of the predecessor");
+    verify("a stranger", with(stranger), "`officer-9` is not an officer of the predecessor");
     let mut other = consortium.signed(&body, &["officer-1", "officer-2", "officer-3"]);
     let renamed = RosterBody { name: "Other".to_owned(), ..body.clone() };
     other.signatures[2] = consortium.signed(&renamed, &["officer-3"]).signatures[0].clone();

@@ -246,7 +246,7 @@ fn hubs_and_root_key_rescue_a_lost_quorum() {
     let assemble = |files: &str, code: i32| {
         consortium.on_chain(&format!("roster assemble next.body {files} -o public/roster.cbor"), code)
     };
-    contains(&assemble(signatures, 9), &["`officer-4` is no officer of the predecessor"]);
+    contains(&assemble(signatures, 9), &["`officer-4` is not an officer of the predecessor"]);
     let one = format!("{signatures} --endorsement root.endorsement --consent at.consent");
     contains(&assemble(&one, 9), &["1 of 3 active hubs have agreed in their logs"]);
     contains(

@@ -120,7 +120,7 @@ impl Recipient {
     fn explain_published(&self, published: &Published) -> Result<ExplainedObject, ServiceError> {
         let (decided, labels) = (self.decided(published), labels(&published.units));
         let Some(&(newest, newest_at)) = decided.first() else {
-            return Err(ServiceError::not_found("a decision on that hub, which was no member then,"));
+            return Err(ServiceError::not_found("a decision on that hub, which was not a member then,"));
         };
         let mut open: BTreeSet<u32> = (0u32..).zip(&labels).map(|(unit, _)| unit).collect();
         let mut answers = Vec::new();

@@ -129,7 +129,7 @@ pub(super) struct BlockedName(pub(super) String);
 pub fn networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
     let read = |text: &String| {
         let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        network.map_err(|_| serde::de::Error::custom(format!("`{text}` is no network like 10.1.0.0/16")))
+        network.map_err(|_| serde::de::Error::custom(format!("`{text}` is not a network like 10.1.0.0/16")))
     };
     Vec::<String>::deserialize(deserializer)?.iter().map(read).collect()
 }

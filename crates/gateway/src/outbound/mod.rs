@@ -245,10 +245,10 @@ fn proxy(address: &str) -> Result<Url, OutboundError> {
 #[error("{}", self.problem())]
 pub enum OutboundError {
     /// The server's URL is invalid.
-    #[error("`{0}` is no address like https://misp.example, without user, `?` and `#`")]
+    #[error("`{0}` is not an address like https://misp.example, without user, `?` and `#`")]
     Address(String),
     /// The proxy's URL is invalid.
-    #[error("`{0}` is no address of a proxy like http://proxy.example:3128")]
+    #[error("`{0}` is not the address of a proxy like http://proxy.example:3128")]
     Proxy(String),
     /// The host is invalid.
     #[error("invalid host `{0}`: expected a name or an IP address")]

@@ -75,7 +75,7 @@ impl Publisher {
                 return Err(ServiceError::usage("under policies that are not in force there is only a dry run"));
             }
             let policies = String::from_utf8(take_front(&mut body, length)?)
-                .map_err(|_| ServiceError::usage("the policies are no text"))?;
+                .map_err(|_| ServiceError::usage("the policies are not UTF-8 text"))?;
             let (native, order) = self.take_in(body, options, user, self.order(&query)?).await?;
             return self.try_out(policies, native, order).await;
         }

@@ -53,7 +53,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
     let work = async move {
         let Upload { writer, body, _permit, .. } = upload;
         let offers: Vec<Offer> = serde_json::from_slice(&body)
-            .map_err(|_| ApiError::bad_request("The body is no list of events with `uuid` and `timestamp`."))?;
+            .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
         let choose = move |reader: &EventReader<'_>| {
             // Each once, so that repeating an offer does not add up the time that a hidden event takes.
             let offered: BTreeSet<_> =

@@ -323,7 +323,7 @@ pub(super) async fn known(
     Path(event): Path<String>,
     body: Body,
 ) -> Result<Json<Vec<String>>, ApiError> {
-    let unreadable = |_| ApiError::bad_request("The body is no list of UUIDs.");
+    let unreadable = |_| ApiError::bad_request("The body is not a list of UUIDs.");
     let offered: Vec<String> =
         serde_json::from_slice(&params::read_body(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
     let known = of_event(api, caller, &event, move |reader, event| {
@@ -347,7 +347,7 @@ pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<Stri
     let (now, body) = (api.hub.now().0, params::read_body(body, PUSHED_BYTES_MAX).await?);
     let taken = of_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
-        let seen = seen.map_err(|_| ApiError::bad_request("The body is no list of sightings."))?;
+        let seen = seen.map_err(|_| ApiError::bad_request("The body is not a list of sightings."))?;
         Ok(reader.import_sightings(event, seen, Reporters::Any)?)
     });
     Ok(Json(match taken.await? {

@@ -155,7 +155,7 @@ impl From<&FeedConfig> for ConnectorConfig {
 fn uuids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ObjectUuid>, D::Error> {
     let read = |text: &String| {
         let uuid = ObjectUuid::parse_hyphenated(text);
-        uuid.map_err(|_| serde::de::Error::custom(format!("`{text}` is no UUID of an organisation")))
+        uuid.map_err(|_| serde::de::Error::custom(format!("`{text}` is not the UUID of an organisation")))
     };
     Vec::<String>::deserialize(deserializer)?.iter().map(read).collect()
 }

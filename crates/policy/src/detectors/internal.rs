@@ -75,10 +75,10 @@ pub(super) fn is_range_bound(address: IpAddr) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InternalError {
     /// No network.
-    #[error("`{0}` is no network; hint: write it like `192.0.2.0/24` or `2001:db8::/32`")]
+    #[error("`{0}` is not a network; hint: write it like `192.0.2.0/24` or `2001:db8::/32`")]
     Network(String),
     /// No domain.
-    #[error("`{0}` is no domain; hint: write it like `ministry.example`, it covers its subdomains")]
+    #[error("`{0}` is not a domain; hint: write it like `ministry.example`, it covers its subdomains")]
     Domain(String),
 }
 

@@ -252,7 +252,7 @@ fn list(countries: &BTreeSet<Country>) -> String {
 #[non_exhaustive]
 pub enum PlanFileError {
     /// Not canonical.
-    #[error("that is no plan file")]
+    #[error("invalid plan file")]
     Codec(#[from] CodecError),
     /// Written by another version.
     #[error("plan file of layout {0}, which this program does not know")]

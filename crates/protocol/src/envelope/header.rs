@@ -394,7 +394,7 @@ pub enum HeaderError {
     #[error("unknown relay rule {0}")]
     Relay(u8),
     /// Not a padded length, or beyond the limit.
-    #[error("{0} is no admissible padded length")]
+    #[error("{0} is not an admissible padded length")]
     Padded(u64),
     /// Another segment size than the suite's.
     #[error("segments of {0} bytes")]

@@ -326,7 +326,7 @@ pub enum BundleError {
     #[error("unknown bundle layout {0}")]
     Layout(u16),
     /// A path with anything but plain names.
-    #[error("`{0}` is no path of a bundle")]
+    #[error("`{0}` is not a path of a bundle")]
     Path(String),
     /// The manifest was altered after it was made.
     #[error("manifest is not the one that was sealed")]

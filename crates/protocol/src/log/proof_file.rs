@@ -88,7 +88,7 @@ pub enum ProofFileError {
     #[error("the line `{0}` is missing or malformed")]
     Line(&'static str),
     /// Not a leaf.
-    #[error("the extra data is no leaf")]
+    #[error("the extra data is not a leaf")]
     Leaf(#[from] LeafError),
     /// Not a checkpoint.
     #[error("no checkpoint follows the proof")]

@@ -129,7 +129,7 @@ pub fn tile_root(hashes: &[NodeHash]) -> Option<NodeHash> {
 
 /// A path that names no tile.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("`{0}` is no tile path")]
+#[error("`{0}` is not a tile path")]
 pub struct TilePathError(String);
 
 #[cfg(test)]

@@ -247,7 +247,7 @@ pub enum ApprovalError {
     #[error("evidence of the decision is too long or badly named")]
     Evidence,
     /// Signed by no officer.
-    #[error("`{0}` is no officer")]
+    #[error("`{0}` is not an officer")]
     UnknownOfficer(String),
     /// One or both halves fail.
     #[error("signature of `{0}` does not verify")]

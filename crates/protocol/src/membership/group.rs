@@ -238,8 +238,8 @@ pub enum GroupFault {
     /// Name or member list outside its limits.
     #[error("group name or member list is outside its limits")]
     Content,
-    /// A member that is no hub in standing.
-    #[error("member {0} is no hub in standing")]
+    /// A member that is not a hub in good standing.
+    #[error("member {0} is not a hub in good standing")]
     UnknownMember(HubId),
     /// A member whose post-quantum keys live in software, where the group demands a token.
     #[error("`{0}` keeps its post-quantum keys in software, which the sharing group refuses")]

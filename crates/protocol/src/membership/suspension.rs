@@ -290,7 +290,7 @@ pub enum SuspensionError {
     #[error("suspension gives no well-formed reason")]
     Reason,
     /// Signed by no officer.
-    #[error("`{0}` is no officer")]
+    #[error("`{0}` is not an officer")]
     UnknownOfficer(String),
     /// One or both halves fail.
     #[error("signature of `{0}` does not verify")]

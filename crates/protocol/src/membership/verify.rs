@@ -313,7 +313,7 @@ pub enum RosterError {
     #[error("signatures do not strictly ascend by role")]
     SignatureOrder,
     /// Signed by a role that the predecessor does not list.
-    #[error("`{0}` is no officer of the predecessor")]
+    #[error("`{0}` is not an officer of the predecessor")]
     UnknownOfficer(String),
     /// One or both halves fail.
     #[error("signature of `{0}` does not verify")]

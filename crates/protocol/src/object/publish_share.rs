@@ -154,7 +154,7 @@ pub enum PublishShareError {
     #[error("share of record kind {0}, not of a PUBLISH")]
     Kind(u8),
     /// A leaf count that no tree has.
-    #[error("padded count {0} is no power of two up to {ATTRIBUTE_TREE_LEAVES_MAX}")]
+    #[error("padded count {0} is not a power of two up to {ATTRIBUTE_TREE_LEAVES_MAX}")]
     PaddedCount(u64),
     /// A text that is too long.
     #[error("share field `{field}` is too long")]

@@ -27,7 +27,7 @@ const WORKERS_MAX: u16 = 16;
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// Somebody else than a hub started it.
-    #[error("standard input is no socket: only a running hub starts this")]
+    #[error("standard input is not a socket: only a running hub starts this")]
     NotStartedByHub,
     /// The socket failed before the token was open.
     #[error("the hub is gone")]

@@ -87,7 +87,7 @@ fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
             format!("{name} is suspended"),
             "talk to the officers; a suspension lasts 48 hours at most",
         ),
-        Some((_, name)) => Finding::fail("membership", format!("{name} is no member any more"), "talk to the officers"),
+        Some((_, name)) => Finding::fail("membership", format!("{name} is no longer a member"), "talk to the officers"),
         None => Finding::fail("membership", format!("the roster does not list hub {me}"), ENROL),
     }
 }

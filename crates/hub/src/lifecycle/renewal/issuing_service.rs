@@ -186,7 +186,7 @@ pub(super) enum IssuerError {
     #[error("it refuses with status {0}")]
     Refused(u16),
     /// The response is not a new certificate for this hub.
-    #[error("its answer is no new certificate of this hub")]
+    #[error("its answer is not a new certificate of this hub")]
     Useless,
     /// The response is not canonical.
     #[error(transparent)]

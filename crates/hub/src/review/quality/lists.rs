@@ -69,7 +69,7 @@ pub enum ListsError {
         source: io::Error,
     },
     /// A file is not a warning list.
-    #[error("`{}` is no warning list", path.display())]
+    #[error("`{}` is not a warning list", path.display())]
     List {
         /// The file.
         path: PathBuf,

@@ -236,7 +236,7 @@ pub enum WarningListError {
     #[error("it has more than {ENTRIES_MAX} entries or {LIST_BYTES_MAX} bytes")]
     TooLong,
     /// Another document.
-    #[error("it is no warning list in MISP's format")]
+    #[error("it is not a warning list in MISP's format")]
     Format(#[from] serde_json::Error),
     /// Nobody could say which list a value is on.
     #[error("it has no name")]

@@ -81,7 +81,7 @@ pub enum MerkleError {
         end: u64,
     },
     /// Not a subtree, or not one of a tree of this size.
-    #[error("[{start}, {end}) is no subtree of a tree of {size} leaves")]
+    #[error("[{start}, {end}) is not a subtree of a tree of {size} leaves")]
     NoSubtree {
         /// First leaf.
         start: u64,
