@@ -194,3 +194,6 @@ pub enum CaseFault {
         source: Box<CaseError>,
     },
 }
+
+/// Text of one file of cases.
+pub(crate) const CASE_FILE_BYTES_MAX: usize = 1 << 20;

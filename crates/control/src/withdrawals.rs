@@ -9,8 +9,8 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::orders::OrderRecord;
 use cresset_api::withdrawals::{
-    AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS,
-    WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer,
+    AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer,
+    WithdrawRequest, WithdrawalsAnswer,
 };
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;

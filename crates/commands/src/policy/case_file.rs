@@ -8,11 +8,9 @@ use cresset_policy::case::Case;
 use cresset_policy::source::{self, SourceError};
 use serde_json::{Map, Value};
 
-use crate::error::{CaseFault, CaseFileError};
+use crate::error::{CASE_FILE_BYTES_MAX, CaseFault, CaseFileError};
 use crate::impact::moment;
 
-/// Text of one file.
-const CASE_FILE_BYTES_MAX: usize = 1 << 20;
 /// What a file may begin with: each case adds to it.
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
 
