@@ -9,10 +9,7 @@ use cresset_gateway::accounts::{
 };
 use cresset_hub::text::{clean, time};
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, Outcome, Output, Table, files};
 
 /// A certificate with its chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
@@ -124,9 +121,7 @@ pub struct AccountRoleArguments {
 pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
     let order = match command {
         AccountCommand::List => {
-            let answer: AccountList = client.get("/v1/accounts")?;
-            output.print(&answer, list);
-            return Ok(ExitCode::Ok);
+            return output.finish(&client.get("/v1/accounts")?, list);
         }
         AccountCommand::Add(arguments) => add(arguments)?,
         AccountCommand::Key(arguments) => {
@@ -140,8 +135,7 @@ pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome
         AccountCommand::Remove(named) => AccountRequest::Remove { account: named.account.clone() },
     };
     let answer: AccountList = client.post("/v1/accounts", &order)?;
-    output.print(&answer, |answer| outcome(command, answer));
-    Ok(ExitCode::Ok)
+    output.finish(&answer, |answer| outcome(command, answer))
 }
 
 fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {

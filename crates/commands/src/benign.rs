@@ -12,10 +12,7 @@ use cresset_hub::review::quality::list_files;
 use cresset_hub::text::{clean, time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, ExitCode, Outcome, Output, Table, files};
 
 const ROUTE: &str = "/v1/benign";
 
@@ -75,9 +72,7 @@ pub fn run(client: &Client, command: &BenignCommand, output: Output) -> Outcome 
         BenignCommand::Remove { values, reason } => (Change::Remove, values, reason, None),
         BenignCommand::Import { paths, terms } => return import(client, paths, terms, output),
         BenignCommand::List => {
-            let answer: BenignAnswer = client.get(ROUTE)?;
-            output.print(&answer, in_force);
-            return Ok(ExitCode::Ok);
+            return output.finish(&client.get(ROUTE)?, in_force);
         }
     };
     let request = BenignOrder { order, values: values.clone(), reason: reason.clone(), expires_in_s };
@@ -87,8 +82,7 @@ pub fn run(client: &Client, command: &BenignCommand, output: Output) -> Outcome 
         Change::Allow => "Allowed in block lists and detection streams:",
         Change::Remove => "Removed:",
     };
-    output.print(&answer, |answer| format!("{heading}\n{}", table(&answer.entries)));
-    Ok(ExitCode::Ok)
+    output.finish(&answer, |answer| format!("{heading}\n{}", table(&answer.entries)))
 }
 
 /// Imports each list by itself, so that an invalid one does not stop the others.

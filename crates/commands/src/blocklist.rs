@@ -6,10 +6,7 @@ use cresset_api::client::Client;
 use cresset_feeds::{BlockListStatus, GrowthOrder};
 use cresset_hub::text::time;
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
+use crate::{Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum BlocklistCommand {
@@ -46,9 +43,7 @@ pub struct About {
 pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outcome {
     let (about, order) = match command {
         BlocklistCommand::Status => {
-            let status: BlockListStatus = client.get(ROUTE)?;
-            output.print(&status, text);
-            return Ok(ExitCode::Ok);
+            return output.finish(&client.get(ROUTE)?, text);
         }
         BlocklistCommand::Accept { about, rejected: false } => (about, GrowthOrder::Accept),
         BlocklistCommand::Accept { about, rejected: true } => (about, GrowthOrder::AcceptRejected),
@@ -57,13 +52,12 @@ pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outco
     };
     let request = GrowthRequest { source: about.source.clone(), order, reason: about.reason.clone() };
     let answer: GrowthAnswer = client.post(ROUTE, &request)?;
-    output.print(&answer, |GrowthAnswer { source, values }| match order {
+    output.finish(&answer, |GrowthAnswer { source, values }| match order {
         GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
         GrowthOrder::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),
         GrowthOrder::Limit(Some(limit)) => format!("{source} may add {limit} new values within a day.\n"),
         GrowthOrder::Limit(None) => format!("{source} has the automatic limit.\n"),
-    });
-    Ok(ExitCode::Ok)
+    })
 }
 
 fn text(status: &BlockListStatus) -> String {

@@ -9,9 +9,7 @@ use cresset_hub::text::time;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct RosterConsentArguments {
@@ -42,7 +40,7 @@ pub fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) 
     };
     let consent = HEXLOWER.decode(logged.consent.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
     files::write(&arguments.out, &consent)?;
-    output.print(&answer, |answer| {
+    output.finish(&answer, |answer| {
         format!(
             "This hub agrees to roster version {} without the old quorum (leaf {}).\nSend {} to the new officers; more than half of the \
              active hubs and the root key have to agree.\n",
@@ -50,6 +48,5 @@ pub fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) 
             logged.index,
             arguments.out.display()
         )
-    });
-    Ok(ExitCode::Ok)
+    })
 }

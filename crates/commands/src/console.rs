@@ -5,9 +5,7 @@ use cresset_api::client::Client;
 use cresset_api::console::{Link, LinkRequest};
 use cresset_hub::text::{clean, time};
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::Output;
+use crate::{Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum ConsoleCommand {
@@ -20,9 +18,8 @@ pub enum ConsoleCommand {
 
 pub fn run(client: &Client, ConsoleCommand::Link { account }: &ConsoleCommand, output: Output) -> Outcome {
     let link: Link = client.post("/v1/console/link", &LinkRequest { account: account.clone() })?;
-    output.print(&link, |link| {
+    output.finish(&link, |link| {
         eprintln!("This link signs {} in, once, until {}:", clean(&link.name), time(link.expires));
         format!("{}\n", link.url)
-    });
-    Ok(ExitCode::Ok)
+    })
 }

@@ -10,10 +10,7 @@ use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use serde::Deserialize;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, Outcome, Output, Table, files};
 
 #[derive(Debug, Args)]
 pub struct ContactsArguments {
@@ -66,8 +63,7 @@ pub fn run(client: &Client, arguments: &ContactsArguments, output: Output) -> Ou
         Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsOrder::Erase)?,
         Some(ContactsCommand::Copy(arguments)) => return copy(client, arguments, output),
     };
-    output.print(&answer, text);
-    Ok(ExitCode::Ok)
+    output.finish(&answer, text)
 }
 
 fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
@@ -82,15 +78,14 @@ fn copy(client: &Client, arguments: &ContactsCopyArguments, output: Output) -> O
     let answer: CopyAnswer = client.get_with("/v1/contacts/copy", query)?;
     let file = HEXLOWER.decode(answer.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
     files::write(&arguments.out, &file)?;
-    output.print(&answer, |answer| {
+    output.finish(&answer, |answer| {
         format!(
             "Contacts of {} hubs, encrypted to `{}`, are in {}: it opens them with `cresset-pki associate open`.\n",
             answer.hubs,
             clean(&answer.to),
             arguments.out.display()
         )
-    });
-    Ok(ExitCode::Ok)
+    })
 }
 
 fn text(answer: &ContactsAnswer) -> String {

@@ -6,11 +6,10 @@ use clap::{Args, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::contributions::ContributionAnswer;
 use cresset_hub::publish::response::PublishAnswer;
-use cresset_misp::contributions::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};
+use cresset_misp::contributions::{PublishContribution, RefuseContribution};
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, contributions, publish};
-use crate::{Outcome, files};
+use crate::output::{contributions, publish};
+use crate::{ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Subcommand)]
 pub enum ContributionCommand {
@@ -60,8 +59,7 @@ pub struct ContributionRefuseArguments {
 pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Outcome {
     match command {
         ContributionCommand::List => {
-            let answer: ContributionList = client.get("/v1/contributions")?;
-            output.print(&answer, contributions::list);
+            output.print(&client.get("/v1/contributions")?, contributions::list);
         }
         ContributionCommand::Show(arguments) => {
             let path = format!("/v1/contributions/{}", arguments.id);
@@ -84,8 +82,7 @@ pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Ou
         }
         ContributionCommand::Refuse(arguments) => {
             let request = RefuseContribution { id: arguments.id, reason: arguments.reason.clone() };
-            let answer: ContributionSummary = client.post("/v1/contributions/refuse", &request)?;
-            output.print(&answer, contributions::refused);
+            output.print(&client.post("/v1/contributions/refuse", &request)?, contributions::refused);
         }
     }
     Ok(ExitCode::Ok)

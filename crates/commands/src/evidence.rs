@@ -7,9 +7,8 @@ use cresset_api::client::Client;
 use cresset_api::log::{EvidenceAnswer, EvidenceItem};
 use data_encoding::BASE64;
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, views};
-use crate::{CommandError, Outcome, files};
+use crate::output::views;
+use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct EvidenceArguments {

@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{Client, ClientError};
-use cresset_api::export::{ExportAnswer, ExportRequest};
+use cresset_api::export::ExportRequest;
 use cresset_cli::period;
 use cresset_protocol::ids::UnixSeconds;
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, views};
-use crate::{CommandError, Outcome};
+use crate::output::views;
+use crate::{CommandError, Outcome, Output};
 
 #[derive(Debug, Args)]
 pub struct ExportArguments {
@@ -43,7 +42,5 @@ pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outc
         until: arguments.until.map(|time| time.0),
         hubs: arguments.hub.clone(),
     };
-    let answer: ExportAnswer = client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?;
-    output.print(&answer, views::export);
-    Ok(ExitCode::Ok)
+    output.finish(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, views::export)
 }

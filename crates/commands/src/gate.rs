@@ -6,9 +6,7 @@ use cresset_api::orders::GateAnswer;
 use cresset_api::recovery::GateRequest;
 use cresset_hub::text::{clean, time};
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::Output;
+use crate::{ExitCode, Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum GateCommand {

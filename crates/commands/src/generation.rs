@@ -7,10 +7,7 @@ use cresset_api::client::Client;
 use cresset_api::recovery::{GenerationAnswer, GenerationReason, GenerationRequest};
 use data_encoding::HEXLOWER;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, Outcome, Output, Table, files};
 
 #[derive(Debug, Args)]
 pub struct NextGenerationArguments {
@@ -27,8 +24,7 @@ pub fn next(client: &Client, arguments: &NextGenerationArguments, output: Output
     let answer: GenerationAnswer = client.post("/v1/generation", &request)?;
     let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
     files::write(&arguments.out, &request)?;
-    output.print(&answer, |answer| text(answer, arguments));
-    Ok(ExitCode::Ok)
+    output.finish(&answer, |answer| text(answer, arguments))
 }
 
 fn text(answer: &GenerationAnswer, arguments: &NextGenerationArguments) -> String {

@@ -8,10 +8,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
-use crate::{CommandError, Outcome};
+use crate::{CommandError, Outcome, Output, Table};
 
 /// Releases that text shows; `--json` has all.
 const RELEASES_SHOWN: usize = 20;
@@ -26,8 +23,7 @@ pub struct ImpactArguments {
 }
 
 pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
-    output.print(&ask(client, &arguments.hub, arguments.since)?, text);
-    Ok(ExitCode::Ok)
+    output.finish(&ask(client, &arguments.hub, arguments.since)?, text)
 }
 
 /// What a hub was given since a moment.

@@ -8,10 +8,8 @@ use cresset_api::lake::LakeList;
 use cresset_hub::text::clean;
 use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
 
-use crate::exit_code::ExitCode;
-use crate::output::table::Table;
-use crate::output::{Output, views};
-use crate::{CommandError, Outcome};
+use crate::output::views;
+use crate::{CommandError, ExitCode, Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum LakeCommand {

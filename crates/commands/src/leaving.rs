@@ -9,10 +9,7 @@ use cresset_api::leaving::{Hold, LeavingAnswer, LeavingRequest};
 use cresset_hub::text::clean;
 use data_encoding::HEXLOWER;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, Outcome, Output, Table, files};
 
 /// How often the daemon is asked how far it is.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
@@ -44,8 +41,7 @@ fn hold(text: &str) -> Result<Hold, &'static str> {
 pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outcome {
     let Some(confirm) = arguments.confirm.as_ref().filter(|_| !arguments.dry_run) else {
         let answer: LeavingAnswer = client.get("/v1/leaving")?;
-        output.print(&answer, |answer| plan(answer, &arguments.hold));
-        return Ok(ExitCode::Ok);
+        return output.finish(&answer, |answer| plan(answer, &arguments.hold));
     };
     let request = LeavingRequest {
         confirm: confirm.clone(),
@@ -56,8 +52,7 @@ pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outco
     if let (Some(closed), Some(out)) = (&answer.closed, &arguments.out) {
         files::write(out, &HEXLOWER.decode(closed.departure.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
     }
-    output.print(&answer, |answer| farewell(answer, arguments));
-    Ok(ExitCode::Ok)
+    output.finish(&answer, |answer| farewell(answer, arguments))
 }
 
 /// Gives the order and waits for the end. Interrupted, it goes on in the daemon; the same command follows it again.

@@ -5,10 +5,7 @@ use cresset_api::client::Client;
 use cresset_api::legal_holds::{LegalHoldOrder, LegalHoldsAnswer};
 use cresset_hub::text::time;
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
+use crate::{Outcome, Output, Table};
 
 const ROUTE: &str = "/v1/legal-holds";
 
@@ -45,13 +42,12 @@ pub fn run(client: &Client, command: &LegalHoldCommand, output: Output) -> Outco
         }
         LegalHoldCommand::List => client.get(ROUTE)?,
     };
-    output.print(&answer, |answer| match command {
+    output.finish(&answer, |answer| match command {
         LegalHoldCommand::Add { .. } => {
             format!("{}\nMake a backup now: an older one does not have this hold.", text(answer))
         }
         _ => text(answer),
-    });
-    Ok(ExitCode::Ok)
+    })
 }
 
 fn text(answer: &LegalHoldsAnswer) -> String {

@@ -47,6 +47,8 @@ pub mod withdraw;
 
 pub use self::error::CommandError;
 use self::exit_code::ExitCode;
+use self::output::Output;
+use self::output::table::Table;
 
 /// How a command ends.
 pub type Outcome = Result<ExitCode, CommandError>;

@@ -8,10 +8,8 @@ use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChan
 use cresset_hub::text::{clean, time};
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
-use crate::exit_code::ExitCode;
 use crate::impact::moment;
-use crate::output::Output;
-use crate::{CommandError, Outcome};
+use crate::{CommandError, ExitCode, Outcome, Output};
 
 /// How long one request of `--follow` waits for a change. A hub that stops lets it finish.
 const FOLLOW_WAIT_S: u64 = 2;
@@ -49,8 +47,7 @@ pub fn run(client: &Client, arguments: &ListArguments, output: Output) -> Outcom
         return follow(client, arguments, output);
     }
     let page = fetch(client, arguments.query().with("cursor", arguments.cursor.as_ref()))?;
-    output.print(&page, |page| text(page, arguments));
-    Ok(ExitCode::Ok)
+    output.finish(&page, |page| text(page, arguments))
 }
 
 fn follow(client: &Client, arguments: &ListArguments, output: Output) -> Outcome {

@@ -6,10 +6,8 @@ use clap::Args;
 use cresset_interop::labels::read_labels;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
 use crate::output::marking::{MarkingAnswer, text};
-use crate::{Outcome, files};
+use crate::{Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct MarkingArguments {
@@ -21,6 +19,5 @@ pub fn run(arguments: &MarkingArguments, output: Output) -> Outcome {
     let bytes = files::read(&arguments.file, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
     let bytes = super::documents::decode(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
-    output.print(&MarkingAnswer::new(&documents), text);
-    Ok(ExitCode::Ok)
+    output.finish(&MarkingAnswer::new(&documents), text)
 }

@@ -10,11 +10,9 @@ use cresset_misp::connector::{
     ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
 };
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::table::Table;
-use crate::output::{Output, publish};
+use crate::output::publish;
 use crate::publish::exit_code;
+use crate::{ExitCode, Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum MispCommand {

@@ -6,10 +6,8 @@ use cresset_api::notify::ChannelList;
 use cresset_hub::text::clean;
 use cresset_notify::ChannelStatus;
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::table::Table;
-use crate::output::{Output, views};
+use crate::output::views;
+use crate::{ExitCode, Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
@@ -26,11 +24,10 @@ pub fn run(client: &Client, command: &NotifyCommand, output: Output) -> Outcome 
     match command {
         NotifyCommand::Status => {
             let list: ChannelList = client.get("/v1/notify")?;
-            output.print(&list, |list| match list.channels.is_empty() {
+            output.finish(&list, |list| match list.channels.is_empty() {
                 true => "This hub notifies nobody. [[notify]] in its configuration adds a channel.\n".to_owned(),
                 false => list.channels.iter().map(text).collect::<Vec<_>>().join("\n"),
-            });
-            Ok(ExitCode::Ok)
+            })
         }
         NotifyCommand::Test { name } => {
             let path = format!("/v1/notify/{}/test", percent_encode(name));

@@ -5,10 +5,7 @@ use cresset_api::client::Client;
 use cresset_api::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
 use cresset_hub::text::{clean, time};
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
+use crate::{Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
@@ -64,21 +61,18 @@ pub fn release(client: &Client, command: &ReleaseCommand, output: Output) -> Out
 
 pub fn orders(client: &Client, output: Output) -> Outcome {
     let answer: OrdersAnswer = client.get("/v1/orders")?;
-    output.print(&answer, |answer| {
+    output.finish(&answer, |answer| {
         let mut table = Table::headed(0, &["when", "user", "order", "why"]);
         for record in &answer.orders {
             let GateWord { uid, reason, at } = &record.by;
             table.row([&time(*at), &uid.to_string(), &record.order, reason]);
         }
         table.render()
-    });
-    Ok(ExitCode::Ok)
+    })
 }
 
 fn send(client: &Client, order: &BrakeOrder, output: Output) -> Outcome {
-    let answer: BrakeAnswer = client.post("/v1/brake", order)?;
-    output.print(&answer, text);
-    Ok(ExitCode::Ok)
+    output.finish(&client.post("/v1/brake", order)?, text)
 }
 
 fn text(answer: &BrakeAnswer) -> String {

@@ -8,9 +8,8 @@ use cresset_api::plans::PlanAnswer;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
 use crate::documents::{Documents, FileOptions};
-use crate::exit_code::ExitCode;
-use crate::output::{Output, plans};
-use crate::{CommandError, Outcome, files};
+use crate::output::plans;
+use crate::{CommandError, Outcome, Output, files};
 
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
@@ -56,8 +55,7 @@ pub fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
             client.upload("/v1/plans/approve", query, body)?
         }
     };
-    output.print(&answer, plans::plan);
-    Ok(ExitCode::Ok)
+    output.finish(&answer, plans::plan)
 }
 
 /// A plan with the document behind it, and the query that tells them apart.

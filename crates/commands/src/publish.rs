@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
-use cresset_api::holds::{HoldsAnswer, UndoRequest};
+use cresset_api::holds::UndoRequest;
 use cresset_hub::duration;
 use cresset_hub::publish::response::{HoldAnswer, LeafState, PublishAnswer};
 use cresset_policy::Source;
@@ -15,10 +15,8 @@ use data_encoding::BASE64;
 use serde::Serialize;
 
 use crate::documents::{Documents, FileOptions, LaneArgument};
-use crate::exit_code::ExitCode;
 use crate::output::publish::FileOutcome;
-use crate::output::{self, Output};
-use crate::{CommandError, Outcome, files, policy};
+use crate::{CommandError, ExitCode, Outcome, Output, files, output, policy};
 
 /// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -294,16 +292,12 @@ fn quoted(word: &str) -> String {
 }
 
 fn waiting(client: &Client, output: Output) -> Outcome {
-    let answer: HoldsAnswer = client.get("/v1/holds")?;
-    output.print(&answer, output::holds::holds);
-    Ok(ExitCode::Ok)
+    output.finish(&client.get("/v1/holds")?, output::holds::holds)
 }
 
 fn undo(client: &Client, arguments: &UndoArguments, output: Output) -> Outcome {
     let request = UndoRequest { id: arguments.id, reason: arguments.reason.clone() };
-    let answer: HoldAnswer = client.post("/v1/holds/undo", &request)?;
-    output.print(&answer, output::holds::undone);
-    Ok(ExitCode::Ok)
+    output.finish(&client.post("/v1/holds/undo", &request)?, output::holds::undone)
 }
 
 /// Something refused comes before nothing for anybody, and that before not yet signed or on hold.

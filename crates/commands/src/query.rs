@@ -5,16 +5,13 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::convert::Conversion;
-use cresset_api::log::LogAnswer;
 use cresset_api::objects::ObjectAnswer;
-use cresset_api::status::{PeersAnswer, StatusAnswer};
 use cresset_hub::log::anchoring::Level;
 use cresset_hub::text::clean;
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, views};
+use crate::output::views;
 use crate::static_log::{self, ExportTilesArguments, ProveArguments};
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct ShowArguments {
@@ -108,21 +105,15 @@ pub fn log(client: &Client, arguments: &LogArguments, output: Output) -> Outcome
         .with("origin", arguments.origin.as_ref())
         .with("from", arguments.from)
         .with("limit", arguments.limit);
-    let answer: LogAnswer = client.get_with("/v1/log", query)?;
-    output.print(&answer, views::log);
-    Ok(ExitCode::Ok)
+    output.finish(&client.get_with("/v1/log", query)?, views::log)
 }
 
 pub fn peers(client: &Client, output: Output) -> Outcome {
-    let answer: PeersAnswer = client.get("/v1/peers")?;
-    output.print(&answer, views::peers);
-    Ok(ExitCode::Ok)
+    output.finish(&client.get("/v1/peers")?, views::peers)
 }
 
 pub fn status(client: &Client, output: Output) -> Outcome {
-    let answer: StatusAnswer = client.get("/v1/status")?;
-    output.print(&answer, views::status);
-    Ok(ExitCode::Ok)
+    output.finish(&client.get("/v1/status")?, views::status)
 }
 
 #[derive(Debug, Args)]

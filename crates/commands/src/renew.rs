@@ -9,10 +9,7 @@ use cresset_hub::text::time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, Outcome, Output, Table, files};
 
 #[derive(Debug, Subcommand)]
 pub enum CrlCommand {
@@ -58,15 +55,14 @@ pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outco
         files::write(path, &decode(supplement)?)?;
     }
     files::write(&arguments.out, &decode(&answer.request)?)?;
-    output.print(&answer, |answer| text(answer, &order, arguments));
-    Ok(ExitCode::Ok)
+    output.finish(&answer, |answer| text(answer, &order, arguments))
 }
 
 /// `cresset crl import`.
 pub fn import_list(client: &Client, file: &Path, output: Output) -> Outcome {
     let bytes = files::read(file, REVOCATION_LIST_BYTES_MAX)?;
     let answer: RevocationAnswer = client.upload("/v1/crl", Query::default(), bytes)?;
-    output.print(&answer, |answer| {
+    output.finish(&answer, |answer| {
         let RevocationAnswer { entries, counting, roster, next_update } = answer;
         let overruled = match entries.saturating_sub(*counting) {
             0 => String::new(),
@@ -76,8 +72,7 @@ pub fn import_list(client: &Client, file: &Path, output: Output) -> Outcome {
         };
         let due = time(*next_update);
         format!("The list names {entries} certificates; {counting} of them get rosters only. The next list is due {due}.\n{overruled}")
-    });
-    Ok(ExitCode::Ok)
+    })
 }
 
 fn text(answer: &RenewalAnswer, order: &RenewalOrder, arguments: &RenewArguments) -> String {

@@ -4,13 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_api::client::Client;
-use cresset_api::review::{
-    AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer, ReviewOrder,
-};
+use cresset_api::review::{AnswerRequest, AnsweredCase, CaseSummary, ReviewOrder};
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, review};
-use crate::{CommandError, Outcome, files};
+use crate::output::review;
+use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Subcommand)]
 pub enum ReviewCommand {
@@ -72,13 +69,11 @@ pub struct ReviewAnswerArguments {
 pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome {
     match command {
         ReviewCommand::List => {
-            let answer: ReviewAnswer = client.get("/v1/review")?;
-            output.print(&answer, review::list);
+            output.print(&client.get("/v1/review")?, review::list);
         }
         ReviewCommand::Show(arguments) => {
             let path = format!("/v1/review/{}", arguments.id);
-            let answer: CaseAnswer = client.get(&path)?;
-            output.print(&answer, review::case);
+            output.print(&client.get(&path)?, review::case);
         }
         ReviewCommand::Release(arguments) => {
             let order = ReviewOrder::Release { id: arguments.id, reason: arguments.reason.clone() };
@@ -94,9 +89,7 @@ pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome 
 }
 
 pub fn held(client: &Client, output: Output) -> Outcome {
-    let answer: HeldAnswer = client.get("/v1/held")?;
-    output.print(&answer, review::held);
-    Ok(ExitCode::Ok)
+    output.finish(&client.get("/v1/held")?, review::held)
 }
 
 fn decide(client: &Client, order: &ReviewOrder, words: &str, output: Output) -> Result<(), CommandError> {

@@ -4,12 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query};
-use cresset_api::roster::RosterAnswer;
 
 use crate::consent::RosterConsentArguments;
-use crate::exit_code::ExitCode;
-use crate::output::{Output, views};
-use crate::{Outcome, files};
+use crate::output::views;
+use crate::{Outcome, Output, files};
 
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {
@@ -27,7 +25,5 @@ pub struct RosterImportArguments {
 
 pub fn import(client: &Client, file: &Path, output: Output) -> Outcome {
     let bytes = files::read(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
-    let answer: RosterAnswer = client.upload("/v1/roster", Query::default(), bytes)?;
-    output.print(&answer, views::roster);
-    Ok(ExitCode::Ok)
+    output.finish(&client.upload("/v1/roster", Query::default(), bytes)?, views::roster)
 }

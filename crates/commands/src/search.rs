@@ -11,9 +11,8 @@ use cresset_hub::detection;
 use cresset_provenance::unreadable::Unreadable;
 use serde::Serialize;
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, search};
-use crate::{Outcome, files};
+use crate::output::search;
+use crate::{ExitCode, Outcome, Output, files};
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 16 << 20;

@@ -5,9 +5,8 @@ use cresset_api::client::Client;
 use cresset_hub::text::{clean, time};
 use cresset_siem::{StreamList, StreamStatus};
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::{Output, views};
+use crate::output::views;
+use crate::{Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum SiemCommand {
@@ -18,11 +17,10 @@ pub enum SiemCommand {
 pub fn run(client: &Client, command: &SiemCommand, output: Output) -> Outcome {
     let SiemCommand::Status = command;
     let list: StreamList = client.get("/v1/siem")?;
-    output.print(&list, |list| match list.streams.is_empty() {
+    output.finish(&list, |list| match list.streams.is_empty() {
         true => "This hub feeds no SIEM. [[siem]] in its configuration names one.\n".to_owned(),
         false => list.streams.iter().map(text).collect::<Vec<_>>().join("\n"),
-    });
-    Ok(ExitCode::Ok)
+    })
 }
 
 fn text(stream: &StreamStatus) -> String {

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{Client, ClientError, Query};
-use cresset_api::log::{ProofAnswer, TilesAnswer, TilesRequest};
+use cresset_api::log::{ProofAnswer, TilesRequest};
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, disk};
-use crate::{CommandError, Outcome, files};
+use crate::output::disk;
+use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct ExportTilesArguments {
@@ -37,9 +36,7 @@ pub fn export(client: &Client, arguments: &ExportTilesArguments, output: Output)
     let absolute = std::path::absolute(&arguments.directory);
     let directory = absolute.map_err(|source| CommandError::file(&arguments.directory, source))?;
     let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
-    let answer: TilesAnswer = client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?;
-    output.print(&answer, disk::tiles);
-    Ok(ExitCode::Ok)
+    output.finish(&client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?, disk::tiles)
 }
 
 pub fn prove(client: &Client, arguments: &ProveArguments) -> Outcome {

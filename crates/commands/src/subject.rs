@@ -9,9 +9,8 @@ use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Fin
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
-use crate::exit_code::ExitCode;
-use crate::output::{Output, subject as text};
-use crate::{CommandError, Outcome};
+use crate::output::subject as text;
+use crate::{CommandError, ExitCode, Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum SubjectCommand {
@@ -79,18 +78,14 @@ struct Report {
 
 pub fn run(client: &Client, command: &SubjectCommand, output: Output) -> Outcome {
     match command {
-        SubjectCommand::Find(value) => {
-            output.print(&find(client, &value.read(), &Rest::Withdraw)?, text::findings);
-            Ok(ExitCode::Ok)
-        }
+        SubjectCommand::Find(value) => output.finish(&find(client, &value.read(), &Rest::Withdraw)?, text::findings),
         SubjectCommand::Erase { change, republish: false } => erase(client, change, &Rest::Withdraw, output),
         SubjectCommand::Erase { change, republish: true } => erase(client, change, &Rest::Republish, output),
         SubjectCommand::Rectify { change, to } => erase(client, change, &Rest::Replace(to.clone()), output),
         SubjectCommand::Allow { value, reason } => {
             let request = AllowRequest { value: value.read(), reason: reason.clone() };
             let record: OrderRecord = client.post("/v1/subject/allow", &request)?;
-            output.print(&record, |_| "The value can be published and received again.".to_owned());
-            Ok(ExitCode::Ok)
+            output.finish(&record, |_| "The value can be published and received again.".to_owned())
         }
     }
 }

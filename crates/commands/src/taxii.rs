@@ -5,9 +5,8 @@ use cresset_api::client::{Client, Query, percent_encode};
 use cresset_hub::text::{clean, span, time};
 use cresset_taxii::client::{PollState, SourceList, SourceStatus};
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::{Output, views};
+use crate::output::views;
+use crate::{ExitCode, Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum TaxiiCommand {
@@ -27,11 +26,10 @@ pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
     match command {
         TaxiiCommand::Status => {
             let list: SourceList = client.get("/v1/taxii")?;
-            output.print(&list, |list| match list.sources.is_empty() {
+            output.finish(&list, |list| match list.sources.is_empty() {
                 true => "This hub polls no TAXII server. [[taxii]] in its configuration names one.\n".to_owned(),
                 false => list.sources.iter().map(text).collect::<Vec<_>>().join("\n"),
-            });
-            Ok(ExitCode::Ok)
+            })
         }
         TaxiiCommand::Poll { name, from_start } => {
             let (path, query) = (format!("/v1/taxii/{}/poll", percent_encode(name)), Query::default());

@@ -7,9 +7,8 @@ use cresset_api::orders::OrderRecord;
 use cresset_api::withdrawals::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
 use cresset_hub::withdrawal::CLASSES;
 
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::{Output, withdrawals};
+use crate::output::withdrawals;
+use crate::{ExitCode, Outcome, Output};
 
 #[derive(Debug, Args)]
 pub struct WithdrawArguments {
@@ -74,18 +73,14 @@ pub fn withdraw(client: &Client, arguments: &WithdrawArguments, output: Output) 
 pub fn list(client: &Client, arguments: &WithdrawalsArguments, output: Output) -> Outcome {
     if let Some(WithdrawalsCommand::Confirm { uuid, from, reason }) = &arguments.command {
         let request = ConfirmRequest { object: uuid.clone(), from: from.clone(), reason: reason.clone() };
-        let answer: WithdrawalsAnswer = client.post("/v1/withdrawals/confirm", &request)?;
-        output.print(&answer, withdrawals::confirmed);
-        return Ok(ExitCode::Ok);
+        return output.finish(&client.post("/v1/withdrawals/confirm", &request)?, withdrawals::confirmed);
     }
     if let Some(WithdrawalsCommand::Allow { uuid, reason }) = &arguments.command {
         let request = AllowRequest { object: uuid.clone(), reason: reason.clone() };
         let record: OrderRecord = client.post("/v1/withdrawals/allow", &request)?;
-        output.print(&record, |_| format!("The content of {uuid} can be published again, as a new version."));
-        return Ok(ExitCode::Ok);
+        return output.finish(&record, |_| format!("The content of {uuid} can be published again, as a new version."));
     }
     let query = Query::default().with("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
     let answer: WithdrawalsAnswer = client.get_with("/v1/withdrawals", query)?;
-    output.print(&answer, if arguments.uuid.is_some() { withdrawals::one } else { withdrawals::list });
-    Ok(ExitCode::Ok)
+    output.finish(&answer, if arguments.uuid.is_some() { withdrawals::one } else { withdrawals::list })
 }

@@ -21,42 +21,22 @@ use std::process::ExitCode as ProcessExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
-use cresset_commands::account::{self, AccountCommand};
-use cresset_commands::contacts::{self, ContactsArguments};
-use cresset_commands::contribution::{self, ContributionCommand};
-use cresset_commands::evidence::{self, EvidenceArguments};
 use cresset_commands::exit_code::ExitCode;
-use cresset_commands::export::{self, ExportArguments};
 use cresset_commands::gate::{self, GateCommand};
-use cresset_commands::generation::{self, NextGenerationArguments};
-use cresset_commands::impact::{self, ImpactArguments};
-use cresset_commands::leaving::{self, LeaveArguments};
-use cresset_commands::legal_hold::{self, LegalHoldCommand};
-use cresset_commands::list::{self, ListArguments};
-use cresset_commands::marking::{self, MarkingArguments};
-use cresset_commands::misp::{self, MispCommand};
-use cresset_commands::orders::{self, PeerCommand, ReleaseCommand};
 use cresset_commands::output::Output;
-use cresset_commands::plan::{self, PlanCommand};
-use cresset_commands::policy::arguments::PolicyCommand;
-use cresset_commands::publish::{self, PublishArguments};
-use cresset_commands::query::{self, LogArguments, LogCommand, ShowArguments};
-use cresset_commands::renew::{self, CrlCommand, RenewArguments};
-use cresset_commands::review::{self, ReviewCommand};
+use cresset_commands::query::{self, LogArguments, LogCommand};
+use cresset_commands::renew::{self, CrlCommand};
 use cresset_commands::roster::{self, RosterCommand};
-use cresset_commands::search::{self, SearchArguments};
-use cresset_commands::withdraw::{self, WithdrawArguments, WithdrawalsArguments};
 use cresset_commands::{
-    alert, benign, blocklist, consent, console, lake, notify, policy, siem, static_log, subject, taxii,
+    account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, export, generation, impact,
+    lake, leaving, legal_hold, list, marking, misp, notify, orders, plan, policy, publish, review, search, siem,
+    static_log, subject, taxii, withdraw,
 };
 
-use self::backup::{BackupArguments, RestoreArguments};
 use self::config::ConfigCommand;
 use self::enrol::EnrolCommand;
 use self::error::{NodeError, Outcome};
 use self::help::HELP;
-use self::init::InitArguments;
-use self::recover::RecoverArguments;
 use crate::config::{Config, DEFAULT_PATH};
 use crate::gateways::Gateways;
 use crate::service::user::ServiceUser;
@@ -114,7 +94,7 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create the configuration file and the data directory.
-    Init(InitArguments),
+    Init(init::InitArguments),
     /// Join a consortium.
     #[command(subcommand)]
     Enrol(EnrolCommand),
@@ -124,71 +104,71 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Signer,
     /// Share MISP events with other hubs.
-    Publish(PublishArguments),
+    Publish(publish::PublishArguments),
     /// Warn other hubs, acknowledge their alerts, and ask for information.
     #[command(subcommand)]
     Alert(alert::AlertCommand),
     /// Take a published object back from every hub.
-    Withdraw(WithdrawArguments),
+    Withdraw(withdraw::WithdrawArguments),
     /// List withdrawals, and what each hub has done with its copy.
-    Withdrawals(WithdrawalsArguments),
+    Withdrawals(withdraw::WithdrawalsArguments),
     /// Keep objects from being destroyed, on a legal ground.
     #[command(subcommand)]
-    LegalHold(LegalHoldCommand),
+    LegalHold(legal_hold::LegalHoldCommand),
     /// Show or approve a release plan.
     #[command(subcommand)]
-    Plan(PlanCommand),
+    Plan(plan::PlanCommand),
     /// List and decide items that need a person's review.
     #[command(subcommand)]
-    Review(ReviewCommand),
+    Review(review::ReviewCommand),
     /// List content that is held for a missing or unclear label.
     Held,
     /// Explain a document's TLP and other labels; works offline.
-    Marking(MarkingArguments),
+    Marking(marking::MarkingArguments),
     /// Find objects that contain an address, network, domain, URL or hash.
-    Search(SearchArguments),
+    Search(search::SearchArguments),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::BenignCommand),
     /// List the objects that arrived or were published, newest first.
-    List(ListArguments),
+    List(list::ListArguments),
     /// Show an object with its content and its place in the log.
-    Show(ShowArguments),
+    Show(query::ShowArguments),
     /// Read, check or export the signed log of a hub.
     Log(LogArguments),
     /// List the other hubs with their connection and replication state.
     Peers,
     /// Block or unblock a hub.
     #[command(subcommand)]
-    Peer(PeerCommand),
+    Peer(orders::PeerCommand),
     /// Stop or resume all sharing (emergency stop).
     #[command(subcommand)]
-    Release(ReleaseCommand),
+    Release(orders::ReleaseCommand),
     /// Find, erase or correct a person's data, and list who received it.
     #[command(subcommand)]
     Subject(subject::SubjectCommand),
     /// Summarise what a hub received from you, for example after a breach.
-    Impact(ImpactArguments),
+    Impact(impact::ImpactArguments),
     /// Show or set the emergency contacts of the hubs.
-    Contacts(ContactsArguments),
+    Contacts(contacts::ContactsArguments),
     /// Leave the consortium permanently and erase other hubs' data.
-    Leave(LeaveArguments),
+    Leave(leaving::LeaveArguments),
     /// Check, adopt and explain the rules for sharing.
     #[command(subcommand)]
-    Policy(PolicyCommand),
+    Policy(policy::arguments::PolicyCommand),
     /// List operators' decisions: who, when and why.
     Orders,
     /// Show the state of this hub.
     Status,
     /// Manage HTTPS accounts for MISP servers, scripts and people.
     #[command(subcommand)]
-    Account(AccountCommand),
+    Account(account::AccountCommand),
     /// Sign in to the web console.
     #[command(subcommand)]
     Console(console::ConsoleCommand),
     /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
-    Misp(MispCommand),
+    Misp(misp::MispCommand),
     /// Check the mail and webhook channels in the configuration.
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
@@ -206,7 +186,7 @@ pub(crate) enum Command {
     Lake(lake::LakeCommand),
     /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
-    Contribution(ContributionCommand),
+    Contribution(contribution::ContributionCommand),
     /// Print the OpenAPI 3.1 description of the HTTPS API.
     Openapi,
     /// Import or approve a roster (the signed list of members).
@@ -216,22 +196,22 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Crl(CrlCommand),
     /// List hubs whose log forked, and export the proof.
-    Evidence(EvidenceArguments),
+    Evidence(evidence::EvidenceArguments),
     /// Override the start-up check that protects a restored log.
     #[command(subcommand)]
     Gate(GateCommand),
     /// Request a new log after this hub's log was lost or forked.
-    NextGeneration(NextGenerationArguments),
+    NextGeneration(generation::NextGenerationArguments),
     /// Request new keys and a new certificate.
-    Renew(RenewArguments),
+    Renew(renew::RenewArguments),
     /// Rebuild a lost data directory from the other hubs.
-    Recover(RecoverArguments),
+    Recover(recover::RecoverArguments),
     /// Export the logs as a signed bundle for an auditor.
-    Export(ExportArguments),
+    Export(export::ExportArguments),
     /// Make an incremental backup, also while the hub runs.
-    Backup(BackupArguments),
+    Backup(backup::BackupArguments),
     /// Restore a backup into an empty data directory.
-    Restore(RestoreArguments),
+    Restore(backup::RestoreArguments),
     /// Move a stopped hub between its data directory and PostgreSQL.
     Migrate(migrate::MigrateArguments),
     /// Check token, clock, disk, ports and roster, and suggest fixes.

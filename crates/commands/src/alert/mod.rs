@@ -10,9 +10,7 @@ use cresset_api::client::{Client, Query, percent_encode};
 use serde_json::Value;
 
 use self::arguments::{Details, EarlyWarningArguments, MessageArguments, SendArguments, UpdateArguments};
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::{CommandError, Outcome, files};
+use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 pub use self::arguments::AlertCommand;
 

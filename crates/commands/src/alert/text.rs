@@ -7,8 +7,9 @@ use cresset_alerts::{
 use cresset_api::alerts::{AlertList, MessageList};
 use cresset_hub::text::{clean, span, time};
 
+use crate::Table;
 use crate::output::COLUMNS;
-use crate::output::table::{Table, wrap};
+use crate::output::table::wrap;
 
 const BANNER: &str = "*** EXERCISE ***\n";
 

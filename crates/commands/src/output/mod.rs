@@ -20,6 +20,8 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
+use crate::{ExitCode, Outcome};
+
 /// Text is laid out for terminals of this many columns.
 pub(crate) const COLUMNS: usize = 100;
 
@@ -31,6 +33,12 @@ pub struct Output {
 }
 
 impl Output {
+    /// Prints the answer of a command that has succeeded.
+    pub(crate) fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> Outcome {
+        self.print(answer, text);
+        Ok(ExitCode::Ok)
+    }
+
     /// Prints an answer in the form that was asked for.
     pub fn print<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) {
         let mut out = match serde_json::to_string_pretty(answer) {

@@ -12,12 +12,10 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::check::{below, counted, text as mistakes};
-use crate::Outcome;
-use crate::exit_code::ExitCode;
-use crate::output::table::Table;
-use crate::output::{Output, explain};
+use crate::output::explain;
 use crate::policy::arguments::PolicyCheckArguments;
 use crate::policy::case_file;
+use crate::{ExitCode, Outcome, Output, Table};
 
 /// What came of all cases.
 #[derive(Debug, Serialize)]

@@ -8,10 +8,8 @@ use cresset_hub::text::clean;
 use cresset_policy::check::{Checked, Finding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, Source};
 
-use crate::exit_code::ExitCode;
-use crate::output::Output;
 use crate::policy::arguments::PolicyCheckArguments;
-use crate::{CommandError, Outcome};
+use crate::{CommandError, ExitCode, Outcome, Output};
 
 pub fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;

@@ -8,19 +8,16 @@ use cresset_api::explain::ExplainAnswer;
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::documents::Documents;
-use crate::exit_code::ExitCode;
-use crate::output::{Output, explain};
+use crate::output::explain;
 use crate::policy::arguments::PolicyExplainArguments;
-use crate::{CommandError, Outcome};
+use crate::{CommandError, Outcome, Output};
 
 pub(super) fn explain(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
-    output.print(&ask(client, "/v1/explain", arguments)?, explain::reasons);
-    Ok(ExitCode::Ok)
+    output.finish(&ask(client, "/v1/explain", arguments)?, explain::reasons)
 }
 
 pub(super) fn why_not(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
-    output.print(&ask(client, "/v1/why-not", arguments)?, explain::ways);
-    Ok(ExitCode::Ok)
+    output.finish(&ask(client, "/v1/why-not", arguments)?, explain::ways)
 }
 
 fn ask(client: &Client, route: &str, arguments: &PolicyExplainArguments) -> Result<ExplainAnswer, CommandError> {

@@ -1,15 +1,14 @@
 //! `cresset policy adopt`, `show`, `history` and `rollback`.
 
 use cresset_api::client::Client;
-use cresset_api::policy::{AdoptRequest, BundleText, HistoryAnswer, PolicyAnswer, RollbackRequest};
+use cresset_api::policy::{AdoptRequest, BundleText, PolicyAnswer, RollbackRequest};
 use cresset_policy::{Layer, Source};
 use serde::Serialize;
 
 use super::check;
-use crate::exit_code::ExitCode;
-use crate::output::{Output, policy};
+use crate::output::policy;
 use crate::policy::arguments::{AdoptArguments, PolicyShowArguments, RollbackArguments};
-use crate::{CommandError, Outcome};
+use crate::{CommandError, ExitCode, Outcome, Output};
 
 pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;
@@ -29,19 +28,15 @@ pub(super) fn roll_back(client: &Client, arguments: &RollbackArguments, output: 
 pub(super) fn show(client: &Client, arguments: &PolicyShowArguments, output: Output) -> Outcome {
     let answer: PolicyAnswer = client.get("/v1/policy")?;
     let Some(layer) = arguments.layer.map(Layer::from) else {
-        output.print(&answer, policy::in_force);
-        return Ok(ExitCode::Ok);
+        return output.finish(&answer, policy::in_force);
     };
     let is_it = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer);
     let bundle = answer.bundles.iter().find(is_it).ok_or(CommandError::NoPolicy(layer.name()))?;
-    output.print(bundle, policy::text);
-    Ok(ExitCode::Ok)
+    output.finish(bundle, policy::text)
 }
 
 pub(super) fn history(client: &Client, output: Output) -> Outcome {
-    let answer: HistoryAnswer = client.get("/v1/policy/history")?;
-    output.print(&answer, policy::history);
-    Ok(ExitCode::Ok)
+    output.finish(&client.get("/v1/policy/history")?, policy::history)
 }
 
 fn order(client: &Client, path: &str, request: &impl Serialize, output: Output) -> Outcome {

@@ -11,9 +11,7 @@ mod what_got;
 use cresset_api::client::Client;
 
 use self::arguments::PolicyCommand;
-use crate::CommandError;
-use crate::exit_code::ExitCode;
-use crate::output::Output;
+use crate::{CommandError, ExitCode, Output};
 
 /// Only the commands that ask the hub call `client`: the others need no configuration.
 pub fn run<E: From<CommandError>>(

@@ -7,16 +7,12 @@ use cresset_api::impact::ImpactAnswer;
 use cresset_hub::text::time;
 
 use super::check::counted;
-use crate::exit_code::ExitCode;
-use crate::output::Output;
-use crate::output::table::Table;
 use crate::policy::arguments::WhatGotArguments;
-use crate::{Outcome, impact};
+use crate::{Outcome, Output, Table, impact};
 
 pub(super) fn run(client: &Client, arguments: &WhatGotArguments, output: Output) -> Outcome {
     let answer = impact::ask(client, &arguments.hub, arguments.since)?;
-    output.print(&answer, text);
-    Ok(ExitCode::Ok)
+    output.finish(&answer, text)
 }
 
 /// Every release, the newest first: an older one may have held what a newer one does not.
