@@ -36,29 +36,10 @@ struct Target {
 /// The page in the OpenMetrics text format.
 pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
-    let gauge = |registry: &mut Registry, name: &str, help: &str, value: u64| {
-        let gauge = Gauge::<i64>::default();
-        gauge.set(signed(value));
-        registry.register(name, help, gauge);
-    };
-    gauge(&mut registry, "log_leaves", "Leaves in the own log", figures.leaves);
-    gauge(&mut registry, "log_signed_leaves", "Leaves of the own log under a signed checkpoint", figures.signed_leaves);
-    gauge(&mut registry, "writer_outstanding_leaves", "Leaves accepted and not yet signed", figures.writer_outstanding);
-    gauge(&mut registry, "replication_lag_leaves", "Leaves of other logs known and not yet held", figures.lag);
-    gauge(&mut registry, "envelopes_missing", "Envelopes announced and not yet fetched", figures.envelopes_missing);
-    gauge(&mut registry, "outbox_deliveries", "Direct deliveries waiting for their recipient", figures.outbox);
-    gauge(&mut registry, "objects_deferred", "Objects of other hubs that wait for an upgrade", figures.deferred);
+    register_gauges(&mut registry, figures);
     let received = Counter::<u64>::default();
     received.inc_by(figures.received);
     registry.register("objects_received", "Objects taken in from other hubs since the start", received);
-    let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
-    gauge(&mut registry, "peers_connected", "Other hubs with a session", u64::try_from(connected).unwrap_or(u64::MAX));
-    gauge(
-        &mut registry,
-        "peers_known",
-        "Other hubs in the roster",
-        u64::try_from(figures.peers.len()).unwrap_or(u64::MAX),
-    );
 
     let sign = Gauge::<f64, std::sync::atomic::AtomicU64>::default();
     sign.set(f64::from(u32::try_from(figures.sign_us).unwrap_or(u32::MAX)) / 1_000_000.0);
@@ -76,7 +57,6 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     registry.register("peer_connected", "Whether a session with the hub is up", up);
     registry.register("peer_mirrored_leaves", "Leaves of the hub's log held here", mirrored);
     registry.register("peer_barred", "Whether an officer suspended the hub, or operators here blocked it", barred);
-    gauge(&mut registry, "releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
 
     let (stale, frozen) = (Family::<Peer, Gauge>::default(), Family::<Peer, Gauge>::default());
     for (domain, standing) in &figures.standings {
@@ -96,40 +76,6 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         "Objects of other hubs that were refused or held for review since the start (docs/reference/not-taken.md)",
         not_taken,
     );
-    gauge(&mut registry, "review_received", "Objects of other hubs that wait for a person", figures.review.received);
-    gauge(&mut registry, "review_own", "Own objects with units that wait for an answer", figures.review.own);
-    gauge(
-        &mut registry,
-        "review_overdue",
-        "Things that wait longer for a person than they should",
-        figures.review.overdue,
-    );
-    let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
-    gauge(
-        &mut registry,
-        "review_oldest_timestamp_seconds",
-        "POSIX time since which the oldest waits; 0 for nothing",
-        oldest,
-    );
-    gauge(
-        &mut registry,
-        "blocklist_values_waiting",
-        "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
-        figures.blocklist_waiting,
-    );
-    gauge(&mut registry, "publishes_on_hold", "Publishes that wait for their time", figures.holds);
-    gauge(
-        &mut registry,
-        "withdrawals_awaiting_confirmation",
-        "Withdrawn objects that are destroyed only if a person confirms it",
-        figures.withdrawals.awaiting_confirmation,
-    );
-    gauge(
-        &mut registry,
-        "withdrawals_overdue",
-        "Own withdrawals that a recipient has not honoured in time",
-        figures.withdrawals.overdue,
-    );
 
     let refused = Family::<Reason, Counter>::default();
     // A family without a series is left out of the page, and dashboards could not tell that from a fault.
@@ -145,66 +91,90 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         trouble.get_or_create(&Reason { reason: reason.into() }).set(i64::from(is_so));
     }
     registry.register("disk_trouble", "Whether the disk is full, holds damaged files, or refuses writes", trouble);
-    gauge(&mut registry, "damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
-    let unreadable = figures.unreadable;
-    gauge(&mut registry, "unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
-    gauge(
-        &mut registry,
-        "unreadable_documents",
-        "Drafts and waiting documents whose data key is lost",
-        unreadable.documents,
-    );
 
-    gauge(
-        &mut registry,
-        "certificate_expires_timestamp_seconds",
-        "POSIX time at which the hub's certificate ends",
-        figures.certificate_expires,
-    );
-
-    gauge(
-        &mut registry,
-        "roster_expires_timestamp_seconds",
-        "POSIX time at which the roster expires",
-        figures.roster_expires,
-    );
-    gauge(
-        &mut registry,
-        "last_backup_timestamp_seconds",
-        "POSIX time of the last complete `cresset backup`; 0 for none",
-        figures.last_backup,
-    );
-    gauge(
-        &mut registry,
-        "erasure_incomplete",
-        "Whether the last attempt to take erased rows out of PostgreSQL's files failed",
-        u64::from(figures.erasure_incomplete),
-    );
-    gauge(
-        &mut registry,
-        "last_time_stamp_timestamp_seconds",
-        "POSIX time in the newest RFC 3161 time stamp of the own log; 0 for none",
-        figures.last_time_stamp,
-    );
-    gauge(
-        &mut registry,
-        "time_stamps_failing",
-        "Whether the last request to the time-stamp authority failed",
-        u64::from(figures.time_stamps_failing),
-    );
-    gauge(&mut registry, "ready", "Whether the hub can publish, as /readyz reports it", u64::from(figures.ready));
-    gauge(
-        &mut registry,
-        "targets_failing",
-        "Connectors whose last pull or delivery failed; cresset_target_failing, cresset_target_backlog and \
-         cresset_target_last_success_timestamp_seconds have each by kind and name",
-        figures.targets.iter().map(|target| u64::from(target.error.is_some())).sum(),
-    );
     register_targets(&mut registry, &figures.targets);
 
     let mut text = String::new();
     encode(&mut text, &registry)?;
     Ok(text)
+}
+
+/// The gauges without labels.
+fn register_gauges(registry: &mut Registry, figures: &Figures) {
+    let mut gauge = |name: &str, help: &str, value: u64| {
+        let gauge = Gauge::<i64>::default();
+        gauge.set(signed(value));
+        registry.register(name, help, gauge);
+    };
+    let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
+    let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
+    let unreadable = figures.unreadable;
+    gauge("log_leaves", "Leaves in the own log", figures.leaves);
+    gauge("log_signed_leaves", "Leaves of the own log under a signed checkpoint", figures.signed_leaves);
+    gauge("writer_outstanding_leaves", "Leaves accepted and not yet signed", figures.writer_outstanding);
+    gauge("replication_lag_leaves", "Leaves of other logs known and not yet held", figures.lag);
+    gauge("envelopes_missing", "Envelopes announced and not yet fetched", figures.envelopes_missing);
+    gauge("outbox_deliveries", "Direct deliveries waiting for their recipient", figures.outbox);
+    gauge("objects_deferred", "Objects of other hubs that wait for an upgrade", figures.deferred);
+    gauge("peers_connected", "Other hubs with a session", connected as u64);
+    gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
+    gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
+    gauge("review_received", "Objects of other hubs that wait for a person", figures.review.received);
+    gauge("review_own", "Own objects with units that wait for an answer", figures.review.own);
+    gauge("review_overdue", "Things that wait longer for a person than they should", figures.review.overdue);
+    gauge("review_oldest_timestamp_seconds", "POSIX time since which the oldest waits; 0 for nothing", oldest);
+    gauge(
+        "blocklist_values_waiting",
+        "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
+        figures.blocklist_waiting,
+    );
+    gauge("publishes_on_hold", "Publishes that wait for their time", figures.holds);
+    gauge(
+        "withdrawals_awaiting_confirmation",
+        "Withdrawn objects that are destroyed only if a person confirms it",
+        figures.withdrawals.awaiting_confirmation,
+    );
+    gauge(
+        "withdrawals_overdue",
+        "Own withdrawals that a recipient has not honoured in time",
+        figures.withdrawals.overdue,
+    );
+    gauge("damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
+    gauge("unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
+    gauge("unreadable_documents", "Drafts and waiting documents whose data key is lost", unreadable.documents);
+    gauge(
+        "certificate_expires_timestamp_seconds",
+        "POSIX time at which the hub's certificate ends",
+        figures.certificate_expires,
+    );
+    gauge("roster_expires_timestamp_seconds", "POSIX time at which the roster expires", figures.roster_expires);
+    gauge(
+        "last_backup_timestamp_seconds",
+        "POSIX time of the last complete `cresset backup`; 0 for none",
+        figures.last_backup,
+    );
+    gauge(
+        "erasure_incomplete",
+        "Whether the last attempt to take erased rows out of PostgreSQL's files failed",
+        u64::from(figures.erasure_incomplete),
+    );
+    gauge(
+        "last_time_stamp_timestamp_seconds",
+        "POSIX time in the newest RFC 3161 time stamp of the own log; 0 for none",
+        figures.last_time_stamp,
+    );
+    gauge(
+        "time_stamps_failing",
+        "Whether the last request to the time-stamp authority failed",
+        u64::from(figures.time_stamps_failing),
+    );
+    gauge("ready", "Whether the hub can publish, as /readyz reports it", u64::from(figures.ready));
+    gauge(
+        "targets_failing",
+        "Connectors whose last pull or delivery failed; cresset_target_failing, cresset_target_backlog and \
+         cresset_target_last_success_timestamp_seconds have each by kind and name",
+        figures.targets.iter().map(|target| u64::from(target.error.is_some())).sum(),
+    );
 }
 
 fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
@@ -234,10 +204,10 @@ fn signed(value: u64) -> i64 {
 
 #[cfg(test)]
 mod tests {
+    use cresset_hub::review::Waiting;
     use cresset_protocol::ids::{TreeSize, UnixSeconds};
 
     use super::*;
-    use cresset_hub::review::Waiting;
 
     #[test]
     fn figures_become_openmetrics_text() {
