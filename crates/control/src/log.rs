@@ -48,7 +48,8 @@ pub fn routes(control: Logs) -> Router {
 }
 
 async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<LogAnswer> {
-    Ok(Json(control.log(asked(query)?).await?))
+    let LogQuery { origin, from, limit } = asked(query)?;
+    Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
 }
 
 async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
@@ -64,30 +65,26 @@ async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<
 }
 
 impl Logs {
-    /// A stretch of a log.
-    pub async fn log(&self, query: LogQuery) -> Result<LogAnswer, ServiceError> {
-        let log = match &query.origin {
-            None => self.log.id,
-            Some(text) => self.find_log(text)?,
-        };
-        let record = self.log.store.log(&log)?;
-        let frontier = self.log.store.frontier(&log)?;
+    /// Up to `limit` leaves of a log from an index, or its last ones.
+    pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogAnswer, ServiceError> {
+        let record = self.log.store.log(log)?;
+        let frontier = self.log.store.frontier(log)?;
         let size = frontier.size().0;
-        let limit = query.limit.unwrap_or(LOG_LEAVES).min(LOG_LEAVES_MAX);
-        let from = query.from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
+        let limit = limit.min(LOG_LEAVES_MAX);
+        let from = from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
         let to = from.saturating_add(limit).min(size);
         let mut leaves = Vec::new();
-        for (index, entry) in (from..).zip(self.log.store.entries(&log, from..to)?) {
+        for (index, entry) in (from..).zip(self.log.store.entries(log, from..to)?) {
             leaves.push(LeafAnswer {
                 index,
                 kind: entry.leaf.kind.name().to_owned(),
                 time: entry.leaf.time.0,
                 urgent: entry.leaf.flags.urgent,
                 leaf_hash: entry.leaf.hash().to_string(),
-                summary: self.leaf_summary(&log, LeafIndex(index), entry.leaf.kind),
+                summary: self.leaf_summary(log, LeafIndex(index), entry.leaf.kind),
             });
         }
-        let note = self.log.store.head(&log)?.map(|head| head.note);
+        let note = self.log.store.head(log)?.map(|head| head.note);
         Ok(LogAnswer {
             origin: record.origin,
             log_id: log.to_string(),

@@ -4,10 +4,11 @@ use askama::Template;
 use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
+use cresset_api::log::LogAnswer;
 use cresset_hub::log::anchoring::Level;
 
 use crate::frame::{Fields, Nav, Page, PageError, PageResult, Role, Viewer, render, render_with};
-use crate::operations::{AccessEntry, Leaf, LogSummary, Operations};
+use crate::operations::{AccessEntry, Leaf, Operations};
 use crate::ui::Tone;
 use crate::ui::text::country;
 
@@ -20,7 +21,9 @@ struct LogPage {
     page: Page,
     form: Fields,
     logs: Vec<(String, String)>,
-    log: LogSummary,
+    consortium: String,
+    log: LogAnswer,
+    leaves: Vec<Leaf>,
     /// The leaf that was looked up.
     found: Option<Leaf>,
     /// The index that older leaves come before.
@@ -41,7 +44,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
         let (logs, origin) = (operations.logs, origin.as_deref());
         Ok((logs.summary(origin, before, LEAVES)?, sought.map(|sought| logs.leaf(origin, &sought))))
     };
-    let (log, outcome) = viewer.blocking(read).await?;
+    let ((log, leaves), outcome) = viewer.blocking(read).await?;
     let mut found = None;
     match outcome {
         Some(Ok(None)) => form.reject("leaf", "This log has no such leaf."),
@@ -53,9 +56,10 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
     let logs = roster.hubs().iter().flat_map(|hub| hub.logs.iter().map(|log| (&log.origin, country(hub.country))));
     let mut logs: Vec<_> = logs.map(|(origin, name)| (origin.to_string(), format!("{name} ({origin})"))).collect();
     logs.sort_by(|a, b| a.1.cmp(&b.1));
-    let older = log.leaves.last().map(|leaf| leaf.index).filter(|index| *index > 0);
+    let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
     let form = form.with("origin", &log.origin);
-    render_with(form.status(), &LogPage { page: viewer.page(Nav::Log, "Log"), form, logs, log, found, older })
+    let (page, consortium) = (viewer.page(Nav::Log, "Log"), roster.consortium().to_string());
+    render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, found, older })
 }
 
 pub(super) async fn proof(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
@@ -90,6 +94,6 @@ impl Leaf {
     }
 
     fn short_hash(&self) -> &str {
-        self.hash.get(..16).unwrap_or_default()
+        self.entry.leaf_hash.get(..16).unwrap_or_default()
     }
 }

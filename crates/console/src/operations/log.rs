@@ -2,43 +2,17 @@
 
 use std::sync::Arc;
 
-use cresset_api::log::ProofQuery;
+use cresset_api::log::{LeafAnswer, LogAnswer, ProofQuery};
 use cresset_control::log as control;
 use cresset_hub::access::Access;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::{Confirmations, Level};
-use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{LeafIndex, NodeHash, UnixSeconds};
 
-/// The state of one log, as this hub holds it.
-#[derive(Clone, Debug)]
-pub(crate) struct LogSummary {
-    /// Its origin line.
-    pub(crate) origin: String,
-    /// Hexadecimal id of the consortium.
-    pub(crate) consortium: String,
-    /// Leaves held.
-    pub(crate) size: u64,
-    /// Hexadecimal root hash of those.
-    pub(crate) root: String,
-    /// The newest signed checkpoint.
-    pub(crate) checkpoint: Option<String>,
-    /// The leaves that were asked for.
-    pub(crate) leaves: Vec<Leaf>,
-}
-
-/// One leaf.
-#[derive(Clone, Debug)]
+/// One leaf, and how firmly it is anchored.
 pub(crate) struct Leaf {
-    /// Its index.
-    pub(crate) index: u64,
-    /// `PUBLISH`, `PRIVATE` and so on.
-    pub(crate) kind: &'static str,
-    /// By its writer's clock.
-    pub(crate) time: UnixSeconds,
-    /// Its hexadecimal hash.
-    pub(crate) hash: String,
-    /// How firmly it is anchored.
+    pub(crate) entry: LeafAnswer,
     pub(crate) level: Level,
     /// Countries whose logs confirm it.
     pub(crate) confirmed_by: Vec<String>,
@@ -73,20 +47,17 @@ impl LogReader {
         origin: Option<&str>,
         before: Option<u64>,
         limit: u64,
-    ) -> Result<LogSummary, ServiceError> {
-        let (log, store) = (self.logs.log_or_own(origin)?, &self.log.store);
-        let frontier = store.frontier(&log)?;
-        let end = before.unwrap_or(u64::MAX).min(frontier.size().0);
-        let mut leaves = self.leaves(&log, end.saturating_sub(limit), end)?;
-        leaves.reverse();
-        Ok(LogSummary {
-            origin: store.log(&log)?.origin,
-            consortium: self.log.consortium.to_string(),
-            size: frontier.size().0,
-            root: frontier.root().to_string(),
-            checkpoint: store.head(&log)?.map(|head| head.note),
-            leaves,
-        })
+    ) -> Result<(LogAnswer, Vec<Leaf>), ServiceError> {
+        let log = self.logs.log_or_own(origin)?;
+        let end = before.unwrap_or(u64::MAX).min(self.log.store.log_size(&log)?.0);
+        let mut answer = self.logs.stretch(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
+        let confirmations = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), &log)?;
+        let leaves = std::mem::take(&mut answer.leaves).into_iter().rev().map(|entry| Leaf {
+            level: confirmations.client_level(LeafIndex(entry.index)),
+            confirmed_by: confirmations.states(LeafIndex(entry.index)).map(|country| country.to_string()).collect(),
+            entry,
+        });
+        Ok((answer, leaves.collect()))
     }
 
     /// The leaf at a decimal index or with a hexadecimal hash.
@@ -99,7 +70,7 @@ impl LogReader {
         };
         let size = store.log_size(&log)?.0;
         let Some(index) = index.filter(|index| *index < size) else { return Ok(None) };
-        Ok(self.leaves(&log, index, index + 1)?.pop())
+        Ok(self.summary(origin, Some(index + 1), 1)?.1.pop())
     }
 
     /// The inclusion proof of a leaf (C2SP tlog-proof).
@@ -129,20 +100,6 @@ impl LogReader {
         });
         let has_earlier = self.access.records(0, 1)?.first().is_some_and(|(first, _)| *first < start);
         Ok((entries.collect(), has_earlier.then_some(start)))
-    }
-
-    fn leaves(&self, log: &LogId, start: u64, end: u64) -> Result<Vec<Leaf>, ServiceError> {
-        let confirmations = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
-        let entries = (start..).zip(self.log.store.entries(log, start..end)?);
-        let leaves = entries.map(|(index, entry)| Leaf {
-            index,
-            kind: entry.leaf.kind.name(),
-            time: entry.leaf.time,
-            hash: entry.leaf.hash().to_string(),
-            level: confirmations.client_level(LeafIndex(index)),
-            confirmed_by: confirmations.states(LeafIndex(index)).map(|country| country.to_string()).collect(),
-        });
-        Ok(leaves.collect())
     }
 
     /// The number after the last entry, by bisection: the store reads the access log forwards only.

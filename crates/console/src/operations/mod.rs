@@ -32,7 +32,7 @@ use self::plans::PlanIndex;
 use self::policy::PolicyReader;
 
 pub use self::documents::user_number;
-pub(crate) use self::log::{AccessEntry, Leaf, LogSummary};
+pub(crate) use self::log::{AccessEntry, Leaf};
 pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, Preview};
 pub(crate) use self::queue::Queues;
