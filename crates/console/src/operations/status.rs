@@ -30,7 +30,6 @@ pub(crate) struct Check {
 }
 
 /// A hub of the roster.
-#[derive(Clone, Debug)]
 pub(crate) struct Member {
     /// Two letters.
     pub(crate) country: String,
