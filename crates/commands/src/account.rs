@@ -37,10 +37,10 @@ pub enum AccountCommand {
 #[derive(Debug, Args)]
 pub struct AccountAddArguments {
     /// Name of the person or system.
-    pub name: String,
+    pub(crate) name: String,
     /// Type of account.
     #[arg(long, value_enum)]
-    pub kind: AccountKind,
+    pub(crate) kind: AccountKind,
     /// Name of its organisation.
     #[arg(long, value_name = "NAME")]
     pub(crate) organisation: String,
@@ -76,13 +76,13 @@ pub struct AccountAddArguments {
     pub(crate) alerts: bool,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
-    pub subject: Option<String>,
+    pub(crate) subject: Option<String>,
     /// Make the key read-only.
     #[arg(long)]
     pub(crate) read_only: bool,
     /// PEM client certificate that also authenticates this account.
     #[arg(long, value_name = "FILE")]
-    pub certificate: Option<PathBuf>,
+    pub(crate) certificate: Option<PathBuf>,
     /// Days until the key expires.
     #[arg(long, default_value_t = 365)]
     pub(crate) days: u64,
@@ -91,7 +91,7 @@ pub struct AccountAddArguments {
 #[derive(Clone, Debug, Args)]
 pub struct AccountKeyArguments {
     /// Account id, from `cresset account list`.
-    pub account: String,
+    pub(crate) account: String,
     /// Days until the key expires.
     #[arg(long, default_value_t = 365)]
     pub(crate) days: u64,
@@ -106,16 +106,16 @@ pub struct AccountKeyArguments {
 #[derive(Debug, Args)]
 pub struct AccountArguments {
     /// Account id, from `cresset account list`.
-    pub account: String,
+    pub(crate) account: String,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct AccountRoleArguments {
     /// Account id, from `cresset account list`.
-    pub account: String,
+    pub(crate) account: String,
     /// The role.
     #[arg(value_enum)]
-    pub role: AccountRole,
+    pub(crate) role: AccountRole,
 }
 
 pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {

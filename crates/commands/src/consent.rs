@@ -14,13 +14,13 @@ use crate::{CommandError, ExitCode, Outcome, Output, files};
 #[derive(Debug, Args)]
 pub struct RosterConsentArguments {
     /// Unsigned roster from the new officers. `cresset-pki roster diff --body` shows what it changes.
-    pub body: PathBuf,
+    pub(crate) body: PathBuf,
     /// Its digest, obtained through a second channel such as the telephone.
     #[arg(long, value_name = "HEX")]
-    pub digest: String,
+    pub(crate) digest: String,
     /// Where to write the proof for the officers.
     #[arg(long, short, value_name = "FILE")]
-    pub out: PathBuf,
+    pub(crate) out: PathBuf,
 }
 
 pub fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) -> Outcome {

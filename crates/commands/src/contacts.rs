@@ -40,10 +40,10 @@ pub struct ContactsStateArguments {
 pub struct ContactsCopyArguments {
     /// Name of the associate in the roster.
     #[arg(long, value_name = "NAME")]
-    pub to: String,
+    pub(crate) to: String,
     /// Where to write the file.
     #[arg(long, short, value_name = "FILE")]
-    pub out: PathBuf,
+    pub(crate) out: PathBuf,
 }
 
 /// The file that an operator writes.

@@ -26,22 +26,22 @@ pub enum ContributionCommand {
 #[derive(Debug, Args)]
 pub struct ContributionShowArguments {
     /// Its number in `cresset contribution list`.
-    pub id: u64,
+    pub(crate) id: u64,
     /// Also save the event to a file, for example to make a plan for approval.
     #[arg(long, short, value_name = "FILE")]
-    pub out: Option<PathBuf>,
+    pub(crate) out: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct ContributionPublishArguments {
     /// Its number in `cresset contribution list`.
-    pub id: u64,
+    pub(crate) id: u64,
     /// Sharing groups by name or id, comma-separated.
     #[arg(long, value_name = "GROUP,..")]
     pub(crate) group: Option<String>,
     /// Hubs by country, domain or id, comma-separated.
     #[arg(long, value_name = "HUB,..")]
-    pub to: Option<String>,
+    pub(crate) to: Option<String>,
     /// Show who would receive what, and send nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -50,10 +50,10 @@ pub struct ContributionPublishArguments {
 #[derive(Debug, Args)]
 pub struct ContributionRefuseArguments {
     /// Its number in `cresset contribution list`.
-    pub id: u64,
+    pub(crate) id: u64,
     /// Reason; shown to the author.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Outcome {

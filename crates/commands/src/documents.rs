@@ -20,7 +20,7 @@ const BATCH_BYTES: usize = 16 << 20;
 pub struct FileOptions {
     /// Read the files as this format: misp, stix, csaf, intelmq, list, sigma, yara, or file to share them unchanged [default: by content].
     #[arg(long, value_name = "FORMAT")]
-    pub format: Option<String>,
+    pub(crate) format: Option<String>,
     /// Title of a list, a rule file or a signed file [default: its file name].
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
@@ -41,19 +41,19 @@ fn column(text: &str) -> Result<String, String> {
 pub struct Documents {
     formats: Formats,
     options: FileOptions,
-    pub files: Vec<Document>,
+    pub(crate) files: Vec<Document>,
     /// Files that fail alone.
-    pub failed: Vec<CommandError>,
+    pub(crate) failed: Vec<CommandError>,
 }
 
 #[derive(Default)]
 pub struct Document {
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     /// As `--format` names it.
-    pub format: &'static str,
+    pub(crate) format: &'static str,
     /// As a request names it.
     pub(super) media_type: Option<&'static str>,
-    pub objects: usize,
+    pub(crate) objects: usize,
     /// What of the file is left out.
     pub(super) notes: Vec<String>,
     /// What became of each column and line of a list.

@@ -14,7 +14,7 @@ use crate::{CommandError, ExitCode, Outcome, Output, files};
 pub struct EvidenceArguments {
     /// Write the proofs to this directory, for `cresset-audit evidence verify`.
     #[arg(long, value_name = "DIRECTORY")]
-    pub write: Option<PathBuf>,
+    pub(crate) write: Option<PathBuf>,
 }
 
 pub fn run(client: &Client, arguments: &EvidenceArguments, output: Output) -> Outcome {

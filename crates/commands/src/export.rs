@@ -15,19 +15,19 @@ use crate::{CommandError, Outcome, Output};
 pub struct ExportArguments {
     /// A new signed archive, if the name ends in `.tar`, else a new directory, which 0.1.0 can also audit. The running hub writes it, so it must be allowed to.
     #[arg(value_name = "PATH")]
-    pub directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Export the private records of this earlier generation of the hub's log instead of the current one.
     #[arg(long, value_name = "NUMBER")]
-    pub generation: Option<u32>,
+    pub(crate) generation: Option<u32>,
     /// Leave out private records before this time: 2026, 2026-03, 2026-03-31 (UTC), RFC 3339 or Unix time.
     #[arg(long, value_name = "TIME", value_parser = period::start)]
     pub(crate) since: Option<UnixSeconds>,
     /// Leave out private records after this time. A year, month or day counts in full.
     #[arg(long, value_name = "TIME", value_parser = period::end)]
-    pub until: Option<UnixSeconds>,
+    pub(crate) until: Option<UnixSeconds>,
     /// Export only the private records that concern this hub: releases to it and receipts of its objects. Repeatable.
     #[arg(long, value_name = "HUB", visible_alias = "concerning")]
-    pub hub: Vec<String>,
+    pub(crate) hub: Vec<String>,
 }
 
 pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {

@@ -18,7 +18,7 @@ pub enum GateCommand {
 pub struct GateOpenArguments {
     /// Why you are sure that this disk has the newest state; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 pub fn open(client: &Client, arguments: &GateOpenArguments, output: Output) -> Outcome {

@@ -13,10 +13,10 @@ use crate::{CommandError, Outcome, Output, Table, files};
 pub struct NextGenerationArguments {
     /// Why the current log cannot continue.
     #[arg(long, value_enum)]
-    pub reason: GenerationReason,
+    pub(crate) reason: GenerationReason,
     /// Where to write the request.
     #[arg(long, short, value_name = "FILE")]
-    pub out: PathBuf,
+    pub(crate) out: PathBuf,
 }
 
 pub fn next(client: &Client, arguments: &NextGenerationArguments, output: Output) -> Outcome {

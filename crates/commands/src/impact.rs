@@ -16,7 +16,7 @@ const RELEASES_SHOWN: usize = 20;
 #[derive(Debug, Args)]
 pub struct ImpactArguments {
     /// Country, domain or hub id.
-    pub hub: String,
+    pub(crate) hub: String,
     /// Start date (2026-12-01) or time (2026-12-01T08:00:00Z), in UTC.
     #[arg(long, value_name = "DATE", value_parser = moment)]
     pub(crate) since: Option<u64>,

@@ -24,13 +24,13 @@ pub struct LeaveArguments {
     pub(crate) confirm: Option<String>,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: Option<String>,
+    pub(crate) reason: Option<String>,
     /// Keep another hub's object on a legal ground, which is recorded in the log; repeatable.
     #[arg(long, value_name = "UUID=GROUND", value_parser = hold)]
     pub(crate) hold: Vec<Hold>,
     /// Where to write the proof for the officers.
     #[arg(long, short, value_name = "FILE")]
-    pub out: Option<PathBuf>,
+    pub(crate) out: Option<PathBuf>,
 }
 
 fn hold(text: &str) -> Result<Hold, &'static str> {

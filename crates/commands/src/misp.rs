@@ -33,15 +33,15 @@ pub enum MispCommand {
 #[derive(Debug, Args)]
 pub struct MispArguments {
     /// The server's name in the configuration.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 #[derive(Debug, Args)]
 pub struct MispWithdrawArguments {
     #[command(flatten)]
-    pub server: MispArguments,
+    pub(crate) server: MispArguments,
     /// UUID of the event.
-    pub event: String,
+    pub(crate) event: String,
 }
 
 pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {

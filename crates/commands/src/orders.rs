@@ -18,10 +18,10 @@ pub enum PeerCommand {
 #[derive(Debug, Args)]
 pub struct PeerOrderArguments {
     /// Country, domain or hub id.
-    pub hub: String,
+    pub(crate) hub: String,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 #[derive(Debug, Subcommand)]
@@ -36,7 +36,7 @@ pub enum ReleaseCommand {
 pub struct ReleaseOrderArguments {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 pub fn peer(client: &Client, command: &PeerCommand, output: Output) -> Outcome {

@@ -22,7 +22,7 @@ pub enum PlanCommand {
 #[derive(Debug, Args)]
 pub struct PlanShowArguments {
     /// Plan file from `cresset publish --dry-run --plan-out`.
-    pub plan: PathBuf,
+    pub(crate) plan: PathBuf,
     /// The document, to check that the plan is for it and is still valid.
     pub file: Vec<PathBuf>,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct PlanShowArguments {
 #[derive(Debug, Args)]
 pub struct PlanApproveArguments {
     /// Plan file from `cresset publish --dry-run --plan-out`.
-    pub plan: PathBuf,
+    pub(crate) plan: PathBuf,
     /// The document that you reviewed.
     #[arg(required = true)]
     pub file: Vec<PathBuf>,
@@ -40,7 +40,7 @@ pub struct PlanApproveArguments {
     pub(crate) options: FileOptions,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: Option<String>,
+    pub(crate) reason: Option<String>,
 }
 
 pub fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {

@@ -42,7 +42,7 @@ pub struct PublishArguments {
     pub(crate) group: Option<String>,
     /// Hubs by country, domain or id, comma-separated.
     #[arg(long, value_name = "HUB,..")]
-    pub to: Option<String>,
+    pub(crate) to: Option<String>,
     /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
     #[arg(long)]
     pub(crate) only: bool,
@@ -60,13 +60,13 @@ pub struct PublishArguments {
     pub(crate) retention: Option<String>,
     /// Send only if the result still matches this plan file.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
-    pub plan: Option<PathBuf>,
+    pub(crate) plan: Option<PathBuf>,
     /// Show who would receive what, and send nothing.
     #[arg(long, conflicts_with = "hold")]
     pub(crate) dry_run: bool,
     /// Try these national policies in the dry run: a .cedar file or a directory of them.
     #[arg(long, value_name = "POLICIES", requires = "dry_run", conflicts_with = "plan_out")]
-    pub policy: Option<PathBuf>,
+    pub(crate) policy: Option<PathBuf>,
     /// Save the plan to a file, for `cresset plan approve` and --plan.
     #[arg(long, value_name = "PLAN", requires = "dry_run")]
     pub(crate) plan_out: Option<PathBuf>,
@@ -83,10 +83,10 @@ pub enum PublishCommand {
 #[derive(Debug, Args)]
 pub struct UndoArguments {
     /// Its number in `cresset publish waiting`.
-    pub id: u64,
+    pub(crate) id: u64,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT", default_value = "")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 pub fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {

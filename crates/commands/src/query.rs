@@ -19,13 +19,13 @@ pub struct ShowArguments {
     pub(crate) uuid: String,
     /// Wait up to this many seconds for the object to arrive (at most 300).
     #[arg(long, value_name = "SECONDS")]
-    pub wait: Option<u64>,
+    pub(crate) wait: Option<u64>,
     /// Also write a proof (C2SP tlog-proof) that the object is in its publisher's log.
     #[arg(long, value_name = "FILE")]
     pub(crate) proof: Option<PathBuf>,
     /// Also save its content as this hub holds it: the rule file, the signed file or the JSON document.
     #[arg(long, value_name = "FILE")]
-    pub out: Option<PathBuf>,
+    pub(crate) out: Option<PathBuf>,
     /// Convert it to a STIX bundle or a MISP event, and report what is lost. Without `--out` the result goes to standard output.
     #[arg(long = "as", value_name = "FORMAT", value_parser = ["stix", "misp"])]
     pub(crate) convert_to: Option<String>,
@@ -37,10 +37,10 @@ pub struct LogArguments {
     #[command(subcommand)]
     pub command: Option<LogCommand>,
     /// Country, domain or origin of the log [default: this hub's log].
-    pub origin: Option<String>,
+    pub(crate) origin: Option<String>,
     /// Index of the first entry [default: show the newest entries].
     #[arg(long, value_name = "N")]
-    pub from: Option<u64>,
+    pub(crate) from: Option<u64>,
     /// Show at most this many entries.
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<u64>,

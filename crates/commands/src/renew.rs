@@ -30,7 +30,7 @@ pub struct RenewArguments {
     pub(crate) certificate_only: bool,
     /// Which keys to change.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [KeyKind::Log, KeyKind::Encryption])]
-    pub keys: Vec<KeyKind>,
+    pub(crate) keys: Vec<KeyKind>,
     /// Use the new encryption key as soon as the roster lists it, without waiting for the current one to expire.
     #[arg(long)]
     pub(crate) at_once: bool,
@@ -39,7 +39,7 @@ pub struct RenewArguments {
     pub(crate) recovery_out: Option<PathBuf>,
     /// Where to write the request.
     #[arg(long, short, value_name = "FILE")]
-    pub out: PathBuf,
+    pub(crate) out: PathBuf,
 }
 
 pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outcome {

@@ -26,23 +26,23 @@ pub enum ReviewCommand {
 #[derive(Debug, Args)]
 pub struct CaseArguments {
     /// Its number in `cresset review list`.
-    pub id: u64,
+    pub(crate) id: u64,
 }
 
 #[derive(Debug, Args)]
 pub struct CaseOrderArguments {
     /// Its number in `cresset review list`.
-    pub id: u64,
+    pub(crate) id: u64,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution", "false_alarm"]))]
 pub struct ReviewAnswerArguments {
     /// Its number in `cresset review list`.
-    pub id: u64,
+    pub(crate) id: u64,
     /// TLP for content with a missing or unreadable label, or an unclear sign of restriction: clear, green, amber, amber+strict, red.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,
@@ -51,7 +51,7 @@ pub struct ReviewAnswerArguments {
     pub(crate) distribution: Option<String>,
     /// Whom the identifiers belong to: attacker, victim, bystander.
     #[arg(long, conflicts_with = "label")]
-    pub role: Option<String>,
+    pub(crate) role: Option<String>,
     /// The words that were taken for a restriction are none: the content keeps its label.
     #[arg(long, conflicts_with_all = ["label", "role"])]
     pub(crate) false_alarm: bool,
@@ -60,10 +60,10 @@ pub struct ReviewAnswerArguments {
     pub(crate) units: Vec<u32>,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
     /// Write the corrected document instead of publishing it.
     #[arg(long, short, value_name = "FILE")]
-    pub out: Option<PathBuf>,
+    pub(crate) out: Option<PathBuf>,
 }
 
 pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome {

@@ -33,7 +33,7 @@ pub struct SearchArguments {
     pub(crate) explain: bool,
     /// Explain the lists of this account [default: those of a system of your own organisation].
     #[arg(long, value_name = "NAME", requires = "explain")]
-    pub account: Option<String>,
+    pub(crate) account: Option<String>,
     /// Explain the lists that are requested with this `min_score`.
     #[arg(long, value_name = "SCORE", requires = "explain", value_parser = detection::min_score)]
     pub(crate) min_score: Option<u8>,

@@ -13,10 +13,10 @@ use crate::{CommandError, ExitCode, Outcome, Output, files};
 #[derive(Debug, Args)]
 pub struct ExportTilesArguments {
     /// Where to write the files.
-    pub directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Country, domain or origin of the log [default: this hub's log].
     #[arg(long, value_name = "LOG")]
-    pub log: Option<String>,
+    pub(crate) log: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -25,10 +25,10 @@ pub struct ProveArguments {
     pub(crate) index: u64,
     /// Country, domain or origin of the log [default: this hub's log].
     #[arg(long, value_name = "LOG")]
-    pub log: Option<String>,
+    pub(crate) log: Option<String>,
     /// Where to write the proof [default: standard output].
     #[arg(long, short, value_name = "FILE")]
-    pub out: Option<PathBuf>,
+    pub(crate) out: Option<PathBuf>,
 }
 
 pub fn export(client: &Client, arguments: &ExportTilesArguments, output: Output) -> Outcome {

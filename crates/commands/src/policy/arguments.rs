@@ -38,7 +38,7 @@ pub struct PolicyCheckArguments {
     pub(crate) layer: LayerArgument,
     /// Also apply these consortium policies: a file or directory with the output of `cresset policy show consortium`.
     #[arg(long, value_name = "POLICIES")]
-    pub consortium: Option<PathBuf>,
+    pub(crate) consortium: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -64,13 +64,13 @@ pub struct AdoptArguments {
     pub(crate) policies: PathBuf,
     /// Display name of the policy bundle.
     #[arg(long, default_value = "national")]
-    pub name: String,
+    pub(crate) name: String,
     /// Its version number [default: the next].
     #[arg(long, value_name = "N")]
-    pub version: Option<u64>,
+    pub(crate) version: Option<u64>,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 #[derive(Debug, Args)]
@@ -103,15 +103,15 @@ impl From<LayerInForce> for Layer {
 pub struct RollbackArguments {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 #[derive(Debug, Args)]
 pub struct PolicyExplainArguments {
     /// UUID of an object that this hub published, or a file that is not published yet.
-    pub object: String,
+    pub(crate) object: String,
     /// Country, domain or hub id.
-    pub hub: String,
+    pub(crate) hub: String,
     #[command(flatten)]
     pub(crate) options: FileOptions,
     /// For a file: like `publish --group`.
@@ -119,7 +119,7 @@ pub struct PolicyExplainArguments {
     pub(crate) group: Option<String>,
     /// For a file: like `publish --to`.
     #[arg(long, value_name = "HUB,..")]
-    pub to: Option<String>,
+    pub(crate) to: Option<String>,
     /// For a file: like the same option of `publish`.
     #[arg(long)]
     pub(crate) only: bool,
@@ -131,7 +131,7 @@ pub struct PolicyExplainArguments {
 #[derive(Debug, Args)]
 pub struct WhatGotArguments {
     /// Country, domain or hub id.
-    pub hub: String,
+    pub(crate) hub: String,
     /// Start date (2026-12-01) or time (2026-12-01T08:00:00Z), in UTC.
     #[arg(long, value_name = "DATE", value_parser = crate::impact::moment)]
     pub(crate) since: Option<u64>,
