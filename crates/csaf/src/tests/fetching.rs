@@ -141,7 +141,7 @@ async fn one_unavailable_file_stops_no_other_and_a_rate_limit_is_passed_on() {
     assert_eq!(fetcher.step(Trigger::Schedule).await.unwrap_err().retry_after, Some(Duration::from_secs(600)));
     assert_eq!(index(&hub, "white").await, "");
     vendor.put("a.json", "busy".to_owned());
-    assert!(fetcher.step(Trigger::Schedule).await.unwrap_err().message.contains("503"));
+    assert!(fetcher.step(Trigger::Schedule).await.unwrap_err().problem.message.contains("503"));
     assert_eq!(index(&hub, "white").await, "b ");
 }
 

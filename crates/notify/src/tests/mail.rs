@@ -85,7 +85,8 @@ async fn nothing_is_sent_without_tls_trust_and_the_password() {
     for (name, _, expected) in channels {
         let error = running.notifier.test(name).await.unwrap().target.error;
         assert_eq!(error.is_some(), expected.is_some(), "{name}: {error:?}");
-        assert!(error.as_deref().unwrap_or_default().contains(expected.unwrap_or_default()), "{name}: {error:?}");
+        let text = error.unwrap_or_default().to_string();
+        assert!(text.contains(expected.unwrap_or_default()), "{name}: {text}");
     }
     assert_eq!((plain.messages().len(), secure.messages().len()), (1, 0));
     running.stop().await;
