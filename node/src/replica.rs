@@ -182,16 +182,7 @@ impl OpenError {
 
 /// The routes, without the connections to other servers, which only the writer makes.
 fn open_gateways(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Gateways, cresset_misp::OpenError> {
-    let Node { services, contributions, submissions, .. } = node;
-    let folder = services.backend.national(&config.hub);
-    let gateways = Gateways::open(
-        services,
-        contributions.clone(),
-        submissions.clone(),
-        accounts,
-        folder,
-        &config.national,
-        Vec::new(),
-    )?;
+    let folder = node.services.backend.national(&config.hub);
+    let gateways = Gateways::open(node, accounts, folder, &config.national, Vec::new())?;
     Ok(gateways.with_csaf(config.csaf_provider.clone(), Vec::new()))
 }

@@ -5,7 +5,7 @@ pub(crate) mod fixture;
 
 use std::sync::Arc;
 
-use cresset_console::operations::{Operations, PendingPlans};
+use cresset_console::operations::PendingPlans;
 use cresset_control::Control;
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::Storage;
@@ -20,7 +20,6 @@ use cresset_token::KeyStore;
 use thiserror::Error;
 
 use crate::config::{Config, ConfigError};
-use crate::gateways::Gateways;
 
 /// A running node.
 pub(crate) struct Node {
@@ -74,12 +73,6 @@ impl Node {
         let submissions = Arc::new(SubmissionQueue::new(&services));
         let control = Control::new(&services, &contributions, &submissions);
         Self { control, contributions, submissions, pending: Arc::default(), services }
-    }
-
-    /// What the console needs of this node.
-    pub(crate) fn operations(&self, gateways: &Gateways) -> Operations {
-        let block_lists = gateways.feeds.block_lists.clone();
-        Operations::new(&self.services, &self.control, &gateways.context, block_lists, self.pending.clone())
     }
 
     /// Stops every task and waits until the database is closed.

@@ -13,7 +13,6 @@ pub struct BenignOrder {
     /// Why; it is recorded.
     pub reason: String,
     /// Seconds until the entries expire.
-    #[serde(default)]
     pub expires_in_s: Option<u64>,
 }
 

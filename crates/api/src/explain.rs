@@ -15,16 +15,12 @@ pub struct ExplainQuery {
     /// Country, domain or hexadecimal id.
     pub hub: String,
     /// UUID of an object that this hub published.
-    #[serde(default)]
     pub object: Option<String>,
     /// As for `publish`.
-    #[serde(default)]
     pub media_type: Option<String>,
     /// As for `publish`.
-    #[serde(default)]
     pub group: Option<String>,
     /// As for `publish`.
-    #[serde(default)]
     pub to: Option<String>,
     /// As for `publish`.
     #[serde(default)]

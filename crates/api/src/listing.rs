@@ -9,10 +9,8 @@ pub struct ListingOrder {
     /// The values, in any spelling.
     pub values: Vec<String>,
     /// At most this many objects for each.
-    #[serde(default)]
     pub limit: Option<usize>,
     /// Name or id of the account whose lists are meant; by default a system of the hub's own organisation.
-    #[serde(default)]
     pub account: Option<String>,
     /// The `min_score` that the lists are requested with.
     #[serde(default)]

@@ -19,13 +19,10 @@ pub struct Anchoring {
 #[serde(deny_unknown_fields)]
 pub struct LogQuery {
     /// Country, domain or origin of the log; this hub's own if absent.
-    #[serde(default)]
     pub origin: Option<String>,
     /// First index; the tail if absent.
-    #[serde(default)]
     pub from: Option<u64>,
     /// At most this many.
-    #[serde(default)]
     pub limit: Option<u64>,
 }
 
@@ -92,7 +89,6 @@ pub struct TilesRequest {
     /// Absolute path. An earlier export there is continued.
     pub directory: String,
     /// Country, domain or origin of the log; this hub's own if absent.
-    #[serde(default)]
     pub origin: Option<String>,
 }
 
@@ -118,7 +114,6 @@ pub struct ProofQuery {
     /// Index of the leaf.
     pub index: u64,
     /// Country, domain or origin of the log; this hub's own if absent.
-    #[serde(default)]
     pub origin: Option<String>,
 }
 

@@ -34,10 +34,8 @@ pub struct ObjectSummary {
 #[serde(deny_unknown_fields)]
 pub struct ObjectQuery {
     /// Wait this long for it to come from another hub.
-    #[serde(default)]
     pub wait_s: Option<u64>,
     /// This version or a newer one.
-    #[serde(default)]
     pub version: Option<u64>,
 }
 

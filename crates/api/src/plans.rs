@@ -34,7 +34,6 @@ pub struct PlanAnswer {
 #[serde(deny_unknown_fields)]
 pub struct PlanQuery {
     /// So many octets of the body are the plan, the others the document; all of it is the plan, if absent.
-    #[serde(default)]
     pub plan_bytes: Option<u64>,
     /// Why; recorded.
     #[serde(default)]

@@ -92,7 +92,6 @@ pub struct AdoptRequest {
     /// Name of the bundle.
     pub name: String,
     /// Its version; the next one if absent.
-    #[serde(default)]
     pub version: Option<u64>,
     /// Cedar text.
     pub policies: String,

@@ -14,7 +14,6 @@ pub struct SearchQuery {
     /// The value, in any spelling.
     pub q: String,
     /// At most this many objects.
-    #[serde(default)]
     pub limit: Option<usize>,
 }
 
@@ -25,7 +24,6 @@ pub struct SearchOrder {
     /// The values, in any spelling.
     pub values: Vec<String>,
     /// At most this many objects for each.
-    #[serde(default)]
     pub limit: Option<usize>,
 }
 

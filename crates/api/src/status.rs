@@ -40,7 +40,6 @@ pub struct PeerAnswer {
     /// Where its post-quantum keys live.
     pub pq: Custody,
     /// Highest wire version that it and this hub both speak; absent if they have not met since the start.
-    #[serde(default)]
     pub wire_version: Option<u16>,
 }
 

@@ -105,7 +105,6 @@ pub struct HubReceipt {
     #[serde(flatten)]
     pub copy: CopyStatus,
     /// Why it is not sent the withdrawal.
-    #[serde(default)]
     pub undelivered: Option<Exclusion>,
     /// POSIX seconds of its last response.
     pub reported: Option<u64>,

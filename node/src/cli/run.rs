@@ -301,26 +301,16 @@ fn open_gateways(
     accounts: Arc<Accounts>,
 ) -> Result<(Gateways, Option<Https>), NodeError> {
     let folder = node.services.backend.national(&config.hub);
-    let gateways = Gateways::open(
-        &node.services,
-        node.contributions.clone(),
-        node.submissions.clone(),
-        accounts,
-        folder.clone(),
-        &config.national,
-        config.connectors(),
-    )?
-    .with_lakes(&node.services, &config.lake)
-    .with_taxii(&config.taxii)
-    .with_siem(&config.siem)
-    .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
+    let gateways = Gateways::open(node, accounts, folder.clone(), &config.national, config.connectors())?
+        .with_connectors(node, config)
+        .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
     let conditions = HubConditions {
         status: node.control.status.clone(),
         accounts: gateways.context.accounts.clone(),
         https_certificate: config.national.certificate.clone(),
     };
     let gateways = gateways.with_notify(&config.notify, Arc::new(conditions))?;
-    let operations = node.operations(&gateways);
+    let operations = gateways.operations(node);
     let folder = folder.with_store(node.services.log.store.clone());
     let gateways = gateways.with_console(config, folder.clone(), operations)?;
     let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;

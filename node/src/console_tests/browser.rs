@@ -51,11 +51,8 @@ impl Bench {
         let hub = TestNode::start(configure).await;
         let (node, directory) = (&hub.node, hub.config.data_dir.join("national"));
         let (accounts, config) = (Arc::new(Accounts::open(&directory).unwrap()), GatewayConfig::default());
-        let (contributions, submissions) = (node.contributions.clone(), node.submissions.clone());
-        let gateways =
-            Gateways::open(&node.services, contributions, submissions, accounts, &directory, &config, Vec::new())
-                .unwrap();
-        let (alerts, operations) = (gateways.alerts.clone(), node.operations(&gateways));
+        let gateways = Gateways::open(node, accounts, &directory, &config, Vec::new()).unwrap();
+        let (alerts, operations) = (gateways.alerts.clone(), gateways.operations(node));
         let console = Console::new(&gateways.context, console, alerts).unwrap().with_operations(operations);
         Self { context: gateways.context.clone(), console, hub }
     }

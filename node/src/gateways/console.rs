@@ -8,9 +8,16 @@ use cresset_hub::state::folder::Folder;
 
 use super::Gateways;
 use crate::config::Config;
+use crate::startup::Node;
 use crate::storage;
 
 impl Gateways {
+    /// What the console needs of a node.
+    pub(crate) fn operations(&self, node: &Node) -> Operations {
+        let block_lists = self.feeds.block_lists.clone();
+        Operations::new(&node.services, &node.control, &self.context, block_lists, node.pending.clone())
+    }
+
     /// With the console and its listener, if one is configured. Call it last: the console reports on the other gateways.
     pub(crate) fn with_console(
         self,

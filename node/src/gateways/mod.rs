@@ -13,21 +13,21 @@ use cresset_feeds::FeedsGateway;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::oidc::TokenVerifier;
-use cresset_gateway::submissions::SubmissionQueue;
 use cresset_gateway::{Gateway, GatewayContext};
-use cresset_hub::startup::Services;
 use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
-use cresset_lake::{LakeConfig, Lakes};
+use cresset_lake::Lakes;
 use cresset_misp::connector::ConnectorConfig;
-use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
 use cresset_notify::{ChannelConfig, Conditions, Notifier};
 use cresset_provenance::StoreError;
-use cresset_siem::{SiemConfig, SiemGateway};
+use cresset_siem::SiemGateway;
 use cresset_taxii::TaxiiGateway;
 use utoipa::openapi::OpenApi;
+
+use crate::config::Config;
+use crate::startup::Node;
 
 /// The gateways of a running node. They keep its database open.
 pub(crate) struct Gateways {
@@ -47,18 +47,17 @@ pub(crate) struct Gateways {
 impl Gateways {
     /// `directory` holds their files.
     pub(crate) fn open(
-        services: &Services,
-        contributions: Arc<Contributions>,
-        submissions: Arc<SubmissionQueue>,
+        node: &Node,
         accounts: Arc<Accounts>,
         directory: impl Into<Folder>,
         config: &GatewayConfig,
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, OpenError> {
+        let (services, submissions) = (&node.services, node.submissions.clone());
         let context =
             GatewayContext { submissions, ..GatewayContext::new(services, accounts, config.default_pap.clone()) };
         let taxonomies = config.taxonomies.as_deref();
-        let misp = MispGateway::open(&context, contributions, directory, taxonomies, connectors)?;
+        let misp = MispGateway::open(&context, node.contributions.clone(), directory, taxonomies, connectors)?;
         let misp = Arc::new(misp.with_formats(&config.misp_formats));
         let csaf = Arc::new(CsafGateway::new(&context, ProviderConfig::default(), Vec::new()));
         let intelmq = Arc::new(IntelMqGateway::new(&context));
@@ -75,14 +74,14 @@ impl Gateways {
         Self { csaf: Arc::new(CsafGateway::new(&self.context, provider, sources)), ..self }
     }
 
-    /// With the lakes that the operator keeps.
-    pub(crate) fn with_lakes(self, services: &Services, lakes: &[LakeConfig]) -> Self {
-        Self { lakes: Arc::new(Lakes::new(&self.context, &services.log, lakes)), ..self }
-    }
-
-    /// With the TAXII collections that the operator polls.
-    pub(crate) fn with_taxii(self, sources: &[cresset_taxii::client::SourceConfig]) -> Self {
-        Self { taxii: Arc::new(TaxiiGateway::new(&self.context, sources)), ..self }
+    /// With the lakes, TAXII collections and SIEMs of the configuration, which only the writer runs.
+    pub(crate) fn with_connectors(self, node: &Node, config: &Config) -> Self {
+        Self {
+            lakes: Arc::new(Lakes::new(&self.context, &node.services.log, &config.lake)),
+            taxii: Arc::new(TaxiiGateway::new(&self.context, &config.taxii)),
+            siem: Arc::new(SiemGateway::new(&self.context, &config.siem)),
+            ..self
+        }
     }
 
     /// With the operator's mail and webhook channels.
@@ -93,11 +92,6 @@ impl Gateways {
     ) -> Result<Self, StoreError> {
         let notifier = Notifier::new(&self.context, self.alerts.clone(), conditions, channels)?;
         Ok(Self { notify: Some(Arc::new(notifier)), ..self })
-    }
-
-    /// With the SIEMs that the operator feeds.
-    pub(crate) fn with_siem(self, streams: &[SiemConfig]) -> Self {
-        Self { siem: Arc::new(SiemGateway::new(&self.context, streams)), ..self }
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {

@@ -240,16 +240,7 @@ fn open_connector(alone: &TestNode, directory: &std::path::Path, config: Connect
 
 fn open_gateways(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Gateways {
     let accounts = Arc::new(Accounts::open(directory).unwrap());
-    Gateways::open(
-        &alone.node.services,
-        alone.node.contributions.clone(),
-        alone.node.submissions.clone(),
-        accounts,
-        directory,
-        &GatewayConfig::default(),
-        vec![config],
-    )
-    .unwrap()
+    Gateways::open(&alone.node, accounts, directory, &GatewayConfig::default(), vec![config]).unwrap()
 }
 
 impl Bench {

@@ -106,16 +106,7 @@ impl Bench {
 
     /// New gateways with empty caches, as after a restart.
     fn gateways(&self, config: &GatewayConfig) -> Gateways {
-        Gateways::open(
-            &self.alone.node.services,
-            self.alone.node.contributions.clone(),
-            self.alone.node.submissions.clone(),
-            self.accounts.clone(),
-            self.folder.path(),
-            config,
-            Vec::new(),
-        )
-        .unwrap()
+        Gateways::open(&self.alone.node, self.accounts.clone(), self.folder.path(), config, Vec::new()).unwrap()
     }
 
     fn reopen(&mut self) {
