@@ -12,8 +12,8 @@ use cresset_provenance::catalog::CatalogEntry;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 use cresset_provenance::{NewPayload, StoreError};
 
-use super::stored_view::RECORDED_BYTES_MIN;
-use super::summary::Summary;
+use super::stored_view::SMALL_BYTES_MAX;
+use super::summary::{Summary, Verified};
 use super::terms::Collector;
 use super::{Catalog, title};
 
@@ -43,7 +43,8 @@ impl Catalog {
         payload: NewPayload,
         verified: Option<ViewDigest>,
     ) -> Result<NewObject, StoreError> {
-        let verified = verified.filter(|_| payload.len() >= RECORDED_BYTES_MIN);
+        let is_small = payload.len() <= SMALL_BYTES_MAX;
+        let verified = verified.map(|digest| if is_small { Verified::Small } else { Verified::Digest(digest) });
         let (title, entry) = self.entry(&record, units, verified.as_ref())?;
         let record = ObjectRecord { title, ..record };
         Ok(NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() })
@@ -53,7 +54,7 @@ impl Catalog {
         &self,
         record: &ObjectRecord,
         units: &Units,
-        verified: Option<&ViewDigest>,
+        verified: Option<&Verified>,
     ) -> Result<(String, CatalogEntry), StoreError> {
         let schema = self.formats.schema(&record.format);
         let (bytes, title) = match Summary::of(units, schema) {

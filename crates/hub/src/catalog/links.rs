@@ -82,7 +82,7 @@ impl Catalog {
         for record in self.scan(&Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() }) {
             let record = record?;
             let Some(view) = self.open_if_readable(&record.object)? else { continue };
-            let verified = stored_view::recorded_digest(self, &record.object);
+            let verified = stored_view::recorded(self, &record.object);
             let (title, entry) = self.entry(&record, view.units(), verified.as_ref())?;
             self.store.set_catalog_entry(&record.object, title, entry)?;
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
-use cresset_protocol::object::proven::ViewDigest;
+use cresset_protocol::object::proven::{Proven, ViewDigest};
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView};
 use cresset_provenance::StoreError;
@@ -13,6 +13,7 @@ use cresset_provenance::objects::ObjectRef;
 use minicbor::{Decoder, Encoder};
 use thiserror::Error;
 
+use super::summary::Verified;
 use super::{Catalog, Summary};
 use crate::error::ServiceError;
 
@@ -21,8 +22,10 @@ const SHARE: u8 = 0;
 const PAYLOAD: u8 = 1;
 /// The share and three CBOR heads, which precede the payload.
 const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
-/// From this size on, the digest of a verified view is stored with its summary. For smaller views, verifying is cheap.
-pub(super) const RECORDED_BYTES_MIN: u64 = 4 << 10;
+/// Views up to this size, some 30 attributes, are [`Verified::Small`] and are opened in batches.
+pub(super) const SMALL_BYTES_MAX: u64 = 16 << 10;
+/// Verifying a shorter view costs less than fetching its summary.
+const RECORDED_BYTES_MIN: u64 = 4 << 10;
 
 /// Writes the part that precedes the payload.
 pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io::Result<()> {
@@ -37,12 +40,20 @@ pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write)
 pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
     let Some(mut stored) = catalog.store.read_payload(object)? else { return Ok(None) };
     catalog.objects_opened.fetch_add(1, Ordering::Relaxed);
-    // A small payload is decrypted as a whole, and need not be fetched again for each pass.
     let length = stored.len();
-    let recorded = || (length >= RECORDED_BYTES_MIN).then(|| recorded_digest(catalog, object)).flatten();
+    let verified = (length >= RECORDED_BYTES_MIN).then(|| recorded(catalog, object)).flatten();
+    let recorded = || match verified {
+        Some(Verified::Digest(digest)) => Some(digest),
+        Some(Verified::Small) | None => None,
+    };
+    // A short payload is decrypted as a whole, and need not be fetched again for each pass.
     let start = stored.fill_buf().map_err(StoreError::of_stream)?;
     if start.len() as u64 == length {
-        return read_recorded(catalog, start, recorded).map(Some);
+        return match verified {
+            Some(Verified::Small) => read_small(start),
+            _ => read_recorded(catalog, start, recorded),
+        }
+        .map(Some);
     }
     let (share, _) = split(stored)?;
     let payload = || match catalog.store.read_payload(object).map_err(io::Error::other)? {
@@ -57,6 +68,13 @@ pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredView
     read_recorded(catalog, stored, || None)
 }
 
+/// Reads a decrypted view whose summary says [`Verified::Small`].
+pub(super) fn read_small(stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
+    let (share, start, length) = parse_front(stored).ok_or(StoredViewError::Shape)?;
+    let payload = stored.get(start..).unwrap_or_default().take(length);
+    Ok(Proven::read_authenticated(payload, &PublishShare::from_bytes(share)?)?)
+}
+
 fn read_recorded(
     catalog: &Catalog,
     stored: &[u8],
@@ -67,10 +85,10 @@ fn read_recorded(
     Ok(catalog.proven.read_recorded(payload, &PublishShare::from_bytes(share)?, recorded)?)
 }
 
-/// The digest that the view had when it was verified and stored. If that cannot be read, the view is verified again.
-pub(super) fn recorded_digest(catalog: &Catalog, object: &ObjectRef) -> Option<ViewDigest> {
+/// What was recorded when the view was verified and stored. If that cannot be read, the view is verified again.
+pub(super) fn recorded(catalog: &Catalog, object: &ObjectRef) -> Option<Verified> {
     let details = catalog.store.details_of(object).ok()??;
-    Summary::verified_digest(details.summary()?)
+    Summary::verified(details.summary()?)
 }
 
 /// Splits a stored view into its share and a reader for its payload.

@@ -22,6 +22,18 @@ const TAGS_MAX: usize = 256;
 /// Longer tags and sources are left to the object.
 const NAME_BYTES_MAX: usize = 1_024;
 
+/// Follows the summary of a [`Verified::Small`] view.
+const VERIFIED_SMALL: [u8; 1] = [1];
+
+/// Records in a summary that its view was verified before it was stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verified {
+    /// Summary and view share a data key that encrypts no other view, so decrypting the view proves that it is the verified one.
+    Small,
+    /// A larger view is read in several passes, which its digest ties together.
+    Digest(ViewDigest),
+}
+
 /// The marking classes of an object's units.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Classification {
@@ -147,17 +159,22 @@ impl Summary {
         })
     }
 
-    /// Without the title, which the store keeps beside it. The digest of the verified view follows, if there is one.
-    pub(super) fn to_bytes(&self, verified: Option<&ViewDigest>) -> Vec<u8> {
-        let digest = verified.map(|digest| digest.as_slice()).unwrap_or_default();
-        [&[SUMMARY_VERSION], codec::encode(self).as_slice(), digest].concat()
+    /// Without the title, which the store keeps beside it.
+    pub(super) fn to_bytes(&self, verified: Option<&Verified>) -> Vec<u8> {
+        let trailer: &[u8] = match verified {
+            Some(Verified::Small) => &VERIFIED_SMALL,
+            Some(Verified::Digest(digest)) => digest,
+            None => &[],
+        };
+        [&[SUMMARY_VERSION], codec::encode(self).as_slice(), trailer].concat()
     }
 
-    /// The digest that [`Self::to_bytes`] was given.
-    pub(super) fn verified_digest(bytes: &[u8]) -> Option<ViewDigest> {
+    /// What [`Self::to_bytes`] was given.
+    pub(super) fn verified(bytes: &[u8]) -> Option<Verified> {
         let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
         decoder.skip().ok()?;
-        decoder.input().get(decoder.position()..)?.try_into().ok()
+        let trailer = decoder.input().get(decoder.position()..)?;
+        if trailer == VERIFIED_SMALL { Some(Verified::Small) } else { trailer.try_into().ok().map(Verified::Digest) }
     }
 
     /// `None` if another version wrote it.

@@ -100,17 +100,22 @@ async fn every_value_of_a_large_object_is_indexed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_digest_of_a_verified_view_is_stored_at_origin_and_recipient() {
+async fn the_verification_of_a_view_is_recorded_at_origin_and_recipient() {
     let hub = TestHub::start(|_| ()).await;
     let peer = hub.start_peer("EE", Formats::default()).await;
     publish(&hub, 1, 1, (1..200).map(|n| attribute("ip-dst", &format!("203.1.1.{n}"))).collect()).await;
+    publish(&hub, 2, 1, vec![attribute("ip-dst", "203.1.2.1")]).await;
     replicate(&hub.services, &peer);
     let hub = hub.restart().await;
     for catalog in [&hub.services.catalog, &peer.catalog] {
         let object = catalog.current(&uuid(1)).unwrap().live().unwrap().object;
         let (share, payload) = stored_view::split(catalog.store.read_payload(&object).unwrap().unwrap()).unwrap();
         let (_, digest) = Proven::default().read_new_digested(payload, &share).unwrap();
-        assert_eq!(stored_view::recorded_digest(catalog, &object), Some(digest));
+        assert_eq!(stored_view::recorded(catalog, &object), Some(summary::Verified::Digest(digest)));
+        let small = catalog.current(&uuid(2)).unwrap().live().unwrap().object;
+        assert_eq!(stored_view::recorded(catalog, &small), Some(summary::Verified::Small));
+        let stored = catalog.store.payload(&small).unwrap().unwrap();
+        assert_eq!(stored_view::read_small(&stored).unwrap(), stored_view::read(catalog, &stored).unwrap());
     }
 }
 

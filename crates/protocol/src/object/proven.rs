@@ -91,6 +91,15 @@ impl Proven {
         Ok(view)
     }
 
+    /// Reads a payload without hashing it. The caller must know from authenticated storage that exactly these bytes were verified against
+    /// exactly this share.
+    ///
+    /// # Errors
+    /// As [`read`], for bytes that are not a view.
+    pub fn read_authenticated(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
+        read_again(payload, share)
+    }
+
     /// Reads a payload that nobody has seen before, in one pass.
     ///
     /// # Errors
