@@ -7,6 +7,7 @@
 
 mod account_id;
 mod audit;
+mod batch;
 mod cache;
 mod changes;
 mod contacts;

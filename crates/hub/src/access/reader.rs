@@ -302,7 +302,7 @@ impl Reader<'_> {
         if is_red { self.record(Action::Read, &handle.object.uuid) } else { Ok(()) }
     }
 
-    fn authorise(&self, handle: &ObjectHandle, grant: Grant, whole: VerifiedView) -> Option<AuthorisedView> {
+    pub(super) fn authorise(&self, handle: &ObjectHandle, grant: Grant, whole: VerifiedView) -> Option<AuthorisedView> {
         let schema = self.access.schema_of(&whole);
         Some(AuthorisedView { handle: handle.clone(), view: grant.redact(whole, schema)?, grant })
     }

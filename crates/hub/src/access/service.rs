@@ -183,7 +183,7 @@ impl Access {
         cached.or_else(|| Some(self.new_profile(handle, summary)).inspect(|profile| self.cache.insert(profile)))
     }
 
-    fn new_profile(&self, handle: &ObjectHandle, summary: Summary) -> Arc<Profile> {
+    pub(super) fn new_profile(&self, handle: &ObjectHandle, summary: Summary) -> Arc<Profile> {
         let country = || {
             let snapshot = self.log.membership.snapshot();
             snapshot.roster.hub(&handle.origin).map(|hub| hub.country.to_string()).unwrap_or_default()

@@ -114,6 +114,24 @@ impl Catalog {
         }
     }
 
+    /// Opens many small versions together. `admit` gets the position and summary of each record and whether it is small, and decides
+    /// whether it is opened. Versions without a stored summary, and damaged ones, are left to [`Catalog::open`].
+    pub(crate) fn open_small<T>(
+        &self,
+        records: &[&ObjectRecord],
+        mut admit: impl FnMut(usize, Summary, bool) -> Option<T>,
+    ) -> Result<Vec<(T, VerifiedView)>, StoreError> {
+        let payloads = self.store.catalog.open_many(records, |number, details| {
+            let bytes = details.summary()?;
+            let summary = Summary::from_bytes(details.title.clone(), bytes)?;
+            self.summaries_read.fetch_add(1, Ordering::Relaxed);
+            let is_small = Summary::verified(bytes) == Some(summary::Verified::Small);
+            admit(number, summary, is_small).filter(|_| is_small)
+        })?;
+        self.objects_opened.fetch_add(payloads.len() as u64, Ordering::Relaxed);
+        Ok(payloads.into_iter().filter_map(|(it, stored)| Some((it, stored_view::read_small(&stored).ok()?))).collect())
+    }
+
     /// The summary of a version. `None` if it is erased or unreadable, or has no container.
     pub fn summary(&self, record: &ObjectRecord) -> Result<Option<Summary>, StoreError> {
         self.summaries_read.fetch_add(1, Ordering::Relaxed);
@@ -141,8 +159,10 @@ impl Catalog {
         if !query.origins.is_empty() {
             groups.push(query.origins.iter().map(|hub| hasher.origin(hub)).collect());
         }
-        // Search terms are selective, so the index of formats would only add work. An origin alone can match most objects.
-        if let Some(format) = query.format.as_ref().filter(|_| query.terms.is_empty()) {
+        // Search terms and a narrow range of UUIDs are selective, so the index of formats would only add work. An origin alone can
+        // match most objects.
+        let is_selective = !query.terms.is_empty() || query.uuids.start().0.get(..2) == query.uuids.end().0.get(..2);
+        if let Some(format) = query.format.as_ref().filter(|_| !is_selective) {
             groups.push(vec![hasher.format(format)]);
         }
         self.store.scan(query.with_terms(groups))
