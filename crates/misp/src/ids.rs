@@ -45,10 +45,18 @@ impl NumericIds {
     pub(crate) fn register_event(&self, reader: &Reader<'_>, grant: &Grant, event: &VerifiedView) {
         let registered = reader.memoise(grant, Registered::default);
         if !registered.0.load(Ordering::Acquire) {
-            let mut uuids = vec![event.share().uuid];
-            uuids.extend(event.units().iter().filter_map(|unit| unit.uuid));
-            registered.0.store(self.register(&uuids), Ordering::Release);
+            registered.0.store(self.register_events([event]), Ordering::Release);
         }
+    }
+
+    /// The same for several events in one write; returns whether that worked.
+    pub(crate) fn register_events<'v>(&self, events: impl IntoIterator<Item = &'v VerifiedView>) -> bool {
+        let mut uuids = Vec::new();
+        for event in events {
+            uuids.push(event.share().uuid);
+            uuids.extend(event.units().iter().filter_map(|unit| unit.uuid).filter(|uuid| *uuid != event.share().uuid));
+        }
+        self.register(&uuids)
     }
 
     /// Registers UUIDs, and returns whether that worked. Reads go on when the store cannot be written, for example on a full disk.

@@ -17,7 +17,7 @@ use axum::extract::State;
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_search;
-use cresset_hub::access::Query;
+use cresset_hub::access::{ObjectHandle, Query};
 use cresset_interop::misp::server::{Criteria, Feature, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, Shared};
@@ -35,7 +35,7 @@ use super::streaming::{ResponseWriter, stream};
 use super::{ApiState, schemas};
 use crate::contributions::ContributionError;
 use crate::organisations::host;
-use crate::reader::{EventReader, EventView, Listing};
+use crate::reader::{EventReader, EventView, Listed, Listing};
 
 /// Searches events.
 #[utoipa::path(
@@ -137,10 +137,11 @@ impl Search<'_, '_> {
         let (order, mut ordered) = (criteria.order.as_ref().filter(|order| order.is_by_event()), Vec::new());
         // What an index has selected nearly always matches, so it is opened at once. Otherwise its cached line may rule it out.
         let is_selective = !self.query.terms.is_empty() && order.is_none();
-        reader.each_listed(self.listing(), self.query, &mut |listed| {
+        let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
+        let mut look_at = |listed: &Listed<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
             let published = listed.published();
             let needs_line = published.is_none() || criteria.asks_for_event_fields();
-            if published.is_some_and(|handle| !criteria.accept_published(handle.object.version, handle.stored)) {
+            if !published.is_none_or(accept) {
                 return Ok(ControlFlow::Continue(()));
             }
             if is_selective && published.is_some() {
@@ -153,7 +154,14 @@ impl Search<'_, '_> {
             let Some(order) = order else { return visit(listed.open()?) };
             ordered.extend(listed.sort_key(order)?.map(|key| (key, *listed.uuid())));
             Ok(ControlFlow::Continue(()))
-        })?;
+        };
+        if is_selective || (order.is_none() && !criteria.asks_for_event_fields()) {
+            // One more than the page shows that it is full.
+            let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
+            reader.each_to_open(self.listing(), self.query, accept, expected, &mut look_at)?;
+        } else {
+            reader.each_listed(self.listing(), self.query, &mut look_at)?;
+        }
         ordered.sort_unstable();
         for (_, uuid) in ordered {
             if visit(reader.listed(self.listing(), uuid)?)?.is_break() {

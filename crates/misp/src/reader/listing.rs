@@ -1,5 +1,6 @@
 //! Lists of events that mix published ones with drafts, and lookups of single elements in them.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};
 
@@ -31,6 +32,8 @@ pub(crate) struct Listed<'l, 'a> {
     reader: &'l EventReader<'a>,
     handle: &'l ObjectHandle,
     draft: Option<(&'l Entry, &'l IndexEntry)>,
+    /// Its content, if that was read ahead.
+    content: Cell<Option<EventView>>,
 }
 
 /// An element with the portion of its event that holds it.
@@ -49,7 +52,11 @@ impl Listed<'_, '_> {
 
     /// Its content.
     pub(crate) fn open(&self) -> Result<Option<EventView>, StoreError> {
-        self.draft.map_or_else(|| self.reader.content(self.handle), |(entry, _)| self.reader.draft(entry))
+        match (self.content.take(), self.draft) {
+            (Some(event), _) => Ok(Some(event)),
+            (None, Some((entry, _))) => self.reader.draft(entry),
+            (None, None) => self.reader.content(self.handle),
+        }
     }
 
     /// `None` for a draft.
@@ -97,17 +104,7 @@ impl<'a> EventReader<'a> {
         query: &Query,
         visit: Visit<'_, 'a>,
     ) -> Result<(), ContributionError> {
-        let mut drafted = BTreeSet::new();
-        if listing != Listing::Published {
-            let mut is_done = false;
-            self.each_draft(&query.uuids, &mut |listed| {
-                drafted.insert(*listed.uuid());
-                visit(listed).inspect(|next| is_done = next.is_break())
-            })?;
-            if is_done {
-                return Ok(());
-            }
-        }
+        let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
         let local = (listing == Listing::Own).then(|| Query { origins: vec![self.events.hub.id()], ..query.clone() });
         for handle in self.scan(local.as_ref().unwrap_or(query)) {
             let handle = &handle?;
@@ -122,11 +119,53 @@ impl<'a> EventReader<'a> {
             if drafted.contains(&handle.object.uuid) || (listing == Listing::Own && author.is_none()) {
                 continue;
             }
-            if visit(&Listed { reader: author.as_ref().unwrap_or(self), handle, draft: None })?.is_break() {
+            if visit(&Listed {
+                reader: author.as_ref().unwrap_or(self),
+                handle,
+                draft: None,
+                content: Cell::new(None),
+            })?
+            .is_break()
+            {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// [`Self::each_listed`] for a caller that opens about `expected` events, which are read ahead. It leaves out the published events that
+    /// `accept` refuses, and shows none to its author whole.
+    pub(crate) fn each_to_open(
+        &self,
+        listing: Listing,
+        query: &Query,
+        accept: impl Fn(&ObjectHandle) -> bool,
+        expected: usize,
+        visit: Visit<'_, 'a>,
+    ) -> Result<(), ContributionError> {
+        let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
+        let is_listed = |handle: &ObjectHandle| !drafted.contains(&handle.object.uuid) && accept(handle);
+        let handles = self.scan(query).filter(|handle| handle.as_ref().map_or(true, is_listed));
+        self.read_ahead(handles, expected, &mut |handle, content| {
+            visit(&Listed { reader: self, handle, draft: None, content: Cell::new(content) })
+        })
+    }
+
+    /// Visits the drafts that a list has and returns their UUIDs; `None` if the visitor has had enough.
+    fn visit_drafts(
+        &self,
+        listing: Listing,
+        query: &Query,
+        visit: Visit<'_, 'a>,
+    ) -> Result<Option<BTreeSet<ObjectUuid>>, ContributionError> {
+        let (mut drafted, mut is_done) = (BTreeSet::new(), false);
+        if listing != Listing::Published {
+            self.each_draft(&query.uuids, &mut |listed| {
+                drafted.insert(*listed.uuid());
+                visit(listed).inspect(|next| is_done = next.is_break())
+            })?;
+        }
+        Ok((!is_done).then_some(drafted))
     }
 
     /// One event as a list has it.
@@ -147,7 +186,8 @@ impl<'a> EventReader<'a> {
     ) -> Result<(), ContributionError> {
         for entry in self.open_contributions(range)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
-            let listed = Listed { reader: self, handle: &self.draft_handle(&entry), draft: Some((&entry, &line)) };
+            let (handle, content) = (&self.draft_handle(&entry), Cell::new(None));
+            let listed = Listed { reader: self, handle, draft: Some((&entry, &line)), content };
             if !self.is_overtaken(&entry)? && visit(&listed)?.is_break() {
                 break;
             }

@@ -200,7 +200,7 @@ impl<'a> EventReader<'a> {
         portions.and_then(EventView::of).map_err(|error| log_rebuild_error(&object.uuid, error)).ok()
     }
 
-    fn local_tags_of(&self, event: &ObjectUuid) -> impl Iterator<Item = &str> {
+    pub(super) fn local_tags_of(&self, event: &ObjectUuid) -> impl Iterator<Item = &str> {
         self.local_tags.get(event).into_iter().flatten().map(String::as_str)
     }
 }
