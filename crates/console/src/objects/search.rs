@@ -4,12 +4,11 @@ use std::collections::HashSet;
 
 use askama::Template;
 use cresset_gateway::HubInfo;
-use cresset_hub::access::{Action, Listed, Query, Reader, Term};
+use cresset_hub::access::{Found, Listed, Reader, Term};
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_interop::observable::{Sought, in_text};
 use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::row::ObjectRow;
@@ -121,37 +120,29 @@ fn values(text: &str) -> Vec<String> {
 
 fn look_for(reader: &Reader<'_>, hub: &HubInfo, values: Vec<String>) -> Result<Results, StoreError> {
     let (total, mut listed, mut results) = (values.len(), 0, Results::default());
-    let limit = (OBJECTS_SHARED / total.max(1)).max(OBJECTS_MIN);
+    let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().take(VALUES_MAX).map(|value| terms(value)).unzip();
+    let mut found = reader.find(&terms, (OBJECTS_SHARED / total.max(1)).max(OBJECTS_MIN))?.into_iter().zip(kinds);
     for (number, value) in values.into_iter().enumerate() {
-        if number >= VALUES_MAX || listed >= OBJECTS_MAX {
+        let Some((Found { results: mut objects, more }, kind)) = found.next().filter(|_| listed < OBJECTS_MAX) else {
             results.cut = Some((total - number, value));
             break;
-        }
-        let (kind, mut objects) = objects_with(reader, &value, limit + 1)?;
-        let has_more = objects.len() > limit;
-        objects.truncate(limit);
+        };
         objects.sort_by_key(|object| std::cmp::Reverse(object.handle.stored));
-        // A match says something about the content.
-        for object in objects.iter().filter(|object| object.grant.strictest_tlp() == Tlp::Red) {
-            reader.record(Action::Read, &object.handle.object.uuid)?;
-        }
         listed += objects.len();
         let list = if objects.is_empty() { &mut results.missing } else { &mut results.found };
-        list.push(Searched { value, kind, objects: rows(reader, hub, &objects)?, has_more });
+        list.push(Searched { value, kind, objects: rows(reader, hub, &objects)?, has_more: more });
     }
     Ok(results)
 }
 
-/// What a value is read as, and objects that have it.
-fn objects_with(reader: &Reader<'_>, value: &str, limit: usize) -> Result<(&'static str, Vec<Listed>), StoreError> {
+/// What a value is read as, and the terms that stand for it.
+fn terms(value: &str) -> (&'static str, Vec<Term>) {
     let sought = Sought::read(value);
-    let (kind, terms) = match ObjectUuid::parse_hyphenated(&value.to_lowercase()) {
+    match ObjectUuid::parse_hyphenated(&value.to_lowercase()) {
         Ok(uuid) => ("UUID", vec![Term::Element(uuid), Term::Value(sought)]),
         Err(_) if sought.kind() == "text" => ("text or tag", vec![Term::Value(sought), Term::Tag(value.to_owned())]),
         Err(_) => (sought.kind(), vec![Term::Value(sought)]),
-    };
-    let query = Query { terms: vec![terms], ..Query::default() };
-    Ok((kind, reader.list(&query).take(limit).collect::<Result<_, _>>()?))
+    }
 }
 
 fn rows(reader: &Reader<'_>, hub: &HubInfo, objects: &[Listed]) -> Result<Vec<ObjectRow>, StoreError> {

@@ -1,15 +1,14 @@
 //! Lists of objects, answered from the catalog's indexes and summaries.
 
-use cresset_interop::fields::texts;
-use cresset_interop::observable::{mentioned_in, of_unit_in, readings};
-use cresset_protocol::object::cti::{Unit, UnitKind};
-use cresset_protocol::object::schema::{FieldRoles, Schema};
+use std::collections::BTreeSet;
+
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::decision::Grant;
 use super::handle::ObjectHandle;
-use super::reader::Reader;
-use crate::catalog::{Query, Term};
+use super::reader::{AuthorisedView, Reader};
+use crate::catalog::{Found, Matcher, Order, Query, Term};
 
 /// An object that a principal sees.
 pub struct Listed {
@@ -35,10 +34,14 @@ impl<'a> Reader<'a> {
     ///
     /// Objects are opened only to confirm the query's terms.
     pub fn list<'r>(&'r self, query: &'r Query) -> impl Iterator<Item = Result<Listed, StoreError>> + use<'r, 'a> {
+        let matcher = Matcher::new(&query.terms);
         let list = move |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(None) };
-            let is_match = query.terms.is_empty() || self.has_terms(&handle, &grant, &query.terms)?;
+            // The index also answers for hidden units and older versions.
+            let has_all =
+                |shown: AuthorisedView| self.values_of(&shown, &matcher, query.terms.len()).len() == query.terms.len();
+            let is_match = query.terms.is_empty() || self.open_granted(&handle, grant.clone())?.is_some_and(has_all);
             Ok(is_match.then_some(Listed { handle, grant }))
         };
         self.scan(query).map(list).filter_map(Result::transpose)
@@ -66,32 +69,51 @@ impl<'a> Reader<'a> {
         Ok(Description { title, tags: tags.map(|tag| tag.name.as_str()).collect(), creator })
     }
 
-    /// Whether the visible units have a term of each group. The index also answers for hidden units and older versions.
-    fn has_terms(&self, handle: &ObjectHandle, grant: &Grant, groups: &[Vec<Term>]) -> Result<bool, StoreError> {
-        let Some(authorised) = self.open_granted(handle, grant.clone())? else { return Ok(false) };
-        let (view, mut missing) = (authorised.view(), groups.iter().collect::<Vec<_>>());
-        let schema = self.access.schema_of(view);
-        Ok(view.units().iter().any(|unit| {
-            missing.retain(|terms| !has_any(schema, &unit, terms));
-            missing.is_empty()
-        }))
+    /// For each value, which is a group of alternative terms, up to `limit` objects whose visible part has it, in UUID order.
+    pub fn find(&self, values: &[Vec<Term>], limit: usize) -> Result<Vec<Found<Listed>>, StoreError> {
+        self.find_with(values, limit, |shown, matcher| {
+            let listed = |number| (number, Listed { handle: shown.handle().clone(), grant: shown.grant().clone() });
+            Ok(self.values_of(&shown, matcher, values.len()).into_iter().map(listed).collect())
+        })
     }
-}
 
-fn has_any(schema: &dyn Schema, unit: &Unit, terms: &[Term]) -> bool {
-    let observables: Vec<_> = of_unit_in(schema, unit).into_iter().chain(mentioned_in(schema, unit)).collect();
-    let is_same = |one: &str, other: &str| one.trim().to_lowercase() == other.trim().to_lowercase();
-    terms.iter().any(|term| match term {
-        Term::Value(sought) => observables.iter().any(|held| sought.accepts(held)),
-        Term::Exact(text) => {
-            readings(text).any(|value| observables.iter().any(|held| is_same(&held.key(), &value.key())))
+    /// [`Self::find`] for gateways that match on their own rendering: `look` returns a result for each value that an object has. A match
+    /// says something about the content, so it is logged as a read if the object shows TLP:RED.
+    pub fn find_with<T>(
+        &self,
+        values: &[Vec<Term>],
+        limit: usize,
+        mut look: impl FnMut(AuthorisedView, &Matcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
+    ) -> Result<Vec<Found<T>>, StoreError> {
+        self.access.catalog.find(values, limit, Order::Uuid, |records, matcher| {
+            let covered = records.into_iter().filter(|record| self.covers(record));
+            let (handles, mut results) = (Vec::from_iter(covered.map(ObjectHandle::from)), Vec::new());
+            for (handle, shown) in handles.iter().zip(self.open_small(&handles)?) {
+                let shown = match shown {
+                    Some(shown) => Some(shown),
+                    None => {
+                        self.visibility(handle)?.grant().map_or(Ok(None), |grant| self.open_granted(handle, grant))?
+                    }
+                };
+                let Some(shown) = shown else { continue };
+                let is_red = shown.grant().strictest_tlp() == Tlp::Red;
+                let matches = look(shown, matcher)?;
+                self.record_read_if(is_red && !matches.is_empty(), handle)?;
+                results.extend(matches);
+            }
+            Ok((!self.is_cancelled()).then_some(results))
+        })
+    }
+
+    /// Which of the matcher's `count` values the visible units have.
+    fn values_of(&self, shown: &AuthorisedView, matcher: &Matcher<'_>, count: usize) -> BTreeSet<usize> {
+        let (schema, mut numbers) = (self.access.schema_of(shown.view()), BTreeSet::new());
+        for unit in shown.view().units().iter() {
+            numbers.extend(matcher.of_unit(schema, &unit));
+            if numbers.len() == count {
+                break;
+            }
         }
-        Term::Tag(name) => {
-            unit.kind == UnitKind::Tag && texts(schema, unit, FieldRoles::LABEL).any(|tag| is_same(&tag, name))
-        }
-        Term::Type(name) => is_same(&unit.type_name, name),
-        Term::Element(uuid) => unit.uuid == Some(*uuid),
-        Term::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
-        Term::Tlp(tlp) => unit.marking.tlp == *tlp,
-    })
+        numbers
+    }
 }

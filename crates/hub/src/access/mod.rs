@@ -35,4 +35,4 @@ pub use principal::Principal;
 pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, Step};
 pub use service::{Access, AnchoringSummary, READERS_MAX};
 
-pub use crate::catalog::{Follower, Query, Removal, Term};
+pub use crate::catalog::{Follower, Found, Matcher, Query, Removal, Term};

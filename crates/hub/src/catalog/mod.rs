@@ -3,6 +3,7 @@
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
 mod additions;
+mod find;
 mod follower;
 mod indexing;
 mod links;
@@ -27,6 +28,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::watch;
 
+pub use find::{Found, Matcher, Order};
 pub use follower::{Follower, Removal};
 use stored_view::StoredViewError;
 pub use summary::{Classification, Summary, SummaryTag, source_name, title};

@@ -92,6 +92,37 @@ async fn objects_are_found_and_summarised_without_being_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_common_value_does_not_make_a_search_look_into_all_of_its_objects() {
+    let hub = TestHub::start(|_| ()).await;
+    for n in 1..=60 {
+        let own = attribute("domain", &format!("host{n}.evil.example"));
+        publish(&hub, n, 1, vec![attribute("ip-dst", "203.0.114.7"), own]).await;
+    }
+    let catalog = &hub.services.catalog;
+    let values = ["203.0.114.0/24", "host59.evil.example", "absent.example"].map(|text| vec![value(text)]);
+    for order in [Order::Uuid, Order::NewestFirst] {
+        let mut looked = BTreeSet::new();
+        let found = catalog.find(&values, 2, order, |records, matcher| {
+            let mut results = Vec::new();
+            for record in records {
+                assert!(looked.insert(record.object.uuid));
+                let (view, schema) =
+                    (catalog.open(&record.object).unwrap().unwrap(), catalog.formats.schema(&record.format));
+                let numbers = BTreeSet::from_iter(view.units().iter().flat_map(|unit| matcher.of_unit(schema, &unit)));
+                results.extend(numbers.into_iter().map(|number| (number, record.object.uuid)));
+            }
+            Ok(Some(results))
+        });
+        let found = found.unwrap();
+        assert_eq!(
+            Vec::from_iter(found.iter().map(|it| (it.results.len(), it.more))),
+            [(2, true), (1, false), (0, false)]
+        );
+        assert!(found[1].results == [uuid(59)] && looked.len() < 40, "{}", looked.len());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_value_of_a_large_object_is_indexed() {
     let hub = TestHub::start(|_| ()).await;
     let address = |n: usize| format!("203.1.{}.{}", n / 250, n % 250 + 1);

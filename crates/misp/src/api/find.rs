@@ -1,16 +1,15 @@
 //! `/search`: which events hold a value, how firmly they are anchored in the log, and since when they are here.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
-use cresset_hub::access::ObjectHandle;
+use cresset_hub::access::{Found, Matcher, ObjectHandle, Term};
 use cresset_interop::misp::server::{Fields, ServedEvent, is_true};
-use cresset_interop::observable::{KeyRange, Observable, Sought, in_text, of_value};
+use cresset_interop::observable::{Sought, in_text, of_value};
 use cresset_policy::Surface;
 use cresset_protocol::object::schema::{MispSchema, ValueKind};
 use serde::Serialize;
@@ -22,7 +21,7 @@ use super::ApiState;
 use super::error::ApiError;
 use super::params::Params;
 use super::read::with_reader;
-use crate::reader::EventReader;
+use crate::reader::{EventReader, EventView};
 
 /// Values in one request.
 const VALUES_MAX: usize = 1_000;
@@ -102,38 +101,17 @@ pub(super) async fn find(
     let started = Instant::now();
     let response = with_reader(api, caller, Surface::Misp, move |reader| {
         let sought: Vec<Sought> = values.iter().map(|value| Sought::read(value)).collect();
-        let finding = |(value, sought): (String, &Sought)| Finding {
+        let terms: Vec<Vec<Term>> = sought.iter().map(|sought| vec![Term::Value(sought.clone())]).collect();
+        let look =
+            |handle: &ObjectHandle, event: &EventView, matcher: &Matcher<'_>| holders(reader, handle, event, matcher);
+        let found = reader.with_other_formats().find(&terms, EVENTS_MAX, look)?;
+        let finding = |((value, sought), Found { results, more }): ((String, Sought), Found<Holder>)| Finding {
             value,
             kind: sought.kind(),
-            events: Vec::new(),
-            more: false,
+            events: results,
+            more,
         };
-        let mut findings: Vec<Finding> = values.into_iter().zip(&sought).map(finding).collect();
-        let keys: Vec<Vec<KeyRange>> = sought.iter().map(Sought::keys).collect();
-        reader.with_other_formats().holders(&sought, &mut |handle, portion| {
-            let (held, uuid) = (Held::of(portion), handle.object.uuid.hyphenated());
-            for (finding, (sought, keys)) in findings.iter_mut().zip(sought.iter().zip(&keys)) {
-                let attributes = held.places(sought, keys);
-                if attributes.is_empty() {
-                    continue;
-                }
-                let is_full = finding.events.len() >= EVENTS_MAX;
-                match finding.events.last_mut().filter(|last| last.uuid == uuid) {
-                    Some(known) => {
-                        known.attributes.extend(attributes);
-                        known.attributes.truncate(ATTRIBUTES_MAX);
-                    }
-                    None if is_full => finding.more = true,
-                    None => finding.events.push(holder(reader, handle, portion, attributes)),
-                }
-            }
-            Ok(if findings.iter().all(|finding| finding.more) {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            })
-        })?;
-        Ok(Findings { values: findings })
+        Ok(Findings { values: values.into_iter().zip(sought).zip(found).map(finding).collect() })
     });
     let response = response.await;
     // Always padded: the latency would reveal hidden matches.
@@ -156,58 +134,33 @@ fn values(fields: &Fields) -> Result<Vec<String>, ApiError> {
     }
 }
 
-/// An index of the values in one portion of an event, so that a thousand values are looked up and not compared with every attribute.
-struct Held {
-    places: Vec<Place>,
-    /// By key and position in `places`.
-    observables: BTreeMap<(String, usize), Observable>,
-}
-
-impl Held {
-    /// Deleted attributes are skipped.
-    fn of(event: &ServedEvent) -> Self {
-        let text =
-            |attribute: &Fields, key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let living =
-            event.attributes().map(|(_, attribute)| attribute).filter(|fields| !is_true(fields.get("deleted")));
-        let (mut places, mut observables) = (Vec::new(), BTreeMap::new());
-        for attribute in living {
-            let (type_name, value) = (text(attribute, "type"), text(attribute, "value"));
-            let comment = text(attribute, "comment");
-            let is_text = MispSchema::type_named(&type_name).single() == Some(ValueKind::Text);
-            let mentioned = in_text(&comment).chain(in_text(if is_text { &value } else { "" }));
-            let found = of_value(&type_name, &value).into_iter().chain(mentioned);
-            observables.extend(found.map(|observable| ((observable.key(), places.len()), observable)));
-            places.push(Place { uuid: text(attribute, "uuid"), type_name, value });
-        }
-        Self { places, observables }
-    }
-
-    /// Attributes that hold what is sought.
-    fn places(&self, sought: &Sought, keys: &[KeyRange]) -> Vec<Place> {
-        let mut numbers = BTreeSet::new();
-        for ((_, number), observable) in keys.iter().flat_map(|range| self.under(range)) {
-            if sought.accepts(observable) {
-                numbers.insert(*number);
-            }
-            if numbers.len() == ATTRIBUTES_MAX {
-                break;
+/// An event once for each value that it holds, with the attributes that do. Deleted attributes are skipped.
+fn holders(
+    reader: &EventReader<'_>,
+    handle: &ObjectHandle,
+    event: &EventView,
+    matcher: &Matcher<'_>,
+) -> Vec<(usize, Holder)> {
+    let (mut holders, mut empty) = (BTreeMap::<usize, Holder>::new(), None);
+    for portion in event.readable() {
+        for (_, attribute) in portion.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))) {
+            let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
+            let (type_name, value) = (text("type"), text("value"));
+            let is_text = MispSchema::type_named(type_name).single() == Some(ValueKind::Text);
+            let mentioned = in_text(text("comment")).chain(in_text(if is_text { value } else { "" }));
+            for number in matcher.of_observables(of_value(type_name, value).into_iter().chain(mentioned)) {
+                let empty = empty.get_or_insert_with(|| holder(reader, handle, &portion));
+                let places = &mut holders.entry(number).or_insert_with(|| empty.clone()).attributes;
+                if places.len() < ATTRIBUTES_MAX {
+                    places.push(Place { uuid: text("uuid").into(), type_name: type_name.into(), value: value.into() });
+                }
             }
         }
-        numbers.into_iter().filter_map(|number| self.places.get(number).cloned()).collect()
     }
-
-    fn under<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = (&'a (String, usize), &'a Observable)> {
-        let (KeyRange::Exactly(from) | KeyRange::Prefix(from)) = range;
-        let is_under = move |key: &str| match range {
-            KeyRange::Exactly(exact) => key == exact,
-            KeyRange::Prefix(prefix) => key.starts_with(prefix.as_str()),
-        };
-        self.observables.range((from.clone(), 0)..).take_while(move |((key, _), _)| is_under(key))
-    }
+    holders.into_iter().collect()
 }
 
-fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent, attributes: Vec<Place>) -> Holder {
+fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> Holder {
     /// Bounded, because an event is repeated for each value that it holds.
     const NAME_CHARS_MAX: usize = 256;
     let text = |value: Option<&Value>| {
@@ -221,6 +174,6 @@ fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent, 
         since: handle.stored.0,
         confirmed_by: anchoring.map_or(0, |anchoring| anchoring.confirmed_by),
         anchoring: anchoring.map(|anchoring| anchoring.level.to_string()).unwrap_or_default(),
-        attributes,
+        attributes: Vec::new(),
     }
 }

@@ -1,12 +1,12 @@
 //! Published events.
 
-use cresset_hub::access::{AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, Step, Term, Visibility};
+use cresset_hub::access::{
+    AnchoringSummary, AuthorisedView, Found, Matcher, Memo, ObjectHandle, Query, Step, Term, Visibility,
+};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
-    EventName, IndexEntry, PackedEntry, Portions, Selection, ServedEvent, Shelf, annotation_events, first_uuid,
-    portable_uuid,
+    EventName, IndexEntry, PackedEntry, Portions, Selection, Shelf, annotation_events, first_uuid, portable_uuid,
 };
-use cresset_interop::observable::Sought;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -95,22 +95,19 @@ impl<'a> EventReader<'a> {
         self.events.access.anchoring(handle)
     }
 
-    /// Visits, portion by portion, every visible event that may hold one of the values. Only its content says whether it does.
-    pub(crate) fn holders(
+    /// [`Reader::find_with`](cresset_hub::access::Reader::find_with) on events as they are served.
+    pub(crate) fn find<T>(
         &self,
-        sought: &[Sought],
-        visit: &mut dyn FnMut(&ObjectHandle, &ServedEvent) -> Step,
-    ) -> Result<(), StoreError> {
-        let terms = vec![sought.iter().cloned().map(Term::Value).collect()];
-        for handle in self.scan(&Query { terms, ..Query::default() }) {
-            let handle = handle?;
-            for portion in self.content(&handle)?.iter().flat_map(EventView::readable) {
-                if visit(&handle, &portion)?.is_break() {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
+        values: &[Vec<Term>],
+        limit: usize,
+        look: impl Fn(&ObjectHandle, &EventView, &Matcher<'_>) -> Vec<(usize, T)>,
+    ) -> Result<Vec<Found<T>>, StoreError> {
+        self.objects.find_with(values, limit, |shown, matcher| {
+            let handle = shown.handle().clone();
+            let is_served = self.covers(&handle.object.uuid) && self.is_event(&handle)?;
+            let event = if is_served { self.render(shown) } else { None };
+            Ok(event.map(|event| look(&handle, &event, matcher)).unwrap_or_default())
+        })
     }
 
     /// The current version of an event, visible or not.

@@ -1,0 +1,169 @@
+//! The search for values: which objects have each of many, with every object opened once.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_interop::fields::texts;
+use cresset_interop::observable::{KeyRange, Observable, Sought, mentioned_in, of_unit_in, readings};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::{Catalog, Query, Term};
+
+/// Units of the objects that are looked into at a time, unless one has more.
+const BATCH_UNITS: u64 = 256;
+/// Objects without a new result after which the scan begins anew, without the values that have enough.
+const IDLE_MIN: usize = 16;
+
+type SortKey = (Reverse<u64>, ObjectUuid);
+type Records<'a> = Box<dyn Iterator<Item = Result<(SortKey, ObjectRecord), StoreError>> + 'a>;
+
+/// The results for one value.
+pub struct Found<T> {
+    /// One for each object that has it.
+    pub results: Vec<T>,
+    /// Whether further objects have it.
+    pub more: bool,
+}
+
+/// The order of the objects of a search.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    /// By UUID, which needs no sorting.
+    Uuid,
+    /// By the time of storing, descending.
+    NewestFirst,
+}
+
+/// Says which of many values something has, at a cost that does not grow with their number. A value is a group of alternative terms, and
+/// is named by its position.
+pub struct Matcher<'t> {
+    /// By key or prefix of a key.
+    by_key: HashMap<String, Vec<(usize, &'t Sought)>>,
+    prefix_lengths: BTreeSet<usize>,
+    others: Vec<(usize, &'t Term)>,
+}
+
+impl<'t> Matcher<'t> {
+    pub(crate) fn new(values: &'t [Vec<Term>]) -> Self {
+        let mut matcher = Self { by_key: HashMap::new(), prefix_lengths: BTreeSet::new(), others: Vec::new() };
+        for (number, term) in values.iter().enumerate().flat_map(|(n, terms)| terms.iter().map(move |term| (n, term))) {
+            let Term::Value(sought) = term else {
+                matcher.others.push((number, term));
+                continue;
+            };
+            for range in sought.keys() {
+                if let KeyRange::Prefix(prefix) = &range {
+                    matcher.prefix_lengths.insert(prefix.len());
+                }
+                let (KeyRange::Exactly(key) | KeyRange::Prefix(key)) = range;
+                matcher.by_key.entry(key).or_default().push((number, sought));
+            }
+        }
+        matcher
+    }
+
+    /// The values that any of the observables is.
+    pub fn of_observables(&self, observables: impl IntoIterator<Item = Observable>) -> BTreeSet<usize> {
+        let mut numbers = BTreeSet::new();
+        for observable in observables {
+            let key = observable.key();
+            let prefixes = self.prefix_lengths.iter().filter_map(|length| key.get(..*length));
+            let candidates = prefixes.chain([key.as_str()]).filter_map(|key| self.by_key.get(key)).flatten();
+            numbers.extend(candidates.filter(|(_, sought)| sought.accepts(&observable)).map(|(number, _)| *number));
+        }
+        numbers
+    }
+
+    /// The values that a unit has or mentions.
+    pub(crate) fn of_unit(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
+        let observables: Vec<_> = of_unit_in(schema, unit).into_iter().chain(mentioned_in(schema, unit)).collect();
+        let is_same = |one: &str, other: &str| one.trim().to_lowercase() == other.trim().to_lowercase();
+        let has = |term: &Term| match term {
+            Term::Value(_) => false,
+            Term::Exact(text) => {
+                readings(text).any(|value| observables.iter().any(|held| is_same(&held.key(), &value.key())))
+            }
+            Term::Tag(name) => {
+                unit.kind == UnitKind::Tag && texts(schema, unit, FieldRoles::LABEL).any(|tag| is_same(&tag, name))
+            }
+            Term::Type(name) => is_same(&unit.type_name, name),
+            Term::Element(uuid) => unit.uuid == Some(*uuid),
+            Term::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
+            Term::Tlp(tlp) => unit.marking.tlp == *tlp,
+        };
+        let mut numbers: BTreeSet<usize> = self.others.iter().filter(|(_, term)| has(term)).map(|it| it.0).collect();
+        numbers.append(&mut self.of_observables(observables));
+        numbers
+    }
+}
+
+impl Catalog {
+    /// For each value, what `look` makes of up to `limit` objects that have it. `look` gets the candidates a few at a time, and returns a
+    /// result for each value that each of them has, in their order; `None` ends the search.
+    pub fn find<T>(
+        &self,
+        values: &[Vec<Term>],
+        limit: usize,
+        order: Order,
+        mut look: impl FnMut(Vec<ObjectRecord>, &Matcher<'_>) -> Result<Option<Vec<(usize, T)>>, StoreError>,
+    ) -> Result<Vec<Found<T>>, StoreError> {
+        let mut found: Vec<_> = values.iter().map(|_| Found { results: Vec::new(), more: false }).collect();
+        let (matcher, mut last) = (Matcher::new(values), None);
+        let (mut records, mut scanned_for) = (self.with_any(values.concat(), order, None)?, values.len());
+        let (mut open, mut idle) = (values.len(), 0);
+        while open > 0 {
+            let (mut batch, mut units) = (Vec::new(), 0);
+            while units < BATCH_UNITS
+                && batch.len() <= limit.saturating_mul(open)
+                && let Some((key, record)) = records.next().transpose()?
+            {
+                (units, idle, last) = (units + record.units.max(1), idle + 1, Some(key));
+                batch.push(record);
+            }
+            let Some(results) = (if batch.is_empty() { None } else { look(batch, &matcher)? }) else { break };
+            for (number, result) in results {
+                let Some(value) = found.get_mut(number).filter(|value| !value.more) else { continue };
+                idle = idle.saturating_sub(1);
+                if value.results.len() < limit {
+                    value.results.push(result);
+                } else {
+                    (value.more, open) = (true, open - 1);
+                }
+            }
+            // Beginning anew costs a lookup for each value that is left, so it waits until as much work was wasted.
+            if open < scanned_for && idle > IDLE_MIN + open / 8 {
+                let left = values.iter().zip(&found).filter(|(_, value)| !value.more).flat_map(|(terms, _)| terms);
+                (records, scanned_for, idle) = (self.with_any(left.cloned().collect(), order, last)?, open, 0);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The objects that may have any of the terms, and that follow the one with this [`sort_key`].
+    fn with_any(&self, terms: Vec<Term>, order: Order, after: Option<SortKey>) -> Result<Records<'_>, StoreError> {
+        let mut query = Query { terms: vec![terms], ..Query::default() };
+        if order == Order::Uuid {
+            let after = after.map(|(_, uuid)| uuid);
+            query.uuids = after.unwrap_or(*query.uuids.start())..=*query.uuids.end();
+            let is_passed = move |record: &ObjectRecord| Some(record.object.uuid) == after;
+            let records = self.scan(&query).filter(move |record| !record.as_ref().is_ok_and(is_passed));
+            return Ok(Box::new(records.map(|record| record.map(|record| (sort_key(&record), record)))));
+        }
+        let mut keys =
+            self.scan(&query).map(|record| Ok(sort_key(&record?))).collect::<Result<Vec<_>, StoreError>>()?;
+        keys.retain(|key| Some(*key) > after);
+        keys.sort_unstable();
+        // A version that was stored meanwhile keeps the place of the one that it replaces.
+        let current =
+            move |key: SortKey| self.current(&key.1).map(|current| current.live().map(|record| (key, record)));
+        Ok(Box::new(keys.into_iter().map(current).filter_map(Result::transpose)))
+    }
+}
+
+fn sort_key(record: &ObjectRecord) -> SortKey {
+    (Reverse(record.stored.0), record.object.uuid)
+}
