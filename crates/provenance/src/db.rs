@@ -121,13 +121,13 @@ impl Db {
         }
     }
 
-    /// The values of several keys. PostgreSQL reads them in one round trip, from one snapshot.
+    /// The values of several keys, from one snapshot and in one call or round trip.
     pub(crate) fn get_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<Option<Vec<u8>>>> {
-        match self.databases().filter(|_| !keys.is_empty()) {
-            None => keys.iter().map(|key| self.get(cf, key)).collect(),
-            Some(databases) => {
-                Ok(databases.main.get_many(cf.name(), &Vec::from_iter(keys.iter().map(AsRef::as_ref)))?)
-            }
+        let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
+        match &self.backend {
+            _ if keys.is_empty() => Ok(Vec::new()),
+            Backend::Embedded(rocks) => rocks.get_many(cf, &keys).map_err(|e| self.read_fault(&e)),
+            Backend::Postgres(databases) => Ok(databases.main.get_many(cf.name(), &keys)?),
         }
     }
 

@@ -123,7 +123,7 @@ impl Catalog {
         records: &[&ObjectRecord],
         mut admit: impl FnMut(usize, Summary, bool) -> Option<T>,
     ) -> Result<Vec<(T, VerifiedView)>, StoreError> {
-        let payloads = self.store.catalog.open_many(records, |number, details| {
+        let payloads = self.store.objects.open_many(records, |number, details| {
             let bytes = details.summary()?;
             let summary = Summary::from_bytes(details.title.clone(), bytes)?;
             self.summaries_read.fetch_add(1, Ordering::Relaxed);

@@ -184,11 +184,27 @@ impl Catalog {
             // Not migrated yet, or lost.
             return Ok(Some(Details::take(&mut record.clone())));
         };
-        match self.keys.data_keys().and_then(|keys| keys.open_attached(id, &details_context(&record.object), &sealed)) {
+        let context = details_context(&record.object);
+        match self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.stored(id)?, &context, &sealed)) {
             Ok(plain) => decode_row(Cf::Summary, &plain).map(Some),
             Err(error) if error.is_of_one_payload() => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// The details and the data key of each version, in two reads. `None` where [`Catalog::details`] has to say what is wrong.
+    pub(crate) fn unlock_each(&self, records: &[&ObjectRecord]) -> Result<Vec<Option<(Details, DataKey)>>> {
+        let data_keys = self.keys.data_keys()?;
+        let rows = records.iter().map(|record| Ok(details_key(&self.logs.object_key(&record.object)?)));
+        let rows = self.db.get_many(Cf::Summary, &rows.collect::<Result<Vec<_>>>()?)?;
+        let ids: Vec<_> = records.iter().filter_map(|record| record.data_key).collect();
+        let mut keys = data_keys.stored_many(&ids)?.into_iter();
+        let unlock = |(record, sealed): (&&ObjectRecord, Option<Vec<u8>>)| {
+            let key = record.data_key.and_then(|_| keys.next()?)?;
+            let plain = data_keys.open_attached(&key, &details_context(&record.object), &sealed?).ok()?;
+            Some((decode_row(Cf::Summary, &plain).ok()?, key))
+        };
+        Ok(records.iter().zip(rows).map(unlock).collect())
     }
 
     /// [`Catalog::details`] of a version whose record is not at hand.

@@ -39,6 +39,11 @@ impl Rocks {
         self.inner.get_cf(self.family(cf), key)
     }
 
+    pub(super) fn get_many(&self, cf: Cf, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, rocksdb::Error> {
+        let values = self.inner.batched_multi_get_cf(self.family(cf), keys, false);
+        values.into_iter().map(|value| Ok(value?.map(|value| value.to_vec()))).collect()
+    }
+
     pub(super) fn contains(&self, cf: Cf, key: &[u8]) -> Result<bool, rocksdb::Error> {
         Ok(self.inner.get_pinned_cf(self.family(cf), key)?.is_some())
     }

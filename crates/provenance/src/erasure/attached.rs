@@ -28,7 +28,20 @@ impl DerivedKeys {
 impl DataKeys {
     /// A key that was kept.
     pub(crate) fn stored(&self, id: DataKeyId) -> Result<DataKey> {
-        let key = self.open_sealed(&slot_context(id.0), &self.read_slot(id)?)?;
+        self.unwrap_slot(id, &self.read_slot(id)?)
+    }
+
+    /// Several keys that were kept, in one round trip to PostgreSQL. `None` for one that is erased or damaged.
+    pub(crate) fn stored_many(&self, ids: &[DataKeyId]) -> Result<Vec<Option<DataKey>>> {
+        let Some(rows) = self.rows.as_ref().filter(|_| !ids.is_empty()) else {
+            return Ok(ids.iter().map(|id| self.stored(*id).ok()).collect());
+        };
+        let slots = rows.get_many(&Vec::from_iter(ids.iter().map(|id| id.0)))?;
+        Ok(ids.iter().zip(slots).map(|(id, slot)| self.unwrap_slot(*id, &slot?).ok()).collect())
+    }
+
+    fn unwrap_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
+        let key = self.open_sealed(&slot_context(id.0), slot)?;
         Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| damaged(&self.dir))?)))
     }
 
@@ -40,8 +53,10 @@ impl DataKeys {
     }
 
     /// Undoes [`DataKeys::seal_attached`].
-    pub(crate) fn open_attached(&self, id: DataKeyId, context: &Context, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn open_attached(&self, key: &DataKey, context: &Context, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged(&self.dir))?;
-        open(&self.cipher(id)?, *nonce, &context.whole(), sealed.to_vec()).ok_or_else(|| damaged(&self.dir))
+        gcm(&*key.0)
+            .and_then(|cipher| open(&cipher, *nonce, &context.whole(), sealed.to_vec()))
+            .ok_or_else(|| damaged(&self.dir))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
+use crate::catalog::Details;
 use crate::db::{Db, Held, Pieces};
 use crate::erasure::{Context, DataKeyId, PieceCipher};
 use crate::error::{Result, StoreError};
@@ -139,6 +140,37 @@ impl Objects {
         let reader = self.open_payload(object);
         self.keys.note_read(Item::Object(*object), &reader);
         reader
+    }
+
+    /// Opens the payloads of many versions with three reads in all. `admit` gets the position and details of each and says whether to open
+    /// it; it should take only short ones. What is erased, damaged or in pieces is left out, for [`Self::read_payload`] to handle.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn open_many<T>(
+        &self,
+        records: &[&ObjectRecord],
+        mut admit: impl FnMut(usize, &Details) -> Option<T>,
+    ) -> Result<Vec<(T, Zeroizing<Vec<u8>>)>> {
+        let (mut admitted, mut keys) = (Vec::new(), Vec::new());
+        for (number, (record, unlocked)) in records.iter().zip(self.catalog.unlock_each(records)?).enumerate() {
+            let Some((token, key)) = unlocked.and_then(|(details, key)| Some((admit(number, &details)?, key))) else {
+                continue;
+            };
+            let cipher = self.keys.data_keys()?.piece_cipher(&key, &payload_context(&record.object))?;
+            keys.push(self.logs.object_key(&record.object)?);
+            admitted.push((token, record.object, cipher));
+        }
+        let rows = match self.db.get_many(Cf::Payload, &keys) {
+            Err(error) if error.is_of_one_payload() => Vec::new(),
+            rows => rows?,
+        };
+        let opened = admitted.into_iter().zip(rows).filter_map(|((token, object, cipher), row)| {
+            let plain = cipher.open_whole(row?).ok()?;
+            self.keys.note_read(Item::Object(object), &Ok(()));
+            Some((token, plain))
+        });
+        Ok(opened.collect())
     }
 
     fn open_payload(&self, object: &ObjectRef) -> Result<Option<PayloadReader>> {

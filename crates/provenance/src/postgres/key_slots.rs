@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use postgres::types::ToSql;
+
 use super::layout::{KEY_SLOTS, STATE};
 use super::pages::Pages;
 use super::prefetched::Set;
@@ -58,6 +60,20 @@ impl KeySlots {
 
     pub(crate) fn get(&self, id: u64) -> Result<Option<Vec<u8>>, PostgresError> {
         self.keys().get(family(id), &id.to_be_bytes())
+    }
+
+    /// The slots of several keys in one round trip, whichever tables they are in.
+    pub(crate) fn get_many(&self, ids: &[u64]) -> Result<Vec<Option<Vec<u8>>>, PostgresError> {
+        let select = |(table, number)| format!("SELECT key, value FROM rows_{table} WHERE key = ANY (${number})");
+        let sql = Vec::from_iter(KEY_SLOTS.into_iter().zip(1..=KEY_SLOTS.len()).map(select)).join(" UNION ALL ");
+        let wanted = KEY_SLOTS.map(|table| {
+            Vec::from_iter(ids.iter().filter(|id| family(**id) == table).map(|id| id.to_be_bytes().to_vec()))
+        });
+        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.keys().read(move |session| {
+            let rows = session.query(&sql, &wanted.each_ref().map(|keys| keys as &(dyn ToSql + Sync)))?;
+            rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+        })?;
+        Ok(ids.iter().map(|id| found.get(id.to_be_bytes().as_slice()).cloned()).collect())
     }
 
     /// For [`Self::get`].
