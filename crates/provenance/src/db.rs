@@ -30,7 +30,7 @@ pub(crate) use moved::{MOVE_KEY, Move};
 pub use options::StoreOptions;
 pub(crate) use pieces::{Loose, PIECE_BYTES, PieceWriter, Pieces, PiecesId};
 pub use prefetch::Prefetch;
-pub(crate) use ranges::Keys;
+pub(crate) use ranges::KeyRange;
 pub use trouble::DiskTrouble;
 use trouble::Troubles;
 

@@ -3,10 +3,13 @@
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::catalog::Catalog;
-use crate::db::decode_row;
+use crate::db::{Row, decode_row};
 use crate::error::Result;
 use crate::record::{ObjectRecord, ObjectStatus};
-use crate::schema::Cf;
+use crate::schema::{Cf, range_end};
+
+/// Records of one object that [`Catalog::currents`] reads from the oldest on.
+const VERSIONS_AT_ONCE: usize = 8;
 
 /// The state of an object, decided by its newest version. Versions that are held for review or were dropped do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +23,14 @@ pub enum Current {
 }
 
 impl Current {
+    fn among(records: impl Iterator<Item = ObjectRecord>) -> Self {
+        match records.filter(counts).max_by_key(rank) {
+            Some(record) if record.standing == ObjectStatus::Withdrawn => Self::Withdrawn(record),
+            Some(record) => Self::Live(record),
+            None => Self::Absent,
+        }
+    }
+
     /// The version to serve, if there is one.
     pub fn live(self) -> Option<ObjectRecord> {
         match self {
@@ -46,11 +57,55 @@ impl Catalog {
                 newest = Some(record);
             }
         }
-        Ok(match newest {
-            Some(record) if record.standing == ObjectStatus::Withdrawn => Current::Withdrawn(record),
-            Some(record) => Current::Live(record),
-            None => Current::Absent,
-        })
+        Ok(Current::among(newest.into_iter()))
+    }
+
+    /// [`Catalog::current`] for each of several objects; in two round trips to PostgreSQL, unless they have many versions.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn currents(&self, uuids: &[ObjectUuid]) -> Result<Vec<Current>> {
+        let rows = self.db.scan_each(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
+        let mut records = self.decode_records(rows.iter().flatten())?.into_iter();
+        let current = |(uuid, rows): (&ObjectUuid, &Vec<Row>)| {
+            let among_these = Current::among(records.by_ref().take(rows.len()));
+            if rows.len() < VERSIONS_AT_ONCE { Ok(among_these) } else { self.current(uuid) }
+        };
+        uuids.iter().zip(&rows).map(current).collect()
+    }
+
+    /// The objects that the first `limit` records of a range of uuids belong to, with their current versions.
+    pub(super) fn currents_within(
+        &self,
+        from: &ObjectUuid,
+        to: &ObjectUuid,
+        limit: usize,
+    ) -> Result<Vec<(ObjectUuid, Current)>> {
+        let rows = self.db.ranges(Cf::Object, &[(from.0.to_vec(), range_end(&to.0))], limit)?;
+        let mut records = self.decode_records(rows.iter().flatten())?.into_iter().peekable();
+        let (is_cut, mut found) = (records.len() == limit, Vec::new());
+        while let Some(uuid) = records.peek().map(|record| record.object.uuid) {
+            let among_these = Current::among(std::iter::from_fn(|| records.next_if(|it| it.object.uuid == uuid)));
+            found.push((uuid, if is_cut && records.len() == 0 { self.current(&uuid)? } else { among_these }));
+        }
+        Ok(found)
+    }
+
+    fn decode_records<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Result<Vec<ObjectRecord>> {
+        self.as_they_count(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
+    }
+
+    /// [`Catalog::as_it_counts`] for many records.
+    pub(super) fn as_they_count(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
+        let is_admitted = |record: &ObjectRecord| record.standing == ObjectStatus::Admitted;
+        let frozen =
+            self.logs.frozen_among(records.iter().filter(|it| is_admitted(it)).map(|it| it.object.log).collect())?;
+        for record in records.iter_mut().filter(|it| is_admitted(it)) {
+            if frozen.get(&record.object.log).is_some_and(|size| record.object.index.0 >= size.0) {
+                record.standing = ObjectStatus::Held;
+            }
+        }
+        Ok(records)
     }
 
     /// One record for each version that counts, oldest first. The last one decides [`Catalog::current`].

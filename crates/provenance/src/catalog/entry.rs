@@ -15,6 +15,8 @@ use crate::schema::{Cf, Key};
 
 /// Terms of one object: 200,000 indicators with five terms each. An object with more matches every query.
 const TERMS_MAX: usize = 1 << 20;
+/// The terms of larger objects are read one row at a time.
+const BATCHED_UNITS_MAX: u64 = 1_024;
 const TERM_BYTES: usize = 8;
 const UUID_BYTES: usize = 16;
 
@@ -262,13 +264,31 @@ impl Catalog {
         keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
     }
 
+    /// Those of the versions that have a term of each group, or whose terms are lost.
+    pub(super) fn with_terms(&self, records: Vec<ObjectRecord>, groups: &[&[Term]]) -> Result<Vec<ObjectRecord>> {
+        if groups.is_empty() {
+            return Ok(records);
+        }
+        let mut matches = Vec::with_capacity(records.len());
+        // The row of a large object takes megabytes.
+        for together in records.chunk_by(|a, b| a.units.max(b.units) <= BATCHED_UNITS_MAX) {
+            let keys = together.iter().map(|record| Ok(row_key(TERMS_ROW, &self.logs.object_key(&record.object)?)));
+            for row in self.db.get_many(Cf::Summary, &keys.collect::<Result<Vec<_>>>()?)? {
+                matches.push(
+                    row.is_none_or(|row| groups.iter().all(|terms| terms.iter().any(|term| has_term(&row, *term)))),
+                );
+            }
+        }
+        Ok(records.into_iter().zip(matches).filter_map(|(record, is_match)| is_match.then_some(record)).collect())
+    }
+
     /// Whether a version was modified at or after a time.
     pub(super) fn is_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
         if record.object.version.0 >= time {
             return Ok(true);
         }
         let terms = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
-        Ok(terms.is_none_or(|terms| decode_terms(&terms).any(|term| Term::modified_since(time).contains(term))))
+        Ok(terms.is_none_or(|terms| has_term(&terms, Term::modified_since(time))))
     }
 }
 
@@ -294,6 +314,12 @@ fn encode_terms(terms: &[u64]) -> Vec<u8> {
 
 fn decode_terms(row: &[u8]) -> impl Iterator<Item = u64> {
     row.as_chunks::<TERM_BYTES>().0.iter().map(|term| u64::from_be_bytes(*term))
+}
+
+fn has_term(row: &[u8], term: Term) -> bool {
+    let (terms, _) = row.as_chunks::<TERM_BYTES>();
+    let first = terms.get(terms.partition_point(|held| u64::from_be_bytes(*held) < term.first));
+    first.is_some_and(|held| term.contains(u64::from_be_bytes(*held)))
 }
 
 /// Without the leaf's index, which an own object does not have yet when it is encrypted.

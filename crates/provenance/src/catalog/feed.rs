@@ -131,13 +131,12 @@ impl Catalog {
             self.count_catalog_rows(chunk.len());
             let changes = chunk.iter().map(parse).collect::<Result<Vec<_>>>()?;
             let records = self.db.get_many(Cf::Object, &Vec::from_iter(changes.iter().map(|(.., key)| *key)))?;
-            let _prefetch = (records.len() > 1).then(|| self.logs.prefetch_evidence());
+            let decoded = records.iter().flatten().map(|record| decode_row(Cf::Object, record));
+            let mut decoded = self.as_they_count(decoded.collect::<Result<_>>()?)?.into_iter();
             for ((position, kind, _), record) in changes.into_iter().zip(records) {
                 // A version that moved to another leaf has a later row.
-                if let Some(record) = record {
-                    let record = self.as_it_counts(decode_row(Cf::Object, &record)?)?;
-                    items.push(Change { cursor: Cursor(position.number), kind, record });
-                }
+                let record = record.and_then(|_| decoded.next());
+                items.extend(record.map(|record| Change { cursor: Cursor(position.number), kind, record }));
                 next = continue_at(position.number);
             }
         }

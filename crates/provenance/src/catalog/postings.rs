@@ -1,72 +1,47 @@
-//! Reading the index: for each term the uuids of the objects that have it, in ascending order.
+//! Reading the index: for each term the uuids of the objects that have it.
+//!
+//! The single postings of a term are in uuid order and are read as far as a scan gets. Runs, and the postings of a range of terms or
+//! times, are not, and help only once all of them are read.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::sync::atomic::Ordering;
 
 use cresset_protocol::ids::ObjectUuid;
 
 use super::entry::posting;
-use super::term::{Term, UNINDEXED};
+use super::term::{OVERFLOW, Term, UNINDEXED};
 use crate::catalog::Catalog;
-use crate::db::Keys;
+use crate::db::KeyRange;
 use crate::error::{Result, StoreError};
-use crate::schema::Cf;
+use crate::schema::{Cf, range_end};
 
-/// Postings of one term that are read at a time.
-const CHUNK: usize = 32;
-
-/// Postings that one query holds in memory for terms that cannot be read lazily.
+/// Rows of a term that are read at first, for all terms of a query together, and at a time after that.
+const FIRST_ROWS: usize = 16;
+const ROWS: usize = 128;
+/// Terms whose first rows are read at a time.
+const TERMS_AT_ONCE: usize = 1_024;
+/// Postings that a group of terms holds in memory.
 const COLLECTED_MAX: usize = 1 << 20;
+/// Rows that are read for each object that a scan rejects, and the postings of a run that count as a row. Each costs about the same.
+const ROWS_PER_REJECTION: usize = 64;
+const POSTINGS_PER_ROW: usize = 16;
+/// Rows of ranges of terms, such as a network, that are read before a scan begins.
+const RANGE_ROWS: usize = 4_096;
 
 pub(super) const FIRST_UUID: ObjectUuid = ObjectUuid([0; 16]);
+/// The runs of a term lie between its postings for [`FIRST_UUID`] and for this one.
+const AFTER_RUNS: ObjectUuid = ObjectUuid(1_u128.to_be_bytes());
 
-/// Reads postings from the index.
-pub(super) struct Postings<'a> {
-    catalog: &'a Catalog,
-    keys: Keys<'a>,
-    /// What is left of [`COLLECTED_MAX`].
-    room: usize,
+/// The first rows of a range of keys.
+struct Postings {
+    uuids: Vec<ObjectUuid>,
+    rows: usize,
+    /// What is left of the range.
+    rest: Option<KeyRange>,
 }
 
-impl<'a> Postings<'a> {
-    pub(super) fn new(catalog: &'a Catalog) -> Self {
-        Self { catalog, keys: catalog.db.keys(Cf::Index), room: COLLECTED_MAX }
-    }
-
-    /// Up to `limit` postings of a term, from a uuid on.
-    fn read(&mut self, term: Term, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>> {
-        let mut found = Vec::new();
-        self.keys.seek(&posting(term.first, from.as_bytes()));
-        while found.len() < limit
-            && let Some(key) = self.keys.key()?
-        {
-            let (of, uuid) = parse(key)?;
-            if of > term.last {
-                break;
-            }
-            found.push(uuid);
-            self.keys.advance();
-        }
-        self.catalog.count_catalog_rows(found.len() + 1);
-        Ok(found)
-    }
-
-    /// All postings of a term, if there is room for that many copies of them.
-    fn read_all(&mut self, term: Term, copies: usize) -> Result<Option<Vec<ObjectUuid>>> {
-        let limit = self.room / copies.max(1);
-        let found = self.read(term, &FIRST_UUID, limit + 1)?;
-        self.room = self.room.saturating_sub(found.len() * copies);
-        Ok((found.len() <= limit).then_some(found))
-    }
-}
-
-pub(super) fn parse(key: &[u8]) -> Result<(u64, ObjectUuid)> {
-    let parts = key.first_chunk().zip(key.last_chunk()).ok_or(StoreError::Inconsistent { what: "index" })?;
-    Ok((u64::from_be_bytes(*parts.0), ObjectUuid(*parts.1)))
-}
-
-/// The uuids of one term that are not consumed yet.
+/// The uuids of one term that are not consumed yet, ascending.
 struct List {
     buffer: VecDeque<ObjectUuid>,
     /// Set while the index may have more of them.
@@ -74,70 +49,122 @@ struct List {
 }
 
 impl List {
-    fn complete(mut uuids: Vec<ObjectUuid>) -> Self {
-        uuids.sort_unstable();
-        Self { buffer: uuids.into(), term: None }
-    }
-
-    fn seek(&mut self, postings: &mut Postings<'_>, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
+    fn seek(&mut self, catalog: &Catalog, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
         self.buffer.drain(..self.buffer.partition_point(|uuid| uuid < target));
         if let Some(term) = self.term.filter(|_| self.buffer.is_empty()) {
-            self.buffer = postings.read(term, target, CHUNK)?.into();
-            self.term = (self.buffer.len() == CHUNK).then_some(term);
+            let from = posting(term.first, AFTER_RUNS.max(*target).as_bytes()).to_vec();
+            let Postings { uuids, rest, .. } = catalog.read(Cf::Index, (from, keys_of(term).1), ROWS)?;
+            (self.buffer, self.term) = (uuids.into(), rest.map(|_| term));
         }
         Ok(self.buffer.front().copied())
     }
 }
 
-/// The objects that have any of several terms.
-pub(super) struct Union {
+/// The objects that have any of several terms, or a time within a range.
+///
+/// While some of its unordered postings are unread, the group is *open*: the scan tests each object, and reads on whenever one fails. So
+/// a rare term is soon complete, and a common one fills a page without being read.
+pub(super) struct Group {
+    cf: Cf,
+    /// Empty for a range of times, which the scan checks by itself.
+    pub(super) terms: Vec<Term>,
+    collected: Vec<ObjectUuid>,
+    unread: Vec<KeyRange>,
+    /// Rows that were read beyond what rejections have paid for.
+    debt: usize,
     lists: Vec<List>,
-    /// The first uuid of each list that has one.
+    /// No more than the first uuid of each list that has one.
     heads: BinaryHeap<Reverse<(ObjectUuid, usize)>>,
 }
 
-impl Union {
-    /// `None` if the terms match too much to narrow a scan down.
-    pub(super) fn of_terms(postings: &mut Postings<'_>, terms: &[Term], from: &ObjectUuid) -> Result<Option<Self>> {
-        let markers = [Term::WILDCARDS.first, Term::WILDCARDS.last].map(|key| Term { first: key, last: key });
+impl Group {
+    pub(super) fn of_terms(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
+        let markers = [UNINDEXED, OVERFLOW].map(|key| Term { first: key, last: key });
         // In the order of the index, so that reading only moves forward.
-        let terms: BTreeSet<Term> = terms.iter().copied().chain(markers).collect();
-        let mut union = Self { lists: Vec::new(), heads: BinaryHeap::new() };
-        for term in terms {
-            let mut list = match term.first == term.last {
-                true => List { buffer: VecDeque::new(), term: Some(term) },
-                // The postings of a range are not in uuid order.
-                false => match postings.read_all(term, 1)? {
-                    Some(uuids) => List::complete(uuids),
-                    None => return Ok(None),
-                },
-            };
-            if let Some(head) = list.seek(postings, from)? {
-                union.heads.push(Reverse((head, union.lists.len())));
-                union.lists.push(list);
+        let terms = Vec::from_iter(BTreeSet::from_iter(terms.iter().copied().chain(markers)));
+        let (mut group, mut has_range) = (Self::new(Cf::Index), false);
+        for terms in terms.chunks(TERMS_AT_ONCE) {
+            for (term, Postings { uuids, rest, .. }) in terms.iter().zip(catalog.read_terms(terms, FIRST_ROWS)?) {
+                group.collected.extend(uuids);
+                let Some((from, end)) = rest else { continue };
+                if term.first < term.last {
+                    has_range = true;
+                    group.unread.push((from, end));
+                    continue;
+                }
+                let singles = posting(term.first, AFTER_RUNS.as_bytes()).to_vec();
+                group.unread.extend((from < singles).then_some((from, singles)));
+                group.add(List { buffer: VecDeque::new(), term: Some(*term) });
             }
         }
-        Ok(Some(union))
+        group.terms = terms;
+        group.read(catalog, if has_range { RANGE_ROWS } else { 0 })?;
+        Ok(group)
     }
 
-    pub(super) fn of_uuids(uuids: Vec<ObjectUuid>) -> Self {
-        let list = List::complete(uuids);
-        Self { heads: list.buffer.front().map(|head| Reverse((*head, 0))).into_iter().collect(), lists: vec![list] }
+    /// For a family whose keys start with a time and a uuid.
+    pub(super) fn of_times(catalog: &Catalog, cf: Cf, first: u64, last: u64) -> Result<Self> {
+        let Postings { uuids, rest, .. } = catalog.read(cf, keys_of(Term { first, last }), FIRST_ROWS)?;
+        let mut group = Self { collected: uuids, unread: Vec::from_iter(rest), ..Self::new(cf) };
+        group.read(catalog, 0)?;
+        Ok(group)
     }
 
-    /// The first uuid at or after `target`. Targets must not decrease.
-    pub(super) fn seek(&mut self, postings: &mut Postings<'_>, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
-        while let Some(Reverse((head, number))) = self.heads.peek().copied() {
-            if head >= *target {
+    fn new(cf: Cf) -> Self {
+        let (lists, heads) = (Vec::new(), BinaryHeap::new());
+        Self { cf, terms: Vec::new(), collected: Vec::new(), unread: Vec::new(), debt: 0, lists, heads }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Reads as much as it cost to reject so many objects.
+    pub(super) fn read_on(&mut self, catalog: &Catalog, rejected: usize) -> Result<()> {
+        self.read(catalog, rejected * ROWS_PER_REJECTION)
+    }
+
+    fn read(&mut self, catalog: &Catalog, allowed: usize) -> Result<()> {
+        while self.debt < allowed
+            && self.collected.len() < COLLECTED_MAX
+            && let Some(range) = self.unread.pop()
+        {
+            let Postings { uuids, rows, rest } = catalog.read(self.cf, range, ROWS)?;
+            self.debt += rows + uuids.len() / POSTINGS_PER_ROW;
+            self.collected.extend(uuids);
+            self.unread.extend(rest);
+        }
+        self.debt = self.debt.saturating_sub(allowed);
+        if !self.is_open() && !self.collected.is_empty() {
+            let mut uuids = std::mem::take(&mut self.collected);
+            uuids.sort_unstable();
+            self.add(List { buffer: uuids.into(), term: None });
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, list: List) {
+        self.heads.push(Reverse((FIRST_UUID, self.lists.len())));
+        self.lists.push(list);
+    }
+
+    /// The first uuid at or after `target`, of a group that is not open. Targets must not decrease.
+    pub(super) fn seek(&mut self, catalog: &Catalog, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
+        while let Some(Reverse((bound, number))) = self.heads.pop() {
+            let Some(list) = self.lists.get_mut(number) else { continue };
+            let Some(head) = list.seek(catalog, target)? else { continue };
+            self.heads.push(Reverse((head, number)));
+            if head == bound {
                 return Ok(Some(head));
-            }
-            self.heads.pop();
-            if let Some(list) = self.lists.get_mut(number) {
-                self.heads.extend(list.seek(postings, target)?.map(|head| Reverse((head, number))));
             }
         }
         Ok(None)
     }
+}
+
+/// The keys of all postings of a term.
+fn keys_of(term: Term) -> KeyRange {
+    (term.first.to_be_bytes().to_vec(), range_end(&term.last.to_be_bytes()))
 }
 
 impl Catalog {
@@ -147,20 +174,30 @@ impl Catalog {
     /// # Errors
     /// The database's.
     pub fn candidates(&self, groups: &[Vec<Term>]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>> {
-        let mut postings = Postings::new(self);
-        let mut found = vec![postings.read_all(Term::WILDCARDS, groups.len())?.map(BTreeSet::from_iter); groups.len()];
-        let numbered =
-            groups.iter().enumerate().flat_map(|(number, terms)| terms.iter().map(move |term| (*term, number)));
-        let mut wanted: Vec<(Term, usize)> = numbered.collect();
-        wanted.sort_unstable();
-        for same in wanted.chunk_by(|a, b| a.0 == b.0) {
-            let Some((term, _)) = same.first() else { continue };
-            let uuids = postings.read_all(*term, same.len())?;
-            for (_, number) in same {
-                match (found.get_mut(*number), &uuids) {
-                    (Some(Some(set)), Some(uuids)) => set.extend(uuids),
-                    (Some(set), None) => *set = None,
-                    _ => {}
+        let mut users: BTreeMap<Term, Vec<usize>> =
+            BTreeMap::from([(Term::WILDCARDS, Vec::from_iter(0..groups.len()))]);
+        for (number, terms) in groups.iter().enumerate() {
+            terms.iter().for_each(|term| users.entry(*term).or_default().push(number));
+        }
+        let (mut found, mut room) = (vec![Some(BTreeSet::new()); groups.len()], COLLECTED_MAX);
+        let (terms, users): (Vec<_>, Vec<_>) = users.into_iter().unzip();
+        for (terms, users) in terms.chunks(TERMS_AT_ONCE).zip(users.chunks(TERMS_AT_ONCE)) {
+            for (Postings { mut uuids, mut rest, .. }, users) in
+                self.read_terms(terms, FIRST_ROWS)?.into_iter().zip(users)
+            {
+                while let Some(range) = rest.take_if(|_| uuids.len() * users.len() <= room) {
+                    let more = self.read(Cf::Index, range, ROWS * 8)?;
+                    uuids.extend(more.uuids);
+                    rest = more.rest;
+                }
+                let fits = uuids.len() * users.len() <= room;
+                room = room.saturating_sub(uuids.len() * users.len());
+                for number in users {
+                    match found.get_mut(*number) {
+                        Some(Some(set)) if fits => set.extend(&uuids),
+                        Some(set) => *set = None,
+                        None => {}
+                    }
                 }
             }
         }
@@ -172,17 +209,15 @@ impl Catalog {
     /// # Errors
     /// The database's.
     pub fn few_candidates(&self, terms: &[Term], limit: usize) -> Result<Vec<Option<Vec<ObjectUuid>>>> {
-        let mut postings = Postings::new(self);
-        let wildcards = postings.read(Term::WILDCARDS, &FIRST_UUID, limit + 1)?;
-        let mut wanted: Vec<(Term, usize)> = terms.iter().copied().zip(0..).collect();
-        wanted.sort_unstable();
+        let wildcards = self.read(Cf::Index, keys_of(Term::WILDCARDS), limit + 1)?.uuids;
         let mut found = Vec::with_capacity(terms.len());
-        for (term, number) in wanted {
-            let uuids = [postings.read(term, &FIRST_UUID, limit + 1)?, wildcards.clone()].concat();
-            found.push((number, (uuids.len() <= limit).then_some(uuids)));
+        for terms in terms.chunks(TERMS_AT_ONCE) {
+            for Postings { mut uuids, .. } in self.read_terms(terms, limit + 1)? {
+                uuids.extend(&wildcards);
+                found.push((uuids.len() <= limit).then_some(uuids));
+            }
         }
-        found.sort_unstable_by_key(|(number, _)| *number);
-        Ok(found.into_iter().map(|(_, uuids)| uuids).collect())
+        Ok(found)
     }
 
     /// The single terms within a range that any object has. It costs one seek for each, however many objects have it.
@@ -190,12 +225,11 @@ impl Catalog {
     /// # Errors
     /// The database's.
     pub fn terms_within(&self, range: Term) -> Result<Vec<Term>> {
-        let (mut keys, mut found, mut next) = (self.db.keys(Cf::Index), Vec::new(), Some(range.first));
-        while let Some(from) = next {
-            keys.seek(&posting(from, FIRST_UUID.as_bytes()));
-            let term = keys.key()?.map(parse).transpose()?.map(|(term, _)| term).filter(|term| range.contains(*term));
-            found.extend(term.map(|term| Term { first: term, last: term }));
-            next = term.and_then(|term| term.checked_add(1));
+        let (mut found, mut keys) = (Vec::new(), keys_of(range));
+        while let Some((key, _)) = self.db.ranges(Cf::Index, std::slice::from_ref(&keys), 1)?.concat().pop() {
+            let term = key.first_chunk().ok_or(StoreError::Inconsistent { what: "index" })?;
+            found.push(Term { first: u64::from_be_bytes(*term), last: u64::from_be_bytes(*term) });
+            keys.0 = range_end(term);
         }
         self.count_catalog_rows(found.len() + 1);
         Ok(found)
@@ -206,7 +240,8 @@ impl Catalog {
     /// # Errors
     /// The database's.
     pub fn unindexed(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>> {
-        Postings::new(self).read(Term { first: UNINDEXED, last: UNINDEXED }, from, limit)
+        let range = (posting(UNINDEXED, from.as_bytes()).to_vec(), range_end(&UNINDEXED.to_be_bytes()));
+        Ok(self.read(Cf::Index, range, limit)?.uuids)
     }
 
     /// Compacts away the postings that marked objects as unindexed, which every query would have to skip.
@@ -222,5 +257,30 @@ impl Catalog {
 
     pub(super) fn count_catalog_rows(&self, rows: usize) {
         self.catalog_rows.fetch_add(rows as u64, Ordering::Relaxed);
+    }
+
+    fn read_terms(&self, terms: &[Term], limit: usize) -> Result<Vec<Postings>> {
+        self.read_each(Cf::Index, terms.iter().copied().map(keys_of).collect(), limit)
+    }
+
+    fn read(&self, cf: Cf, range: KeyRange, limit: usize) -> Result<Postings> {
+        self.read_each(cf, vec![range], limit)?.pop().ok_or(StoreError::Inconsistent { what: "index" })
+    }
+
+    /// Up to `limit` rows of each range, in one read.
+    fn read_each(&self, cf: Cf, ranges: Vec<KeyRange>, limit: usize) -> Result<Vec<Postings>> {
+        let mut found = Vec::with_capacity(ranges.len());
+        for (rows, (_, end)) in self.db.ranges(cf, &ranges, limit)?.into_iter().zip(ranges) {
+            self.count_catalog_rows(rows.len() + 1);
+            let mut uuids = Vec::new();
+            for (key, run) in &rows {
+                let listed = if run.is_empty() { key.get(8..24) } else { Some(&**run) };
+                let listed = listed.ok_or(StoreError::Inconsistent { what: "index" })?;
+                uuids.extend(listed.as_chunks().0.iter().copied().map(ObjectUuid));
+            }
+            let rest = rows.last().filter(|_| rows.len() == limit).map(|(key, _)| ([&**key, &[0]].concat(), end));
+            found.push(Postings { uuids, rows: rows.len(), rest });
+        }
+        Ok(found)
     }
 }

@@ -1,19 +1,24 @@
 //! Queries: the intersection of posting lists and time ranges, in uuid order.
 
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use super::postings::{self, FIRST_UUID, Postings, Union};
+use super::current::Current;
+use super::postings::{FIRST_UUID, Group};
 use super::term::Term;
 use crate::catalog::Catalog;
-use crate::db::Keys;
-use crate::error::{Result, StoreError};
+use crate::error::Result;
 use crate::record::ObjectRecord;
 use crate::schema::Cf;
 
-/// Rows of a time index that are read for each object that a scan rejects. Both cost about the same.
-const RANGE_STEP: usize = 128;
+/// Objects that a scan looks up at first, and at most. Each batch is twice the one before.
+const FIRST_BATCH: usize = 4;
+const BATCH_MAX: usize = 256;
+/// A record that waited longer for a slow caller is looked up again: it may have been replaced or withdrawn.
+const FRESH: Duration = Duration::from_millis(100);
 const ANY_TIME: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// Which objects a scan yields. The default is all of them.
@@ -31,7 +36,7 @@ pub struct Query<T = Term> {
     pub modified_since: u64,
     /// Its uuid.
     pub uuids: RangeInclusive<ObjectUuid>,
-    /// It has a term of each group. Only this condition is approximate: hashes collide, older versions count, and unindexed objects
+    /// It has a term of each group. Only this condition is approximate: hashes collide, older versions may count, and unindexed objects
     /// match. No object that has the terms is missed.
     pub terms: Vec<Vec<T>>,
 }
@@ -65,45 +70,16 @@ impl<T> Query<T> {
     }
 }
 
-/// A range of a time index, which is not in uuid order and helps only once all of it is read. Until then the scan tests each object,
-/// and reads on whenever one fails: a narrow range is soon complete, and a wide one fills a page without being read.
-struct TimeRange<'a> {
-    keys: Keys<'a>,
-    last: u64,
-    found: Vec<ObjectUuid>,
-}
-
-impl<'a> TimeRange<'a> {
-    fn new(catalog: &'a Catalog, cf: Cf, first: u64, last: u64) -> Self {
-        let mut keys = catalog.db.keys(cf);
-        keys.seek(&first.to_be_bytes());
-        Self { keys, last, found: Vec::new() }
-    }
-
-    /// Whether the range is complete.
-    fn read_on(&mut self, catalog: &Catalog) -> Result<bool> {
-        for _ in 0..RANGE_STEP {
-            catalog.count_catalog_rows(1);
-            // Both indexes start with the time and the uuid.
-            let row = self.keys.key()?.map(|key| postings::parse(key.get(..24).unwrap_or_default())).transpose()?;
-            let Some((_, uuid)) = row.filter(|(time, _)| *time <= self.last) else { return Ok(true) };
-            self.found.push(uuid);
-            self.keys.advance();
-        }
-        Ok(false)
-    }
-}
-
 /// The current, live version of each object that a [`Query`] selects, in uuid order.
 pub struct Scan<'a> {
     catalog: &'a Catalog,
     query: Query,
-    postings: Postings<'a>,
-    objects: Keys<'a>,
-    groups: Vec<Union>,
-    ranges: Vec<TimeRange<'a>>,
-    /// `None` at the end.
+    groups: Vec<Group>,
+    /// Where the next batch begins; `None` at the end.
     next: Option<ObjectUuid>,
+    batch: usize,
+    ready: VecDeque<ObjectRecord>,
+    read_at: Instant,
 }
 
 impl Catalog {
@@ -112,60 +88,102 @@ impl Catalog {
     /// # Errors
     /// The database's.
     pub fn scan(&self, query: Query) -> Result<Scan<'_>> {
-        let (mut postings, from) = (Postings::new(self), *query.uuids.start());
-        let groups = query.terms.iter().filter_map(|terms| Union::of_terms(&mut postings, terms, &from).transpose());
-        let groups = groups.collect::<Result<_>>()?;
-        let mut ranges = Vec::new();
+        let mut groups = query.terms.iter().map(|terms| Group::of_terms(self, terms)).collect::<Result<Vec<_>>>()?;
         if query.stored != ANY_TIME {
-            ranges.push(TimeRange::new(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end()));
+            groups.push(Group::of_times(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end())?);
         }
         let since = query.modified_since.max(*query.versions.start());
         if since > 0 {
             let term = Term::modified_since(since);
-            ranges.push(TimeRange::new(self, Cf::Index, term.first, term.last));
+            groups.push(Group::of_times(self, Cf::Index, term.first, term.last)?);
         }
-        let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(from);
-        let mut scan = Scan { catalog: self, query, postings, objects: self.db.keys(Cf::Object), groups, ranges, next };
-        scan.read_ranges()?;
-        Ok(scan)
+        let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(*query.uuids.start());
+        Ok(Scan {
+            catalog: self,
+            query,
+            groups,
+            next,
+            batch: FIRST_BATCH,
+            ready: VecDeque::new(),
+            read_at: Instant::now(),
+        })
     }
 }
 
 impl Scan<'_> {
     fn find(&mut self) -> Result<Option<ObjectRecord>> {
-        while let Some(from) = self.next.take()
-            && let Some(uuid) = self.candidate(from)?.filter(|uuid| self.query.uuids.contains(uuid))
+        while let Some(record) = self.ready.pop_front() {
+            if self.read_at.elapsed() < FRESH {
+                return Ok(Some(record));
+            }
+            if let Some(record) = self.catalog.current(&record.object.uuid)?.live()
+                && self.accepts(&record)?
+            {
+                return Ok(Some(record));
+            }
+        }
+        while self.ready.is_empty()
+            && let Some(from) = self.next.take()
         {
-            self.catalog.count_catalog_rows(1);
-            let found = match self.catalog.current(&uuid)?.live() {
-                Some(record) if self.accepts(&record)? => Some(record),
-                _ => self.read_ranges().map(|()| None)?,
-            };
-            self.next = u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()));
-            if found.is_some() {
-                return Ok(found);
+            self.read_batch(from)?;
+        }
+        Ok(self.ready.pop_front())
+    }
+
+    fn read_batch(&mut self, from: ObjectUuid) -> Result<()> {
+        let (candidates, next) = self.candidates(from)?;
+        let (count, mut records) = (candidates.len(), Vec::new());
+        self.catalog.count_catalog_rows(count);
+        for record in candidates.into_iter().filter_map(Current::live) {
+            records.extend(self.accepts(&record)?.then_some(record));
+        }
+        let open = self.groups.iter().filter(|group| group.is_open() && !group.terms.is_empty());
+        let records = self.catalog.with_terms(records, &Vec::from_iter(open.map(|group| group.terms.as_slice())))?;
+        for group in &mut self.groups {
+            group.read_on(self.catalog, count - records.len())?;
+        }
+        (self.next, self.batch) = (next, BATCH_MAX.min(2 * self.batch));
+        (self.ready, self.read_at) = (records.into(), Instant::now());
+        Ok(())
+    }
+
+    /// A batch of the objects that every complete group has, and where the next one begins.
+    fn candidates(&mut self, from: ObjectUuid) -> Result<(Vec<Current>, Option<ObjectUuid>)> {
+        if self.groups.iter().all(Group::is_open) {
+            let found = self.catalog.currents_within(&from, self.query.uuids.end(), self.batch)?;
+            let next = found.last().and_then(|(last, _)| self.after(last));
+            return Ok((found.into_iter().map(|(_, current)| current).collect(), next));
+        }
+        let (mut uuids, mut next) = (Vec::new(), Some(from));
+        while uuids.len() < self.batch
+            && let Some(from) = next.take()
+            && let Some(uuid) = self.intersect(from)?
+        {
+            uuids.push(uuid);
+            next = self.after(&uuid);
+        }
+        Ok((self.catalog.currents(&uuids)?, next))
+    }
+
+    /// The first uuid at or after `target` that every complete group has.
+    fn intersect(&mut self, mut target: ObjectUuid) -> Result<Option<ObjectUuid>> {
+        while target <= *self.query.uuids.end() {
+            let start = target;
+            for group in self.groups.iter_mut().filter(|group| !group.is_open()) {
+                let Some(next) = group.seek(self.catalog, &target)? else { return Ok(None) };
+                target = next;
+            }
+            if target == start {
+                return Ok(Some(target));
             }
         }
         Ok(None)
     }
 
-    /// The first uuid at or after `target` that every group has.
-    fn candidate(&mut self, mut target: ObjectUuid) -> Result<Option<ObjectUuid>> {
-        if self.groups.is_empty() {
-            self.objects.seek(target.as_bytes());
-            let uuid = |key: &[u8]| key.first_chunk().copied().ok_or(StoreError::Inconsistent { what: "object" });
-            return Ok(self.objects.key()?.map(uuid).transpose()?.map(ObjectUuid));
-        }
-        loop {
-            let start = target;
-            for group in &mut self.groups {
-                let Some(next) = group.seek(&mut self.postings, &target)? else { return Ok(None) };
-                target = next;
-            }
-            if target == start || target > *self.query.uuids.end() {
-                return Ok(Some(target));
-            }
-        }
+    /// The next uuid of the query's range.
+    fn after(&self, uuid: &ObjectUuid) -> Option<ObjectUuid> {
+        let next = ObjectUuid(u128::from_be_bytes(uuid.0).checked_add(1)?.to_be_bytes());
+        self.query.uuids.contains(&next).then_some(next)
     }
 
     fn accepts(&self, record: &ObjectRecord) -> Result<bool> {
@@ -175,16 +193,6 @@ impl Scan<'_> {
             && query.stored.contains(&record.stored.0)
             && query.versions.contains(&record.object.version.0)
             && self.catalog.is_modified_since(record, query.modified_since)?)
-    }
-
-    fn read_ranges(&mut self) -> Result<()> {
-        for mut range in std::mem::take(&mut self.ranges) {
-            match range.read_on(self.catalog)? {
-                true => self.groups.push(Union::of_uuids(range.found)),
-                false => self.ranges.push(range),
-            }
-        }
-        Ok(())
     }
 }
 

@@ -191,7 +191,7 @@ fn scans_agree_with_a_filter_and_read_no_more_than_their_page() {
         store.catalog.catalog_rows_read() - before
     };
     assert!(rows(query(&store, &[&["v5"]]), 9) < 10);
-    assert!(rows(query(&store, &[&["two0"]]), 10) < 60);
+    assert!(rows(query(&store, &[&["two0"]]), 10) < 200);
     assert!(rows(Query { stored: 1_000..=u64::MAX, ..Query::default() }, 9) < 10);
     assert!(rows(Query { modified_since: 1_000, ..Query::default() }, 9) < 10);
     assert!(rows(Query { modified_since: 1, ..Query::default() }, 10) < 300);

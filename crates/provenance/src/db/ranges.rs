@@ -1,13 +1,16 @@
-//! Reading key ranges: forwards, backwards or by seeking.
+//! Reading key ranges: forwards, backwards or many at once.
 //!
 //! RocksDB reads a range from one snapshot, PostgreSQL each page of it.
 
-use rocksdb::{DBIterator, DBRawIterator};
+use rocksdb::DBIterator;
 
 use super::{Backend, Db, Row};
 use crate::error::Result;
-use crate::postgres::{KeyPages, Pages};
-use crate::schema::Cf;
+use crate::postgres::Pages;
+use crate::schema::{Cf, range_end};
+
+/// The keys from the first up to, and without, the second.
+pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
 
 /// The rows of a range.
 pub(crate) enum Rows<'a> {
@@ -26,70 +29,44 @@ impl Iterator for Rows<'_> {
     }
 }
 
-/// The keys of a family.
-pub(crate) struct Keys<'a> {
-    cursor: Cursor<'a>,
-    /// No key lies between this and the current one. Empty before the first seek.
-    passed: Vec<u8>,
-}
-
-enum Cursor<'a> {
-    Embedded(&'a Db, DBRawIterator<'a>),
-    Postgres(KeyPages<'a>),
-}
-
-impl Keys<'_> {
-    /// Moves to the first key at or after `target`. That is free if it is the current one: most terms of a long query have no rows.
-    pub(crate) fn seek(&mut self, target: &[u8]) {
-        let is_ahead = !self.passed.is_empty() && *self.passed < *target;
-        if !is_ahead || self.cursor.current().is_some_and(|key| key < target) {
-            match &mut self.cursor {
-                Cursor::Embedded(_, rows) => rows.seek(target),
-                Cursor::Postgres(pages) => pages.seek(target),
-            }
-        }
-        target.clone_into(&mut self.passed);
-    }
-
-    pub(crate) fn advance(&mut self) {
-        if let Some(key) = self.cursor.current() {
-            key.clone_into(&mut self.passed);
-            match &mut self.cursor {
-                Cursor::Embedded(_, rows) => rows.next(),
-                Cursor::Postgres(pages) => pages.advance(),
-            }
-        }
-    }
-
-    /// The current key; `None` at the end.
-    pub(crate) fn key(&self) -> Result<Option<&[u8]>> {
-        match &self.cursor {
-            Cursor::Embedded(db, rows) => match rows.key() {
-                None => rows.status().map(|()| None).map_err(|e| db.read_fault(&e)),
-                key => Ok(key),
-            },
-            Cursor::Postgres(pages) => Ok(pages.key()?),
-        }
-    }
-}
-
-impl Cursor<'_> {
-    /// `None` also after an error.
-    fn current(&self) -> Option<&[u8]> {
-        match self {
-            Self::Embedded(_, rows) => rows.key(),
-            Self::Postgres(pages) => pages.key().ok().flatten(),
-        }
-    }
-}
-
 impl Db {
-    pub(crate) fn keys(&self, cf: Cf) -> Keys<'_> {
-        let cursor = match &self.backend {
-            Backend::Embedded(rocks) => Cursor::Embedded(self, rocks.keys(cf)),
-            Backend::Postgres(databases) => Cursor::Postgres(KeyPages::new(&databases.main, cf.name())),
+    /// The first `limit` rows of each range, with one iterator or in one round trip. For short rows.
+    pub(crate) fn ranges(&self, cf: Cf, ranges: &[KeyRange], limit: usize) -> Result<Vec<Vec<Row>>> {
+        let rocks = match &self.backend {
+            _ if ranges.is_empty() => return Ok(Vec::new()),
+            Backend::Embedded(rocks) => rocks,
+            Backend::Postgres(databases) => return Ok(databases.main.ranges(cf.name(), ranges, limit)?),
         };
-        Keys { cursor, passed: Vec::new() }
+        // No key lies between `passed` and the cursor.
+        let (mut cursor, mut passed, mut found) = (rocks.keys(cf), None::<&Vec<u8>>, Vec::with_capacity(ranges.len()));
+        for (from, end) in ranges {
+            // Most terms of a long query have no rows, and need no seek.
+            if passed.is_none_or(|passed| passed > from) || cursor.key().is_some_and(|key| key < from.as_slice()) {
+                cursor.seek(from);
+            }
+            let mut rows: Vec<Row> = Vec::new();
+            while rows.len() < limit
+                && let Some((key, value)) = cursor.item().filter(|(key, _)| *key < end.as_slice())
+            {
+                rows.push((key.into(), value.into()));
+                cursor.next();
+            }
+            cursor.status().map_err(|e| self.read_fault(&e))?;
+            passed = Some(end.max(from));
+            found.push(rows);
+        }
+        Ok(found)
+    }
+
+    /// The first `limit` rows with each prefix; in one round trip to PostgreSQL.
+    pub(crate) fn scan_each(&self, cf: Cf, prefixes: &[impl AsRef<[u8]>], limit: usize) -> Result<Vec<Vec<Row>>> {
+        let prefixes = prefixes.iter().map(AsRef::as_ref);
+        match &self.backend {
+            Backend::Embedded(_) => prefixes.map(|prefix| self.scan(cf, prefix, None).take(limit).collect()).collect(),
+            Backend::Postgres(_) => {
+                self.ranges(cf, &Vec::from_iter(prefixes.map(|it| (it.to_vec(), range_end(it)))), limit)
+            }
+        }
     }
 
     /// Rows whose key starts with `prefix`, from `from` (inclusive, itself with the prefix) on, in key order.

@@ -1,5 +1,7 @@
 //! What peers are known to hold, and evidence against logs.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
 use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
@@ -96,6 +98,13 @@ impl Logs {
     pub fn frozen_at(&self, log: &LogId) -> Result<Option<TreeSize>> {
         let lowest = self.db.scan(Cf::Evidence, log.as_bytes(), None).next().transpose()?;
         Ok(lowest.and_then(|(key, _)| last_number(&key)).map(TreeSize))
+    }
+
+    /// [`Logs::frozen_at`] for several logs in one round trip. Only those that signed two histories are in the result.
+    pub(crate) fn frozen_among(&self, logs: BTreeSet<LogId>) -> Result<BTreeMap<LogId, TreeSize>> {
+        let lowest = self.db.scan_each(Cf::Evidence, &Vec::from_iter(logs.iter().map(|log| log.0)), 1)?;
+        let frozen = logs.into_iter().zip(lowest);
+        Ok(frozen.filter_map(|(log, rows)| Some((log, TreeSize(last_number(&rows.first()?.0)?)))).collect())
     }
 
     /// Evidence against all logs, by log id and size.

@@ -161,10 +161,7 @@ impl Objects {
             keys.push(self.logs.object_key(&record.object)?);
             admitted.push((token, record.object, cipher));
         }
-        let rows = match self.db.get_many(Cf::Payload, &keys) {
-            Err(error) if error.is_of_one_payload() => Vec::new(),
-            rows => rows?,
-        };
+        let rows = self.db.get_many(Cf::Payload, &keys)?;
         let opened = admitted.into_iter().zip(rows).filter_map(|((token, object, cipher), row)| {
             let plain = cipher.open_whole(row?).ok()?;
             self.keys.note_read(Item::Object(object), &Ok(()));

@@ -41,7 +41,7 @@ pub use follower::ReadFrom;
 pub(crate) use key_slots::KeySlots;
 pub(crate) use layout::FENCES;
 pub use lease::Lease;
-pub(crate) use pages::{KeyPages, Pages};
+pub(crate) use pages::Pages;
 pub(crate) use prefetched::Set;
 pub use progress::Changes;
 pub use replica::Replica;

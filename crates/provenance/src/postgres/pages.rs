@@ -13,8 +13,6 @@ use crate::schema::range_end;
 
 /// Most scans end within a few rows.
 const FIRST_PAGE_ROWS: usize = 8;
-/// More than the postings that a query reads at a time.
-const FIRST_PAGE_KEYS: usize = 48;
 const PAGE_ROWS_MAX: usize = 4_096;
 const GROWTH: usize = 4;
 /// A page ends with the value that exceeds this, for each of its rows: 64 KiB at first, 32 MiB at most.
@@ -98,51 +96,6 @@ impl Iterator for Pages<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.fill().map(|()| self.rows.pop_front()).transpose()
-    }
-}
-
-/// The keys of a family, with seeking.
-pub(crate) struct KeyPages<'a> {
-    pages: Pages<'a>,
-    fault: Option<PostgresError>,
-}
-
-impl<'a> KeyPages<'a> {
-    pub(crate) fn new(tables: &'a Tables, family: &str) -> Self {
-        let sql = format!(
-            "SELECT key, ''::bytea FROM rows_{family} WHERE key >= $1 AND key < $2 AND $4::bigint > 0 ORDER BY key LIMIT $3"
-        );
-        Self { pages: Pages { range: None, ..Pages::new(tables, sql, Default::default()) }, fault: None }
-    }
-
-    /// Moves to the first key at or after `target`; without a round trip if that is further on in the page.
-    pub(crate) fn seek(&mut self, target: &[u8]) {
-        let Pages { rows, range, limit, .. } = &mut self.pages;
-        let is_ahead = rows.front().is_some_and(|(first, _)| first.as_slice() <= target);
-        let passed = rows.partition_point(|(key, _)| key.as_slice() < target);
-        if is_ahead && (passed < rows.len() || range.is_none()) {
-            rows.drain(..passed);
-            return;
-        }
-        rows.clear();
-        (*range, *limit) = (Some((target.to_vec(), range_end(&[]))), FIRST_PAGE_KEYS);
-        self.fill();
-    }
-
-    pub(crate) fn advance(&mut self) {
-        self.pages.rows.pop_front();
-        self.fill();
-    }
-
-    /// The current key; `None` at the end.
-    pub(crate) fn key(&self) -> Result<Option<&[u8]>, PostgresError> {
-        self.fault.clone().map_or_else(|| Ok(self.pages.rows.front().map(|(key, _)| key.as_slice())), Err)
-    }
-
-    fn fill(&mut self) {
-        if let Err(fault) = self.pages.fill() {
-            self.fault = Some(fault);
-        }
     }
 }
 

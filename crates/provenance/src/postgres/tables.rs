@@ -51,6 +51,33 @@ impl Tables {
         Ok(keys.iter().map(|key| found.get(*key).cloned()).collect())
     }
 
+    /// The first `limit` rows of each range, from one snapshot and in one round trip.
+    pub(crate) fn ranges<B: From<Vec<u8>>>(
+        &self,
+        family: &str,
+        ranges: &[(Vec<u8>, Vec<u8>)],
+        limit: usize,
+    ) -> Result<Vec<Vec<(B, B)>>, PostgresError> {
+        // As a parameter, the limit would make the planner expect a tenth of the table.
+        let sql = format!(
+            "SELECT place, key, value FROM unnest($1::bytea[], $2::bytea[]) WITH ORDINALITY AS wanted (low, high, place),
+             LATERAL (SELECT key, value FROM rows_{family} WHERE key >= low AND key < high ORDER BY key LIMIT {limit}) found
+             ORDER BY place, key"
+        );
+        let (starts, ends): (Vec<Vec<u8>>, Vec<Vec<u8>>) = ranges.iter().cloned().unzip();
+        let rows: Vec<(i64, Vec<u8>, Vec<u8>)> = self.read(move |session| {
+            let rows = session.query(&sql, &[&starts, &ends])?;
+            rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
+        })?;
+        let mut rows = rows.into_iter().peekable();
+        let rows_of = |place: i64| {
+            std::iter::from_fn(|| rows.next_if(|row| row.0 == place))
+                .map(|(_, key, value)| (key.into(), value.into()))
+                .collect()
+        };
+        Ok((1..).take(ranges.len()).map(rows_of).collect())
+    }
+
     /// Reads all rows with these prefixes, and serves them from memory for as long as the set is held. Only a writer learns of every
     /// commit, so others prefetch nothing.
     pub(crate) fn prefetch(&self, family: &'static str, prefixes: impl Iterator<Item = Vec<u8>>) -> Option<Arc<Set>> {

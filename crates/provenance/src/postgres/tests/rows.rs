@@ -53,13 +53,10 @@ fn exercise(db: &Db) -> Vec<Vec<u8>> {
         }
         let wanted: Vec<_> = (0..20).map(|_| random.key(1..=3)).collect();
         read.extend(db.get_many(Cf::Cursor, &wanted).unwrap().into_iter().map(|value| value.unwrap_or(vec![9; 9])));
-        let mut keys = db.keys(Cf::Cursor);
-        for target in wanted {
-            keys.seek(&target);
-            for _ in 0..random.below(60) {
-                read.push(keys.key().unwrap().unwrap_or_default().to_vec());
-                keys.advance();
-            }
+        let mut ranges: Vec<_> = wanted.into_iter().map(|from| (from, random.key(1..=3))).collect();
+        ranges[..10].sort();
+        for rows in db.ranges(Cf::Cursor, &ranges, 60).unwrap() {
+            read.extend(rows.into_iter().map(|(key, value)| [key, value].concat()).chain([Vec::new()]));
         }
     }
     read
