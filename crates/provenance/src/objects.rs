@@ -6,7 +6,7 @@ mod payload_reader;
 
 use std::sync::Arc;
 
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
@@ -219,21 +219,24 @@ pub(crate) struct EncryptedObject {
     pub(crate) entry: Option<StoredEntry>,
 }
 
-/// Stores an object under `record`, which names its leaf. The caller holds the commit lock.
-pub(crate) fn put_object(
-    batch: &mut Batch<'_>,
-    number: LocalLog,
-    record: &ObjectRecord,
-    object: &EncryptedObject,
-) -> Result<()> {
-    let key = Key::object(&record.object.uuid, record.object.version, number, record.object.index);
-    batch.hold(Cf::Payload, &key, &object.ciphertext)?;
-    batch.put(Cf::ObjectByTime, time_key(&key, record), []);
-    match &object.entry {
-        Some(entry) => entry.put(batch, &key),
-        None => StoredEntry::unindexed(Vec::new()).put(batch, &key),
+/// Stores objects, each at a leaf. The caller holds the commit lock, and calls this once for a batch: they share rows of the catalog.
+pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LocalLog, LeafIndex, &EncryptedObject)]) -> Result<()> {
+    let key = |(log, index, object): &(LocalLog, LeafIndex, &EncryptedObject)| {
+        Key::object(&object.record.object.uuid, object.record.object.version, *log, *index)
+    };
+    let (keys, unindexed) = (Vec::from_iter(objects.iter().map(key)), StoredEntry::unindexed(Vec::new()));
+    batch.prepare_to_hold(Cf::Payload, keys.iter())?;
+    let mut entries = Vec::with_capacity(objects.len());
+    for (key, (_, index, object)) in keys.iter().zip(objects) {
+        let record =
+            ObjectRecord { object: ObjectRef { index: *index, ..object.record.object }, ..object.record.clone() };
+        batch.hold(Cf::Payload, key, &object.ciphertext)?;
+        batch.put(Cf::ObjectByTime, time_key(key, &record), []);
+        put_changed(batch, key, None, &record)?;
+        entries.push((key, object.entry.as_ref().unwrap_or(&unindexed)));
     }
-    put_changed(batch, &key, None, record)
+    entry::put_all(batch, &entries);
+    Ok(())
 }
 
 /// Changes a record's standing. The caller holds the commit lock.

@@ -12,9 +12,9 @@ use crate::db::{Batch, Held, Pieces, decode_row, next_number};
 use crate::envelopes::Envelopes;
 use crate::error::{Result, StoreError};
 use crate::logs::{HEAD_PENDING, Logs, StoredHead};
-use crate::objects::{EncryptedObject, put_object};
+use crate::objects::{EncryptedObject, put_objects};
 use crate::queues::{Delivery, delivery_number, outbox_key};
-use crate::record::{ObjectRecord, ObjectRef};
+use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
@@ -209,9 +209,8 @@ impl Store {
         let enveloped = leaves.iter().filter(|leaf| leaf.envelope.is_some());
         batch.prepare_to_hold(Cf::Envelope, enveloped.map(|leaf| leaf.entry.leaf.binding))?;
         let objects =
-            (first.0..).zip(leaves).filter_map(|(index, leaf)| Some((index, leaf.object.as_ref()?.record.object)));
-        let keys = objects.map(|(index, object)| Key::object(&object.uuid, object.version, number, LeafIndex(index)));
-        batch.prepare_to_hold(Cf::Payload, keys)?;
+            (first.0..).zip(leaves).filter_map(|(index, leaf)| Some((number, LeafIndex(index), leaf.object.as_ref()?)));
+        put_objects(&mut batch, &Vec::from_iter(objects))?;
         for (index, leaf) in (first.0..).zip(leaves) {
             put_companions(&mut batch, number, LeafIndex(index), leaf)?;
         }
@@ -297,6 +296,7 @@ impl Store {
     }
 }
 
+/// Writes what belongs to a leaf, except its object.
 pub(crate) fn put_companions(
     batch: &mut Batch<'_>,
     number: LocalLog,
@@ -312,11 +312,6 @@ pub(crate) fn put_companions(
     }
     if let Some(envelope) = &leaf.envelope {
         Envelopes::put_own_envelope(batch, leaf.entry.leaf.binding, envelope)?;
-    }
-    if let Some(object) = &leaf.object {
-        let reference = ObjectRef { index, ..object.record.object };
-        let record = ObjectRecord { object: reference, ..object.record.clone() };
-        put_object(batch, number, &record, object)?;
     }
     for (row, delivery) in (0u64..).zip(&leaf.deliveries) {
         let delivery = Delivery { index: Some(index), ..delivery.clone() };

@@ -13,7 +13,7 @@ use crate::error::{Result, StoreError};
 use crate::keys::AudienceKeyInfo;
 use crate::large::Bulk;
 use crate::logs::inbox::InboxEntry;
-use crate::objects::{NewObject, put_object};
+use crate::objects::{NewObject, put_objects};
 use crate::schema::{Cf, Key, LocalLog};
 use crate::store::Store;
 
@@ -110,14 +110,12 @@ impl Store {
         for object in &objects {
             self.objects.drop_replaced(&mut batch, &object.record.object)?;
         }
-        let keys = objects.iter().filter_map(|object| self.logs.object_key(&object.record.object).ok());
-        batch.prepare_to_hold(Cf::Payload, keys)?;
         let envelopes = receptions.iter().filter_map(|reception| reception.envelope.as_ref());
         batch.prepare_to_hold(Cf::Envelope, envelopes.map(|envelope| envelope.digest))?;
         // After all deletions, which could take postings that a new version shares.
-        for object in &objects {
-            put_object(&mut batch, self.logs.number(&object.record.object.log)?, &object.record, object)?;
-        }
+        let placed =
+            objects.iter().map(|it| Ok((self.logs.number(&it.record.object.log)?, it.record.object.index, it)));
+        put_objects(&mut batch, &placed.collect::<Result<Vec<_>>>()?)?;
         let mut numbers = Numbers::default();
         for reception in &receptions {
             let log = self.logs.number(&reception.log)?;

@@ -12,6 +12,7 @@ use zeroize::Zeroizing;
 use crate::db::{Batch, decode_row, next_number};
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
+use crate::objects::put_objects;
 use crate::own_log::{CLOSED, Intake, PreparedLeaf, PublishKey, PublishState, Taken, pending_key, put_companions};
 use crate::queues::{Delivery, delivery_number};
 use crate::record::{ObjectRecord, QueueNumber};
@@ -203,7 +204,10 @@ impl Store {
             let mut waiting = Vec::new();
             for leaf in intake.leaves {
                 match self.logs.index_of(log, &leaf.entry.leaf.hash())? {
-                    Some(index) => put_companions(&mut batch, number, index, &leaf)?,
+                    Some(index) => {
+                        put_objects(&mut batch, leaf.object.as_ref().map(|object| (number, index, object)).as_slice())?;
+                        put_companions(&mut batch, number, index, &leaf)?;
+                    }
                     // The log has a beginning; whoever repeats this one hears so.
                     None if opens_log && leaf.entry.leaf.kind.opening_is_public() => {
                         leaf.publish_key.iter().for_each(|key| {

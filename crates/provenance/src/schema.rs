@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 
 /// Version of the layout on disk.
-pub const SCHEMA_VERSION: u32 = 6;
+pub const SCHEMA_VERSION: u32 = 7;
 
 macro_rules! column_families {
     ($($(#[$doc:meta])* $name:ident = $label:literal;)*) => {
@@ -66,7 +66,7 @@ column_families! {
     ObjectByTime = "object_by_time";
     /// 0, (uuid, version, l, index) -> title and summary, encrypted at rest; 1, the same -> index terms.
     Summary = "summary";
-    /// (term, uuid) -> nothing.
+    /// (term, uuid) -> nothing; (term, nil uuid, run) -> uuids.
     Index = "index";
     /// Sequence -> kind of change, time, (uuid, version, l, index).
     Change = "change";

@@ -134,8 +134,8 @@ impl<'a> Collector<'a> {
         record: &ObjectRecord,
         mut entry: CatalogEntry,
     ) -> Self {
-        entry.add(hasher.origin(&record.origin));
-        entry.add(hasher.format(&record.format));
+        entry.add_common(hasher.origin(&record.origin));
+        entry.add_common(hasher.format(&record.format));
         entry.add(hasher.element(&record.object.uuid.0));
         Self { hasher, schema, entry, types: BTreeSet::new(), tlps: BTreeSet::new() }
     }
@@ -143,13 +143,13 @@ impl<'a> Collector<'a> {
     pub(super) fn add(&mut self, unit: &Unit) {
         let Self { hasher, schema, entry, .. } = self;
         if self.tlps.insert(unit.marking.tlp) {
-            entry.add(hasher.tlp(unit.marking.tlp));
+            entry.add_common(hasher.tlp(unit.marking.tlp));
         }
         if unit.kind == UnitKind::Tag {
-            return texts(*schema, unit, FieldRoles::LABEL).for_each(|name| entry.add(hasher.name(TAG, &name)));
+            return texts(*schema, unit, FieldRoles::LABEL).for_each(|name| entry.add_common(hasher.name(TAG, &name)));
         }
         if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
-            entry.add(hasher.name(TYPE, &unit.type_name));
+            entry.add_common(hasher.name(TYPE, &unit.type_name));
             self.types.insert(unit.type_name.clone());
         }
         unit.uuid.iter().for_each(|uuid| entry.add(hasher.element(&uuid.0)));

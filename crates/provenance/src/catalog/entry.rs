@@ -5,6 +5,8 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
+use super::postings::posting;
+use super::runs::{self, RunId, Runs};
 use super::term::{OVERFLOW, Term, UNINDEXED};
 use crate::catalog::Catalog;
 use crate::db::{Batch, Db, decode_row};
@@ -28,6 +30,8 @@ const TERMS_ROW: u8 = 1;
 #[derive(Debug)]
 pub struct CatalogEntry {
     terms: Vec<u64>,
+    /// Those of them that may go into runs.
+    common: Vec<u64>,
     has_overflowed: bool,
     modified: u64,
     summary: Zeroizing<Vec<u8>>,
@@ -36,7 +40,13 @@ pub struct CatalogEntry {
 impl CatalogEntry {
     /// An entry without terms. `modified` is the object's last change in seconds; it counts as no less than the object's version.
     pub fn new(summary: Vec<u8>, modified: u64) -> Self {
-        Self { terms: Vec::new(), has_overflowed: false, modified, summary: Zeroizing::new(summary) }
+        Self {
+            terms: Vec::new(),
+            common: Vec::new(),
+            has_overflowed: false,
+            modified,
+            summary: Zeroizing::new(summary),
+        }
     }
 
     /// Adds a term under which the object is found.
@@ -49,6 +59,14 @@ impl CatalogEntry {
         }
     }
 
+    /// Adds a term that many objects have, and that is not a value. Objects that are stored together share a row for it.
+    pub fn add_common(&mut self, term: Term) {
+        self.add(term);
+        if self.common.len() <= runs::TERMS_MAX {
+            self.common.push(term.first);
+        }
+    }
+
     fn normalise(&mut self) {
         self.terms.sort_unstable();
         self.terms.dedup();
@@ -57,12 +75,17 @@ impl CatalogEntry {
         }
     }
 
-    /// The row of terms, and the summary.
-    fn into_parts(mut self, object: &ObjectRef) -> (Vec<u8>, ByteVec) {
+    /// The entry without its details, and the summary.
+    fn into_parts(mut self, object: &ObjectRef) -> (StoredEntry, ByteVec) {
         self.normalise();
         let modified = Term::modified_since(self.modified.max(object.version.0)).first;
         self.terms.insert(self.terms.partition_point(|term| *term < modified), modified);
-        (encode_terms(&self.terms), std::mem::take(&mut *self.summary).into())
+        self.common.sort_unstable();
+        self.common.dedup();
+        let is_small = !self.has_overflowed && self.terms.len() <= runs::TERMS_MAX;
+        let common = is_small.then(|| encode_terms(&self.common).into());
+        let entry = StoredEntry { terms: encode_terms(&self.terms), details: Vec::new(), common };
+        (entry, std::mem::take(&mut *self.summary).into())
     }
 }
 
@@ -97,23 +120,26 @@ impl Details {
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct StoredEntry {
-    /// Ascending, big-endian.
+    /// Ascending, big-endian. The id of its runs follows, if it is in any.
     #[cbor(n(0), with = "minicbor::bytes")]
     terms: Vec<u8>,
     /// Encrypted [`Details`]; empty if there are none.
     #[cbor(n(1), with = "minicbor::bytes")]
     details: Vec<u8>,
+    /// The terms that may go into runs, until it is stored.
+    #[n(2)]
+    common: Option<ByteVec>,
 }
 
 impl StoredEntry {
     /// For an object whose content is unknown: it may have been modified at any time.
     pub(crate) fn unindexed(details: Vec<u8>) -> Self {
-        Self { terms: encode_terms(&[UNINDEXED, Term::modified_since(u64::MAX).first]), details }
+        Self { terms: encode_terms(&[UNINDEXED, Term::modified_since(u64::MAX).first]), details, common: None }
     }
 
     pub(crate) fn read(db: &Db, key: &Key) -> Result<Option<Self>> {
         let Some(terms) = db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { return Ok(None) };
-        Ok(Some(Self { terms, details: db.get(Cf::Summary, details_key(key))?.unwrap_or_default() }))
+        Ok(Some(Self { terms, details: db.get(Cf::Summary, details_key(key))?.unwrap_or_default(), common: None }))
     }
 
     pub(crate) fn is_unindexed(&self) -> bool {
@@ -125,13 +151,40 @@ impl StoredEntry {
         self.details.is_empty() && !self.is_unindexed()
     }
 
+    /// Writes it with single postings. Runs that it is in stay as they are.
     pub(crate) fn put(&self, batch: &mut Batch<'_>, key: &Key) {
-        batch.put(Cf::Summary, row_key(TERMS_ROW, key), &self.terms);
+        self.put_rows(batch, key, &self.terms);
+        decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
+    }
+
+    fn put_rows(&self, batch: &mut Batch<'_>, key: &Key, terms: &[u8]) {
+        batch.put(Cf::Summary, row_key(TERMS_ROW, key), terms);
         if !self.details.is_empty() {
             put_details(batch, key, &self.details);
         }
-        decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
     }
+
+    fn common(&self) -> &[u8] {
+        self.common.as_ref().map(|common| common.as_slice()).unwrap_or_default()
+    }
+}
+
+/// Writes the entries of new versions.
+pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) {
+    let mut singles = Vec::new();
+    for entries in entries.chunks(runs::OBJECTS_MAX) {
+        let runs = Runs::new(entries.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
+        runs.put(batch);
+        for (key, entry) in entries {
+            let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
+            let id: &[u8] = if decode_terms(entry.common()).any(is_in_run) { &runs.id } else { &[] };
+            entry.put_rows(batch, key, &[split_terms(&entry.terms).0.as_flattened(), id].concat());
+            singles.extend(decode_terms(&entry.terms).filter(|term| !is_in_run(*term)).map(|term| (term, *key)));
+        }
+    }
+    // Neighbouring keys are inserted on a path that is in the processor's cache.
+    singles.sort_unstable_by_key(|(term, _)| *term);
+    singles.into_iter().for_each(|(term, key)| batch.put(Cf::Index, posting(term, key.as_ref()), []));
 }
 
 pub(crate) fn put_details(batch: &mut Batch<'_>, key: &Key, sealed: &[u8]) {
@@ -147,10 +200,13 @@ pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
     Ok(())
 }
 
-/// Deletes a version's postings except those in `kept`. Postings name only the uuid, so those of other versions stay, too.
+/// Takes a version out of its runs, and deletes its single postings except those in `kept`. These name only the uuid, so those of other versions stay, too.
 fn delete_postings(batch: &mut Batch<'_>, key: &Key, kept: &[u8]) -> Result<()> {
     let (db, own) = (batch.db(), row_key(TERMS_ROW, key));
     let Some(row) = db.get(Cf::Summary, &own)? else { return Ok(()) };
+    if let Some(id) = split_terms(&row).1.filter(|_| !batch.deleted_entries.contains(own.as_ref())) {
+        runs::remove(batch, key, id, decode_terms(&row))?;
+    }
     let mut terms: Vec<u64> = decode_terms(&row).collect();
     remove_terms(&mut terms, kept);
     let prefix = own.as_ref().get(..=UUID_BYTES).unwrap_or_default();
@@ -171,7 +227,7 @@ fn delete_postings(batch: &mut Batch<'_>, key: &Key, kept: &[u8]) -> Result<()> 
 }
 
 fn remove_terms(terms: &mut Vec<u64>, row: &[u8]) {
-    let (others, _) = row.as_chunks::<TERM_BYTES>();
+    let (others, _) = split_terms(row);
     terms.retain(|term| others.binary_search(&term.to_be_bytes()).is_err());
 }
 
@@ -223,7 +279,7 @@ impl Catalog {
     /// # Errors
     /// [`StoreError::DataKeys`] if its data key is lost, the database's.
     pub fn set_catalog_entry(&self, object: &ObjectRef, title: String, entry: CatalogEntry) -> Result<()> {
-        let (terms, summary) = entry.into_parts(object);
+        let (entry, summary) = entry.into_parts(object);
         let _commit = self.db.lock_commit();
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
@@ -236,8 +292,8 @@ impl Catalog {
         if Details::take(&mut record) != Details::default() {
             batch.put_row(Cf::Object, &key, &record);
         }
-        delete_postings(&mut batch, &key, &terms)?;
-        StoredEntry { terms, details }.put(&mut batch, &key);
+        delete_postings(&mut batch, &key, &entry.terms)?;
+        StoredEntry { details, ..entry }.put(&mut batch, &key);
         batch.commit_unsynced()
     }
 
@@ -248,11 +304,11 @@ impl Catalog {
         record: &mut ObjectRecord,
         entry: Option<CatalogEntry>,
     ) -> Result<StoredEntry> {
-        let (terms, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
+        let (entry, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
         let plain = Zeroizing::new(codec::encode(&Details { summary, ..Details::take(record) }));
         let details = self.keys.data_keys()?.seal_attached(key, &details_context(&record.object), &plain)?;
-        Ok(match terms {
-            Some(terms) => StoredEntry { terms, details },
+        Ok(match entry {
+            Some(entry) => StoredEntry { details, ..entry },
             None => StoredEntry::unindexed(details),
         })
     }
@@ -292,14 +348,6 @@ impl Catalog {
     }
 }
 
-/// Key of [`Cf::Index`]: the term, and the uuid with which an object key starts.
-pub(super) fn posting(term: u64, object_key: &[u8]) -> [u8; TERM_BYTES + UUID_BYTES] {
-    let mut key = [0; TERM_BYTES + UUID_BYTES];
-    let bytes = term.to_be_bytes().into_iter().chain(object_key.iter().copied());
-    key.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
-    key
-}
-
 pub(crate) fn details_key(object: &Key) -> Key {
     row_key(DETAILS_ROW, object)
 }
@@ -313,11 +361,18 @@ fn encode_terms(terms: &[u64]) -> Vec<u8> {
 }
 
 fn decode_terms(row: &[u8]) -> impl Iterator<Item = u64> {
-    row.as_chunks::<TERM_BYTES>().0.iter().map(|term| u64::from_be_bytes(*term))
+    split_terms(row).0.iter().map(|term| u64::from_be_bytes(*term))
+}
+
+fn split_terms(row: &[u8]) -> (&[[u8; TERM_BYTES]], Option<&RunId>) {
+    match row.split_last_chunk().filter(|_| !row.len().is_multiple_of(TERM_BYTES)) {
+        Some((terms, id)) => (terms.as_chunks().0, Some(id)),
+        None => (row.as_chunks().0, None),
+    }
 }
 
 fn has_term(row: &[u8], term: Term) -> bool {
-    let (terms, _) = row.as_chunks::<TERM_BYTES>();
+    let (terms, _) = split_terms(row);
     let first = terms.get(terms.partition_point(|held| u64::from_be_bytes(*held) < term.first));
     first.is_some_and(|held| term.contains(u64::from_be_bytes(*held)))
 }

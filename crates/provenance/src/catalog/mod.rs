@@ -16,6 +16,7 @@ pub(crate) mod entry;
 pub(crate) mod feed;
 mod postings;
 pub(crate) mod rebuild;
+mod runs;
 mod scan;
 mod term;
 #[cfg(test)]

@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::entry::posting;
 use super::term::{OVERFLOW, Term, UNINDEXED};
 use crate::catalog::Catalog;
 use crate::db::KeyRange;
@@ -160,6 +159,14 @@ impl Group {
         }
         Ok(None)
     }
+}
+
+/// Key of [`Cf::Index`]: the term, and the uuid with which an object key starts.
+pub(super) fn posting(term: u64, object_key: &[u8]) -> [u8; 24] {
+    let mut key = [0; 24];
+    let bytes = term.to_be_bytes().into_iter().chain(object_key.iter().copied());
+    key.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
+    key
 }
 
 /// The keys of all postings of a term.

@@ -68,7 +68,13 @@ fn term(store: &Store, value: &str) -> Term {
 
 pub(crate) fn entry(store: &Store, values: &[&str]) -> CatalogEntry {
     let mut entry = CatalogEntry::new(b"canary-summary".to_vec(), 0);
-    values.iter().for_each(|value| entry.add(term(store, value)));
+    for value in values {
+        // Both kinds of posting must give the same answers.
+        match value.starts_with("two") || value.starts_with("common") {
+            true => entry.add_common(term(store, value)),
+            false => entry.add(term(store, value)),
+        }
+    }
     entry
 }
 
@@ -195,6 +201,72 @@ fn scans_agree_with_a_filter_and_read_no_more_than_their_page() {
     assert!(rows(Query { stored: 1_000..=u64::MAX, ..Query::default() }, 9) < 10);
     assert!(rows(Query { modified_since: 1_000, ..Query::default() }, 9) < 10);
     assert!(rows(Query { modified_since: 1, ..Query::default() }, 10) < 300);
+}
+
+#[test]
+fn a_term_with_many_runs_fills_a_page_unread_and_is_found_completely() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let values = |n: u64| [if n.is_multiple_of(5) { "common-fifth" } else { "common-rest" }, "common-all"];
+    // Each batch spans all uuids.
+    for batch in 0..41 {
+        let object = |n: u64| reception(record(n, 1), Some(entry(&store, &values(n))));
+        store.receive((0..20).map(|n| object(41 * n + batch)).collect()).unwrap();
+    }
+    put(&store, record(820, 1), &values(820));
+    let fifths: Vec<u64> = (0..=820).step_by(5).collect();
+    assert_eq!(find(&store, &[&["common-fifth"]]), fifths);
+    assert_eq!(find(&store, &[&["common-all"], &["common-fifth", "none"]]), fifths);
+    assert!(find(&store, &[&["common-rest"], &["common-fifth"]]).is_empty());
+    let candidates = store.catalog.candidates(&[vec![term(&store, "common-fifth")]]).unwrap();
+    assert_eq!(candidates, [Some(fifths.into_iter().map(uuid).collect())]);
+    let before = store.catalog.catalog_rows_read();
+    assert_eq!(store.catalog.scan(query(&store, &[&["common-all"]])).unwrap().take(10).count(), 10);
+    assert!(store.catalog.catalog_rows_read() - before < 41);
+}
+
+#[test]
+fn erasure_takes_each_version_out_of_its_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let records = [(1, 1), (1, 2), (2, 1), (3, 1), (4, 1)].map(|(n, version)| record(n, version));
+    let objects = records.each_ref().map(|record| record.object);
+    store.receive(records.map(|record| reception(record, Some(entry(&store, &["common"])))).into()).unwrap();
+    let runs = || store.db.scan(Cf::Index, &[], None).map(|row| row.unwrap().1.len() / 16).filter(|uuids| *uuids > 0);
+    let holders = || store.catalog.candidates(&[vec![term(&store, "common")]]).unwrap().remove(0).unwrap();
+    assert_eq!(Vec::from_iter(runs()), [5]);
+    store.objects.erase_object(&objects[0]).unwrap();
+    store.catalog.set_catalog_entry(&objects[2], String::new(), entry(&store, &["other"])).unwrap();
+    assert_eq!((Vec::from_iter(runs()), holders()), (vec![3], [1, 3, 4].map(uuid).into()));
+    // A repair adds single postings, and a batch cannot read the run that it has just shortened.
+    rebuild::indexes(&store.db).unwrap();
+    let mut batch = store.db.batch();
+    for object in &objects[1..] {
+        store.objects.empty_object(&mut batch, object, ObjectStatus::Withdrawn).unwrap();
+    }
+    batch.commit().unwrap();
+    assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.scan(cf, &[], None).count()), [0, 0]);
+}
+
+#[test]
+fn a_batch_of_lookups_agrees_with_single_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let records = (1..=9).flat_map(|n| (1..=n).map(move |version| record(n, version)));
+    store.receive(records.map(|record| reception(record, Some(entry(&store, &["a"])))).collect()).unwrap();
+    store.objects.erase_object(&record(3, 3).object).unwrap();
+    let uuids: Vec<_> = (0..=10).map(uuid).collect();
+    let single: Vec<_> = uuids.iter().map(|uuid| store.catalog.current(uuid).unwrap()).collect();
+    assert_eq!(store.catalog.currents(&uuids).unwrap(), single);
+    let mut live: Vec<_> = single.into_iter().filter_map(Current::live).collect();
+    assert_eq!(Vec::from_iter(store.catalog.scan(Query::default()).unwrap().map(Result::unwrap)), live);
+
+    store.objects.erase_object(&live[0].object).unwrap();
+    live[1].data_key = None;
+    let admit = |number: usize, details: &Details| (number != 2).then(|| details.title.clone());
+    let opened = store.objects.open_many(&Vec::from_iter(&live[..5]), admit).unwrap();
+    assert_eq!(Vec::from_iter(opened.iter().map(|(title, _)| title)), ["canary-title-5", "canary-title-6"]);
+    assert!(opened.iter().all(|(_, payload)| **payload == b"canary-payload"));
 }
 
 #[test]

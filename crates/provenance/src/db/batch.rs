@@ -1,6 +1,6 @@
 //! Atomic changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_protocol::codec;
@@ -24,6 +24,8 @@ pub(crate) struct Batch<'a> {
     pub(crate) last_change: Option<Position>,
     /// Keys of the catalog entries that it deletes: a batch cannot read its own writes.
     pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
+    /// The runs of postings that it shortens, as it leaves them.
+    pub(crate) rewritten_runs: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Keys of the family `large` that are known to have no row.
     pub(crate) without_pieces: BTreeSet<Vec<u8>>,
 }
@@ -52,6 +54,7 @@ impl Db {
             deletes_pieces: false,
             last_change: None,
             deleted_entries: BTreeSet::new(),
+            rewritten_runs: BTreeMap::new(),
             without_pieces: BTreeSet::new(),
         }
     }

@@ -1,0 +1,76 @@
+//! Runs: one row of the index for all objects of a batch that share a term, such as their origin or a tag.
+//!
+//! Its key is the term, the nil uuid and the id of the batch, and its value has the uuids. Each of these objects has the id after its
+//! terms, which is how an erasure finds the rows. Values never get into runs.
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::digest::{Context, SHA256};
+
+use super::postings::posting;
+use crate::db::Batch;
+use crate::error::Result;
+use crate::schema::{Cf, Key};
+
+/// Objects of one run. Its row stays below the 2 kB at which PostgreSQL moves a value out of line.
+pub(super) const OBJECTS_MAX: usize = 120;
+/// Objects with more terms stay out of runs: erasing one looks up a row for each of its terms.
+pub(super) const TERMS_MAX: usize = 512;
+/// Fewer postings stay single, because those are read in uuid order.
+const POSTINGS_MIN: usize = 4;
+
+/// Not a multiple of a term's length, so a row of terms shows whether it ends with one.
+pub(super) type RunId = [u8; 12];
+
+/// The runs of up to [`OBJECTS_MAX`] objects.
+pub(super) struct Runs {
+    pub(super) id: RunId,
+    uuids: BTreeMap<u64, Vec<u8>>,
+}
+
+impl Runs {
+    /// From the key and the common terms of each object. The id is a digest of the keys, so a repeated batch writes the same rows.
+    pub(super) fn new<'k>(objects: impl Iterator<Item = (&'k Key, impl Iterator<Item = u64>)>) -> Self {
+        let (mut hash, mut uuids) = (Context::new(&SHA256), BTreeMap::<u64, Vec<u8>>::new());
+        for (key, terms) in objects {
+            hash.update(key.as_ref());
+            terms.for_each(|term| uuids.entry(term).or_default().extend(uuid_of(key)));
+        }
+        uuids.retain(|_, uuids| uuids.len() >= POSTINGS_MIN * 16);
+        Self { id: hash.finish().as_ref().first_chunk().copied().unwrap_or_default(), uuids }
+    }
+
+    /// Whether there is a run for a term.
+    pub(super) fn has(&self, term: u64) -> bool {
+        self.uuids.contains_key(&term)
+    }
+
+    pub(super) fn put(&self, batch: &mut Batch<'_>) {
+        self.uuids.iter().for_each(|(term, uuids)| batch.put(Cf::Index, key(*term, &self.id), uuids));
+    }
+}
+
+/// Takes one version out of the runs of its batch. Another version of the object in the same run has a posting of its own.
+pub(super) fn remove(batch: &mut Batch<'_>, object: &Key, id: &RunId, terms: impl Iterator<Item = u64>) -> Result<()> {
+    let keys: Vec<Vec<u8>> = terms.map(|term| key(term, id)).collect();
+    for (stored, key) in batch.db().get_many(Cf::Index, &keys)?.into_iter().zip(keys) {
+        let Some(mut uuids) = batch.rewritten_runs.remove(&key).or(stored) else { continue };
+        if let Some(at) = uuids.chunks(16).position(|uuid| uuid == uuid_of(object)) {
+            uuids.drain(16 * at..16 * (at + 1));
+        }
+        match uuids.is_empty() {
+            true => batch.delete(Cf::Index, &key),
+            false => batch.put(Cf::Index, &key, &uuids),
+        }
+        batch.rewritten_runs.insert(key, uuids);
+    }
+    Ok(())
+}
+
+fn key(term: u64, id: &RunId) -> Vec<u8> {
+    [posting(term, &[]).as_slice(), id].concat()
+}
+
+fn uuid_of(object: &Key) -> &[u8] {
+    object.as_ref().get(..16).unwrap_or_default()
+}
