@@ -226,17 +226,18 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LocalLog, LeafIndex
     };
     let (keys, unindexed) = (Vec::from_iter(objects.iter().map(key)), StoredEntry::unindexed(Vec::new()));
     batch.prepare_to_hold(Cf::Payload, keys.iter())?;
-    let mut entries = Vec::with_capacity(objects.len());
+    let (mut entries, mut changes) = (Vec::with_capacity(objects.len()), Vec::with_capacity(objects.len()));
     for (key, (_, index, object)) in keys.iter().zip(objects) {
         let record =
             ObjectRecord { object: ObjectRef { index: *index, ..object.record.object }, ..object.record.clone() };
         batch.hold(Cf::Payload, key, &object.ciphertext)?;
         batch.put(Cf::ObjectByTime, time_key(key, &record), []);
-        put_changed(batch, key, None, &record)?;
+        batch.put_row(Cf::Object, key, &record);
+        changes.extend(ChangeKind::of(&record).map(|kind| (kind, key, record.stored)));
         entries.push((key, object.entry.as_ref().unwrap_or(&unindexed)));
     }
     entry::put_all(batch, &entries);
-    Ok(())
+    feed::append(batch, &changes)
 }
 
 /// Changes a record's standing. The caller holds the commit lock.
@@ -249,7 +250,7 @@ fn put_changed(batch: &mut Batch<'_>, key: &Key, before: Option<ChangeKind>, rec
     batch.put_row(Cf::Object, key, record);
     let gone = if record.data_key.is_some() { ChangeKind::Withdrawn } else { ChangeKind::Erased };
     match ChangeKind::of(record).or(before.map(|_| gone)) {
-        Some(kind) if Some(kind) != before => feed::append(batch, kind, key, record.stored),
+        Some(kind) if Some(kind) != before => feed::append(batch, &[(kind, key, record.stored)]),
         _ => Ok(()),
     }
 }

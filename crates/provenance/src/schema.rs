@@ -68,7 +68,7 @@ column_families! {
     Summary = "summary";
     /// (term, uuid) -> nothing; (term, nil uuid, run) -> uuids.
     Index = "index";
-    /// Sequence -> kind of change, time, (uuid, version, l, index).
+    /// Number of the last change of a run -> for each the kind, time, (uuid, version, l, index).
     Change = "change";
     /// 0, event, reporter, time, sighting -> what was seen; 1, sighting -> the rest of that key; 2, event, sighting -> nothing: it is still to go out.
     Sighting = "sighting";

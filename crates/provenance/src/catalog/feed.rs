@@ -1,4 +1,6 @@
-//! The change feed: one row for each version that is stored, withdrawn or erased, in commit order. Rows never change.
+//! The change feed: one entry for each version that is stored, withdrawn or erased, in commit order. Entries never change.
+//!
+//! A row holds a run of entries, under the number of the last.
 
 use aws_lc_rs::{constant_time, hmac};
 use cresset_protocol::ids::UnixSeconds;
@@ -15,6 +17,10 @@ const START: &str = "start";
 const TAG_BYTES: usize = 16;
 /// Records that one read fetches.
 const RECORDS_AT_ONCE: usize = 256;
+/// Kind, time and object key.
+const ENTRY_BYTES: usize = 1 + 8 + 36;
+/// A row stays below the 2 kB at which PostgreSQL moves a value out of line.
+const ROW_ENTRIES_MAX: usize = 40;
 
 /// A position in the feed. It counts all changes, so only its encrypted form ([`Catalog::encode_cursor`]) may reach a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +54,7 @@ impl ChangeKind {
     }
 }
 
-/// One row of the feed.
+/// One entry of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The position just after it.
@@ -70,30 +76,64 @@ pub struct Page<T> {
     pub more: bool,
 }
 
-/// Appends a change. The caller holds the commit lock until the batch is committed.
-pub(crate) fn append(batch: &mut Batch<'_>, kind: ChangeKind, key: &Key, stored: UnixSeconds) -> Result<()> {
-    let last = batch.last_change.map_or_else(|| head(batch.db()), Ok)?;
-    let next = Position { number: last.number + 1, time: last.time.max(stored.0) };
-    let row = Key::bytes(&[kind as u8]).then_number(next.time).then(key.as_ref());
-    batch.put(Cf::Change, Key::number(next.number), row);
-    batch.last_change = Some(next);
+/// An entry as it is stored, with its number.
+struct Entry {
+    number: u64,
+    bytes: [u8; ENTRY_BYTES],
+}
+
+impl Entry {
+    /// Those of a row, in order.
+    fn all_of(row: Result<Row>) -> Vec<Result<Self>> {
+        let entries = row.and_then(|(key, value)| {
+            let (entries, rest) = value.as_chunks::<ENTRY_BYTES>();
+            let before = last_number(&key).and_then(|last| last.checked_sub(entries.len() as u64));
+            let before = before.filter(|_| rest.is_empty() && !entries.is_empty()).ok_or(INVALID)?;
+            Ok(entries.iter().zip(before + 1..).map(|(bytes, number)| Ok(Self { number, bytes: *bytes })).collect())
+        });
+        entries.unwrap_or_else(|error| vec![Err(error)])
+    }
+
+    fn kind(&self) -> Result<ChangeKind> {
+        let ([kind, ..], kinds) = (self.bytes, [ChangeKind::Stored, ChangeKind::Withdrawn, ChangeKind::Erased]);
+        kinds.get(usize::from(kind)).copied().ok_or(INVALID)
+    }
+
+    fn time(&self) -> u64 {
+        let [_, time @ ..] = &self.bytes;
+        time.first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+
+    fn object_key(&self) -> &[u8] {
+        self.bytes.get(9..).unwrap_or_default()
+    }
+}
+
+const INVALID: StoreError = StoreError::Inconsistent { what: "change" };
+
+/// Appends changes, each with the time at which its version was stored. The caller holds the commit lock until the batch is committed.
+pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSeconds)]) -> Result<()> {
+    for run in changes.chunks(ROW_ENTRIES_MAX) {
+        let (mut last, mut row) = (batch.last_change.map_or_else(|| head(batch.db()), Ok)?, Key::default());
+        for (kind, key, stored) in run {
+            last = Position { number: last.number + 1, time: last.time.max(stored.0) };
+            row = row.then_byte(*kind as u8).then_number(last.time).then(key.as_ref());
+        }
+        batch.put(Cf::Change, Key::number(last.number), row);
+        batch.last_change = Some(last);
+    }
     Ok(())
 }
 
 fn head(db: &Db) -> Result<Position> {
-    let last = db.scan_back(Cf::Change, &[], None).next().transpose()?;
-    last.map_or(Ok(Position::default()), |row| Ok(parse(&row)?.0))
+    let last = db.scan_back(Cf::Change, &[], None).next().and_then(|row| Entry::all_of(row).pop()).transpose()?;
+    Ok(last.map(|entry| Position { number: entry.number, time: entry.time() }).unwrap_or_default())
 }
 
-/// Position, kind and object key.
-fn parse((key, value): &Row) -> Result<(Position, ChangeKind, &[u8])> {
-    let kinds = [ChangeKind::Stored, ChangeKind::Withdrawn, ChangeKind::Erased];
-    let parsed = value.split_first().and_then(|(kind, rest)| {
-        let (time, object) = rest.split_first_chunk()?;
-        let position = Position { number: last_number(key)?, time: u64::from_be_bytes(*time) };
-        Some((position, *kinds.get(usize::from(*kind))?, object))
-    });
-    parsed.ok_or(StoreError::Inconsistent { what: "change" })
+/// The entries from a number on.
+fn entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<Entry>> {
+    let entries = db.scan(Cf::Change, &[], Some(Key::number(number).as_ref())).flat_map(Entry::all_of);
+    entries.skip_while(move |entry| entry.as_ref().is_ok_and(|entry| entry.number < number))
 }
 
 impl Catalog {
@@ -102,8 +142,7 @@ impl Catalog {
     /// # Errors
     /// The database's.
     pub fn changes(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
-        let rows = self.db.scan(Cf::Change, &[], Some(Key::number(after.0.saturating_add(1)).as_ref()));
-        self.page(rows, after, limit, Cursor)
+        self.page(entries_from(&self.db, after.0.saturating_add(1)), after, limit, Cursor)
     }
 
     /// Up to `limit` changes before a position, newest first.
@@ -111,37 +150,42 @@ impl Catalog {
     /// # Errors
     /// The database's.
     pub fn changes_before(&self, before: Cursor, limit: usize) -> Result<Page<Change>> {
-        let rows = self.db.scan_back(Cf::Change, &[], Some(Key::number(before.0).as_ref()));
-        self.page(rows, before, limit, |number| Cursor(number.saturating_sub(1)))
+        let row = self.db.scan(Cf::Change, &[], Some(Key::number(before.0).as_ref())).next().transpose()?;
+        let rows = self.db.scan_back(Cf::Change, &[], row.as_ref().map(|(key, _)| &**key));
+        let entries = rows.flat_map(|row| Entry::all_of(row).into_iter().rev());
+        let entries = entries.skip_while(|entry| entry.as_ref().is_ok_and(|entry| entry.number > before.0));
+        self.page(entries, before, limit, |number| Cursor(number.saturating_sub(1)))
     }
 
     fn page(
         &self,
-        rows: impl Iterator<Item = Result<Row>>,
+        entries: impl Iterator<Item = Result<Entry>>,
         mut next: Cursor,
         limit: usize,
         continue_at: fn(u64) -> Cursor,
     ) -> Result<Page<Change>> {
-        let (mut rows, mut items) = (rows.fuse(), Vec::new());
+        let (mut entries, mut items) = (entries.fuse(), Vec::new());
         while items.len() < limit {
-            let chunk = rows.by_ref().take(RECORDS_AT_ONCE.min(limit - items.len())).collect::<Result<Vec<_>>>()?;
-            if chunk.is_empty() {
-                break;
-            }
+            let chunk = entries.by_ref().take(RECORDS_AT_ONCE.min(limit - items.len())).collect::<Result<Vec<_>>>()?;
+            let Some(last) = chunk.last() else { break };
+            next = continue_at(last.number);
             self.count_catalog_rows(chunk.len());
-            let changes = chunk.iter().map(parse).collect::<Result<Vec<_>>>()?;
-            let records = self.db.get_many(Cf::Object, &Vec::from_iter(changes.iter().map(|(.., key)| *key)))?;
-            let decoded = records.iter().flatten().map(|record| decode_row(Cf::Object, record));
-            let mut decoded = self.as_they_count(decoded.collect::<Result<_>>()?)?.into_iter();
-            for ((position, kind, _), record) in changes.into_iter().zip(records) {
-                // A version that moved to another leaf has a later row.
-                let record = record.and_then(|_| decoded.next());
-                items.extend(record.map(|record| Change { cursor: Cursor(position.number), kind, record }));
-                next = continue_at(position.number);
-            }
+            items.append(&mut self.with_records(&chunk)?);
         }
-        let more = items.len() == limit && rows.next().transpose()?.is_some();
+        let more = items.len() == limit && entries.next().transpose()?.is_some();
         Ok(Page { items, next, more })
+    }
+
+    /// Leaves out a version that moved to another leaf, which has a later entry.
+    fn with_records(&self, entries: &[Entry]) -> Result<Vec<Change>> {
+        let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(Entry::object_key)))?;
+        let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
+        let records = self.as_they_count(records.collect::<Result<_>>()?)?;
+        let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
+        present
+            .zip(records)
+            .map(|(it, record)| Ok(Change { cursor: Cursor(it.number), kind: it.kind()?, record }))
+            .collect()
     }
 
     /// The position after the newest change.
@@ -160,9 +204,8 @@ impl Catalog {
         let (mut low, mut high) = (0, head(&self.db)?.number);
         while low < high {
             let middle = low + (high - low).div_ceil(2);
-            let row = self.db.scan(Cf::Change, &[], Some(Key::number(middle).as_ref())).next().transpose()?;
-            match row.as_ref().map(parse).transpose()? {
-                Some((position, ..)) if position.time < time.0 => low = middle,
+            match entries_from(&self.db, middle).next().transpose()? {
+                Some(entry) if entry.time() < time.0 => low = middle,
                 _ => high = middle - 1,
             }
         }
@@ -202,10 +245,11 @@ impl Catalog {
         Ok(constant_time::verify_slices_are_equal(tag, &self.cursor_tag(cursor)?).is_ok().then_some(cursor))
     }
 
-    /// Covers the row: after a restore the same number names another change, and a client would skip some without noticing.
+    /// Covers the entry: after a restore the same number names another change, and a client would skip some without noticing.
     fn cursor_tag(&self, cursor: Cursor) -> Result<[u8; TAG_BYTES]> {
-        let row = self.db.get(Cf::Change, Key::number(cursor.0))?.unwrap_or_default();
-        self.cursor_mac(&[b"tag", &cursor.0.to_be_bytes(), &row])
+        let entry = entries_from(&self.db, cursor.0).next().transpose()?.filter(|entry| entry.number == cursor.0);
+        let bytes = entry.as_ref().map(|entry| entry.bytes.as_slice()).unwrap_or_default();
+        self.cursor_mac(&[b"tag", &cursor.0.to_be_bytes(), bytes])
     }
 
     fn cursor_mac<const N: usize>(&self, parts: &[&[u8]]) -> Result<[u8; N]> {

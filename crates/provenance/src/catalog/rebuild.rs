@@ -62,7 +62,7 @@ pub(crate) fn resume_feed(db: &Db) -> Result<()> {
         if let Some(record) = record
             && let Some(kind) = ChangeKind::of(&record)
         {
-            feed::append(&mut batch, kind, &key, record.stored)?;
+            feed::append(&mut batch, &[(kind, &key, record.stored)])?;
         }
         progress.step();
         if batch.bytes() >= BATCH_BYTES {

@@ -338,6 +338,22 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
 }
 
 #[test]
+fn the_feed_is_read_from_any_position_within_a_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.receive((0..90).map(|n| reception(record(n, 1), None)).collect()).unwrap();
+    assert_eq!(store.db.scan(Cf::Change, &[], None).count(), 3);
+    let (catalog, times) =
+        (&store.catalog, |page: Page<Change>| Vec::from_iter(page.items.iter().map(|it| it.record.stored.0)));
+    for n in 0..=90 {
+        let cursor = catalog.cursor_at(UnixSeconds(n)).unwrap();
+        assert_eq!(times(catalog.changes(cursor, 45).unwrap()), Vec::from_iter((n..90).take(45)));
+        assert_eq!(times(catalog.changes_before(cursor, 45).unwrap()), Vec::from_iter((0..n).rev().take(45)));
+        assert_eq!(catalog.decode_cursor(&catalog.encode_cursor(cursor).unwrap()).unwrap(), Some(cursor));
+    }
+}
+
+#[test]
 fn a_cursor_is_opaque_survives_a_restart_and_names_one_history() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
