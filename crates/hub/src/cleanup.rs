@@ -16,7 +16,10 @@ use crate::review::{self, Case};
 
 /// Follows the change feed.
 pub(crate) async fn run(publisher: Arc<Publisher>) {
-    Follower::new(publisher.catalog.clone(), "cleanup").changes(|changes| clear(&publisher, changes)).await;
+    Follower::new(publisher.catalog.clone(), "cleanup")
+        .of_removals()
+        .changes(|changes| clear(&publisher, changes))
+        .await;
 }
 
 fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {

@@ -16,7 +16,7 @@ use super::audit::AccessRecord;
 use super::cache::{Profile, ProfileCache};
 use super::default_pap::DefaultPap;
 use super::handle::ObjectHandle;
-use crate::catalog::{Catalog, ChangeKind, Cursor, Follower, Summary};
+use crate::catalog::{Catalog, Cursor, Follower, Summary};
 use crate::log::LocalLog;
 use crate::log::anchoring::{Confirmations, Level};
 use crate::policy::Policy;
@@ -145,9 +145,8 @@ impl Access {
             *after = head;
             return Ok(false);
         }
-        let page = self.catalog.changes(*after, EVICTION_PAGE)?;
-        let removed = page.items.iter().filter(|change| change.kind != ChangeKind::Stored);
-        removed.for_each(|change| self.cache.remove(&change.record.object.uuid));
+        let page = self.catalog.store.catalog.removals(*after, EVICTION_PAGE)?;
+        page.items.iter().for_each(|change| self.cache.remove(&change.record.object.uuid));
         *after = page.next;
         Ok(page.more)
     }

@@ -21,6 +21,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(30);
 pub struct Follower {
     catalog: Arc<Catalog>,
     key: String,
+    skips_stored: bool,
 }
 
 /// A version that was withdrawn or erased.
@@ -41,7 +42,12 @@ pub struct Removal {
 impl Follower {
     /// The follower with this name. A new one starts at the first change.
     pub fn new(catalog: Arc<Catalog>, name: &str) -> Self {
-        Self { catalog, key: format!("follower/{name}") }
+        Self { catalog, key: format!("follower/{name}"), skips_stored: false }
+    }
+
+    /// The same position for a handler of withdrawals and erasures, which spares it reading every stored record.
+    pub(crate) fn of_removals(&self) -> Self {
+        Self { catalog: self.catalog.clone(), key: self.key.clone(), skips_stored: true }
     }
 
     /// Passes the next page of changes to `handle`, and returns whether there are more.
@@ -51,7 +57,10 @@ impl Follower {
     ) -> Result<bool, ServiceError> {
         let stored = self.catalog.store.cursor(&self.key)?.and_then(|text| String::from_utf8(text).ok());
         let after = stored.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))?.unwrap_or(Cursor::START);
-        let page = self.catalog.changes(after, PAGE)?;
+        let page = match self.skips_stored {
+            true => self.catalog.store.catalog.removals(after, PAGE)?,
+            false => self.catalog.changes(after, PAGE)?,
+        };
         if page.next != after {
             handle(&page.items)?;
             self.catalog.store.set_cursor(&self.key, self.catalog.encode_cursor(page.next)?.as_bytes())?;
@@ -89,10 +98,9 @@ impl Follower {
             Ok::<_, ServiceError>(Removal { uuid: object.uuid, version: object.version, origin, is_erased, live_since })
         };
         let handle = |changes: &[Change]| {
-            let removed = changes.iter().filter(|change| change.kind != ChangeKind::Stored);
-            let removals = removed.map(removal).collect::<Result<Vec<_>, _>>()?;
+            let removals = changes.iter().map(removal).collect::<Result<Vec<_>, _>>()?;
             if removals.is_empty() { Ok(()) } else { handle(&removals) }
         };
-        self.changes(handle).await;
+        self.of_removals().changes(handle).await;
     }
 }

@@ -145,6 +145,20 @@ impl Catalog {
         self.page(entries_from(&self.db, after.0.saturating_add(1)), after, limit, Cursor)
     }
 
+    /// The withdrawals and erasures among the next `limit` changes. The records of the others are not read.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn removals(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
+        let mut entries = entries_from(&self.db, after.0.saturating_add(1));
+        let mut page = entries.by_ref().take(limit).collect::<Result<Vec<_>>>()?;
+        self.count_catalog_rows(page.len());
+        let more = page.len() == limit && entries.next().transpose()?.is_some();
+        let next = page.last().map_or(after, |last| Cursor(last.number));
+        page.retain(|entry| !matches!(entry.kind(), Ok(ChangeKind::Stored)));
+        Ok(Page { items: self.with_records(&page)?, next, more })
+    }
+
     /// Up to `limit` changes before a position, newest first.
     ///
     /// # Errors

@@ -153,6 +153,10 @@ fn the_newest_version_decides_and_its_withdrawal_hides_the_object() {
     assert_eq!(history, [first, second, held]);
     use ChangeKind::{Erased, Stored, Withdrawn};
     assert_eq!(feed(&store), [(Stored, first), (Stored, second), (Stored, held), (Withdrawn, held), (Erased, held)]);
+    let first_four = store.catalog.removals(Cursor::START, 4).unwrap();
+    let rest = store.catalog.removals(first_four.next, 4).unwrap();
+    let kinds = |page: Page<Change>| (Vec::from_iter(page.items.iter().map(|change| change.kind)), page.more);
+    assert_eq!([kinds(first_four), kinds(rest)], [(vec![Withdrawn], true), (vec![Erased], false)]);
 }
 
 #[test]
