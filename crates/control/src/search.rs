@@ -10,13 +10,11 @@ use axum::{Json, Router};
 use cresset_api::search::{
     FoundObject, FoundUnit, SearchAnswer, SearchOrder, SearchQuery, SearchResponse, SoughtValue, VALUES_MAX,
 };
-use cresset_hub::catalog::{Catalog, Query, Term, title};
+use cresset_hub::catalog::{Catalog, Found, Matcher, Order, Term, title};
 use cresset_hub::error::ServiceError;
-use cresset_interop::observable::{Observable, Sought, mentioned_in, of_typed_value, values_in};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_interop::observable::{Sought, mentioned_in, of_typed_value, values_in};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
-use cresset_provenance::objects::ObjectRecord;
 
 use crate::disk::Disk;
 use crate::http::{Answer, Asked, asked, read_json};
@@ -59,8 +57,6 @@ const OBJECTS: usize = 50;
 const OBJECTS_MAX: usize = 1_000;
 /// Units of one object that are named.
 const UNITS_MAX: usize = 20;
-/// In place of the number of a value: an object may hold any of them.
-const ALL_VALUES: usize = usize::MAX;
 
 impl Search {
     /// Objects that hold values, in their newest version.
@@ -77,87 +73,31 @@ impl Search {
     fn look_for(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
         let limit = order.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
         let sought: Vec<Sought> = order.values.iter().map(|value| Sought::read(value)).collect();
-        let answer = |(value, sought): (String, &Sought)| SoughtValue {
-            value,
-            kind: sought.kind().to_owned(),
-            objects: Vec::new(),
-            reported_by: Vec::new(),
-            more: false,
-        };
-        let mut values: Vec<SoughtValue> = order.values.into_iter().zip(&sought).map(answer).collect();
-        let mut newest_first = Vec::new();
-        for (uuid, numbers) in self.candidates(&sought)? {
-            newest_first.extend(self.catalog.current(&uuid)?.live().map(|record| (record.stored, uuid, numbers)));
-        }
-        newest_first.sort_by_key(|(stored, ..)| std::cmp::Reverse(*stored));
-        for (_, uuid, numbers) in newest_first {
-            self.look_into(&uuid, &numbers, &sought, limit, &mut values)?;
-        }
-        for value in &mut values {
-            value.reported_by = reporting_hubs(&value.objects);
+        let terms: Vec<Vec<Term>> = sought.iter().map(|sought| vec![Term::Value(sought.clone())]).collect();
+        let found = self.catalog.find(&terms, limit, Order::NewestFirst, |records, matcher| {
+            let mut results = Vec::new();
+            for record in records {
+                // One that cannot be opened must not keep others from being found.
+                let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
+                let schema = self.catalog.formats.schema(&record.format);
+                let (title, units) = (title(schema, view.units()), found_units(schema, view.units(), matcher));
+                results
+                    .extend(units.into_iter().map(|(number, units)| (number, (record.clone(), title.clone(), units))));
+            }
+            Ok(Some(results))
+        })?;
+        let mut values = Vec::with_capacity(found.len());
+        for ((value, sought), Found { results, more }) in order.values.into_iter().zip(sought).zip(found) {
+            let mut objects = Vec::with_capacity(results.len());
+            for (record, title, units) in results {
+                let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
+                let (summary, hub) = (self.objects.summary(&record), Some(record.origin));
+                objects.push(FoundObject { summary, hub, title, anchoring, units });
+            }
+            let (kind, reported_by) = (sought.kind().to_owned(), reporting_hubs(&objects));
+            values.push(SoughtValue { value, kind, objects, reported_by, more });
         }
         Ok(SearchAnswer { values, indexing: self.catalog.is_indexing() })
-    }
-
-    /// The objects that may hold any of the values, each with the numbers of those values.
-    fn candidates(&self, sought: &[Sought]) -> Result<BTreeMap<ObjectUuid, Vec<usize>>, ServiceError> {
-        let terms: Vec<Term> = sought.iter().cloned().map(Term::Value).collect();
-        let (mut objects, mut common) = (BTreeMap::<ObjectUuid, Vec<usize>>::new(), Vec::new());
-        for (number, uuids) in self.catalog.candidates_each(&terms)?.into_iter().enumerate() {
-            common.extend(uuids.is_none().then_some(number));
-            uuids.into_iter().flatten().for_each(|uuid| objects.entry(uuid).or_default().push(number));
-        }
-        if !common.is_empty() {
-            // Too many candidates to keep apart by value: each is searched for all of these values.
-            let terms = vec![common.iter().filter_map(|number| terms.get(*number).cloned()).collect()];
-            for record in self.catalog.scan(&Query { terms, ..Query::default() }) {
-                objects.entry(record?.object.uuid).or_default().push(ALL_VALUES);
-            }
-        }
-        Ok(objects)
-    }
-
-    /// Opens an object once for all values that it may hold.
-    fn look_into(
-        &self,
-        uuid: &ObjectUuid,
-        numbers: &[usize],
-        sought: &[Sought],
-        limit: usize,
-        values: &mut [SoughtValue],
-    ) -> Result<(), ServiceError> {
-        let numbers = if numbers.contains(&ALL_VALUES) { (0..values.len()).collect() } else { numbers.to_vec() };
-        let mut opened = None;
-        for number in numbers {
-            let (Some(sought), Some(value)) = (sought.get(number), values.get_mut(number)) else { continue };
-            if value.objects.len() >= limit {
-                value.more = true;
-                continue;
-            }
-            if opened.is_none() {
-                opened = self.open(uuid)?;
-            }
-            let Some((record, title, held)) = &opened else { break };
-            let units = found(held, sought);
-            if !units.is_empty() {
-                value.objects.push(FoundObject {
-                    summary: self.objects.summary(record),
-                    hub: Some(record.origin),
-                    title: title.clone(),
-                    anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
-                    units,
-                });
-            }
-        }
-        Ok(())
-    }
-
-    /// Record, title and values of an object; `None` if it is gone or cannot be opened: others are found all the same.
-    fn open(&self, uuid: &ObjectUuid) -> Result<Option<(ObjectRecord, String, Vec<HeldValue>)>, ServiceError> {
-        let Some(record) = self.catalog.current(uuid)?.live() else { return Ok(None) };
-        let (view, schema) =
-            (self.catalog.open_if_readable(&record.object)?, self.catalog.formats.schema(&record.format));
-        Ok(view.map(|view| (record, title(schema, view.units()), held_values(schema, view.units()))))
     }
 }
 
@@ -167,31 +107,23 @@ fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
     hubs.into_iter().map(|(country, _)| country.clone()).collect()
 }
 
-/// A value in an object, with everything that it is found by.
-struct HeldValue {
-    found: FoundUnit,
-    observables: BTreeSet<Observable>,
-}
-
-/// Read once for all values that are looked for.
-fn held_values(schema: &dyn Schema, units: &Units) -> Vec<HeldValue> {
-    let mut held = Vec::new();
+/// For each value that an object holds, the first units that do.
+fn found_units(schema: &dyn Schema, units: &Units, matcher: &Matcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
+    let mut found = BTreeMap::<usize, Vec<FoundUnit>>::new();
     for (position, unit) in units.iter().enumerate() {
         let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));
         let mut values: Vec<_> = stated.collect();
         let mut mentioned = BTreeSet::from_iter(mentioned_in(schema, &unit));
         mentioned.retain(|one| !values.iter().any(|(stated, _)| stated.contains(one)));
         values.extend(mentioned.into_iter().map(|one| (BTreeSet::from([one.clone()]), one.to_string())));
-        held.extend(values.into_iter().map(|(observables, value)| HeldValue {
-            found: FoundUnit { unit: label(position, &unit), value },
-            observables,
-        }));
+        for (observables, value) in values {
+            for number in matcher.of_observables(observables) {
+                let units = found.entry(number).or_default();
+                if units.len() < UNITS_MAX {
+                    units.push(FoundUnit { unit: label(position, &unit), value: value.clone() });
+                }
+            }
+        }
     }
-    held
-}
-
-/// The units that hold what is sought.
-fn found(held: &[HeldValue], sought: &Sought) -> Vec<FoundUnit> {
-    let holds = |held: &&HeldValue| held.observables.iter().any(|observable| sought.accepts(observable));
-    held.iter().filter(holds).map(|held| held.found.clone()).take(UNITS_MAX).collect()
+    found
 }
