@@ -34,6 +34,14 @@ pub(crate) struct Reads {
     pub(crate) peak_mib: u64,
 }
 
+impl Reads {
+    /// Each search with many results, and the search for one value.
+    pub(super) fn beside_one_value(&self) -> impl Iterator<Item = (&Timing, &Timing)> {
+        let long = self.searches.iter().zip(&SEARCHES).filter(|(_, search)| search.results > 1);
+        long.filter_map(|(timing, _)| Some((timing, self.searches.first()?)))
+    }
+}
+
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Timing {
     pub(crate) name: &'static str,

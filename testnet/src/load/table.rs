@@ -90,7 +90,10 @@ fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
         beside("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, &at_small),
         beside("  start to first search", large.start_s, " s", small.start_s, &at_small),
     ];
-    std::iter::once(heading).chain(searches).chain(process).collect()
+    let ratios = large.beside_one_value().map(|(search, one)| {
+        beside(&format!("  {}, beside one value", search.name), search.median_ms, " ms", one.median_ms, "one value")
+    });
+    std::iter::once(heading).chain(searches).chain(ratios).chain(process).collect()
 }
 
 fn postgres(Comparison { embedded, postgres }: &Comparison) -> Vec<Row> {
