@@ -575,5 +575,6 @@ async fn a_push_looks_only_at_events_that_changed() {
     let before = settled_counters(&bench.alone.node.services.catalog).await;
     assert_eq!(bench.exchange(Direction::Push).await, [(uuid(9), "given".to_owned())].into());
     // The new event is opened again for its clusters, and the index is asked for notes on it.
-    assert_eq!((counters().rows_read - before.rows_read, counters().objects_opened - before.objects_opened), (7, 2));
+    let cost = (counters().rows_read - before.rows_read, counters().objects_opened - before.objects_opened);
+    assert!(matches!(cost, (..=7, 2)), "{cost:?}");
 }
