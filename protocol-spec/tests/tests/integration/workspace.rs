@@ -50,6 +50,7 @@ const DIRECTION: [(&str, &[&str]); 32] = [
         "crates/api",
         &[
             "protocol",
+            "policy",
             "provenance",
             "interop",
             "network",
