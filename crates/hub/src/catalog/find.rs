@@ -114,7 +114,7 @@ impl Catalog {
         let mut found: Vec<_> = values.iter().map(|_| Found { results: Vec::new(), more: false }).collect();
         let (matcher, mut last) = (Matcher::new(values), None);
         let (mut records, mut scanned_for) = (self.with_any(values.concat(), order, None)?, values.len());
-        let (mut open, mut idle) = (values.len(), 0);
+        let (mut open, mut idle) = (values.len(), 0_usize);
         while open > 0 {
             let (mut batch, mut units) = (Vec::new(), 0);
             while units < BATCH_UNITS
