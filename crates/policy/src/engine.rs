@@ -5,9 +5,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use cedar_policy::{Authorizer, Decision as CedarDecision, EntityUid, Policy, PolicyId, PolicySet, Response, Schema};
 use cresset_protocol::codec;
+use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::PolicyDigest;
 use cresset_protocol::object::marking::{Marking, Tlp};
-use sha2::{Digest, Sha256};
 
 use crate::bundle::PolicyBundle;
 use crate::cedar::{Case, Identifier, Vocabulary, embargoed, expired};
@@ -243,7 +243,7 @@ impl Engine {
             (s.lane, s.only, &s.addressed_groups, s.own_country, &s.own_groups, s.own_hub),
             (s.exercise, s.direct, s.owner, s.object.kind, s.object.origin, s.object.anchoring, s.surface),
         ));
-        Sha256::digest(canonical).into()
+        sha256(&[&canonical])
     }
 
     /// Whether a rule reads `resource.anchoring`. If none does, a caller need not look it up.

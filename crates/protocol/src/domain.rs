@@ -3,7 +3,7 @@
 //! Every label reads `cresset/<name>/1\n` and none is a prefix of another. `protocol-spec/00-conventions.md` holds the
 //! same table; a test compares the two.
 
-use sha2::{Digest, Sha256};
+use crate::hash::Hasher;
 
 /// A domain separator: the bytes that open every input of one use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,11 +129,9 @@ impl Domain {
 
     /// SHA-256(label || parts).
     pub fn digest(self, parts: &[&[u8]]) -> [u8; 32] {
-        let mut hash = Sha256::new_with_prefix(self.as_bytes());
-        for part in parts {
-            hash.update(part);
-        }
-        hash.finalize().into()
+        let mut hash = Hasher::new(&[self.as_bytes()]);
+        parts.iter().for_each(|part| hash.update(part));
+        hash.finish()
     }
 
     /// label || parts, for signing and key derivation.

@@ -6,7 +6,7 @@
 //! Invariants: one canonical encoding per value ([`codec`]); every size and count from outside has a name in [`limits`];
 //! a state machine takes bytes and a time and returns values and commands.
 //!
-//! Deliberately absent: I/O, clock, randomness, ciphers, private keys. Hashing is done here (sha2, hmac); signatures are
+//! Deliberately absent: I/O, clock, randomness, ciphers, private keys. Hashing is done here ([`hash`]); signatures are
 //! verified through [`signing::SignatureVerifier`] only.
 
 #![warn(missing_docs)]
@@ -16,6 +16,7 @@ pub mod codec;
 pub mod diagnostic;
 pub mod domain;
 pub mod envelope;
+pub mod hash;
 pub mod ids;
 mod leaves;
 pub mod limits;

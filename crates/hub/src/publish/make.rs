@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Draft, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
 use cresset_policy::plan::{Carriage, PlannedView};
 use cresset_protocol::envelope::Relay;
+use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectRoot};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
@@ -233,15 +233,9 @@ fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -
         roster_digest: snapshot.roster.digest(),
         bundles: plan.audit.bundles.clone(),
         views: u32::try_from(plan.views.len()).unwrap_or(u32::MAX),
-        audit_digest: sha256(&audit),
+        audit_digest: sha256(&[&audit]),
     };
     Ok(maker.private(record(share.to_bytes(), audit)?, Binding(random_bytes()?)))
-}
-
-fn sha256(bytes: &[u8]) -> [u8; 32] {
-    let mut out = [0; 32];
-    out.copy_from_slice(digest(&SHA256, bytes).as_ref());
-    out
 }
 
 /// The own copy: complete, verifiable, found by search.

@@ -3,11 +3,11 @@
 use std::io;
 use std::ops::Range;
 
-use sha2::{Digest, Sha256};
 use thiserror::Error;
 
 use super::stanza::STANZA_BYTES;
 use crate::domain;
+use crate::hash::Hasher;
 use crate::ids::SegmentRoot;
 use crate::limits::SEGMENT_BYTES;
 
@@ -87,7 +87,7 @@ pub struct BodyDigester {
     layout: BodyLayout,
     digests: Vec<[u8; 32]>,
     /// Of the piece that is passing.
-    piece: Sha256,
+    piece: Hasher,
     passed: u64,
 }
 
@@ -101,7 +101,7 @@ impl BodyDigester {
             self.passed += now.len() as u64;
             if self.passed == piece.end {
                 let next = piece_hash(self.digests.len() as u32 + 1);
-                self.digests.push(std::mem::replace(&mut self.piece, next).finalize().into());
+                self.digests.push(std::mem::replace(&mut self.piece, next).finish());
             }
             bytes = later;
         }
@@ -173,10 +173,9 @@ impl SegmentDigests {
     /// # Errors
     /// [`LayoutError::Piece`] names it.
     pub fn check_piece(&self, index: u32, piece: &[u8]) -> Result<(), LayoutError> {
-        match self.0.get(index as usize) {
-            Some(digest) if *digest == *piece_hash(index).chain_update(piece).finalize() => Ok(()),
-            _ => Err(LayoutError::Piece(index)),
-        }
+        let mut hash = piece_hash(index);
+        hash.update(piece);
+        if self.0.get(index as usize) == Some(&hash.finish()) { Ok(()) } else { Err(LayoutError::Piece(index)) }
     }
 }
 
@@ -187,8 +186,8 @@ pub fn segment_nonce(number: u32, last: bool) -> [u8; 12] {
 }
 
 /// What the digest of a piece begins with.
-fn piece_hash(index: u32) -> Sha256 {
-    Sha256::new_with_prefix(domain::SEGMENTS.as_bytes()).chain_update([PIECE]).chain_update(index.to_be_bytes())
+fn piece_hash(index: u32) -> Hasher {
+    Hasher::new(&[domain::SEGMENTS.as_bytes(), &[PIECE], &index.to_be_bytes()])
 }
 
 /// Why a body is not the header's.

@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use sha2::{Digest, Sha256};
-
 use super::header::{HeaderTerms, StanzaTerms};
 use crate::domain;
+use crate::hash::sha256;
 use crate::ids::{ConsortiumId, EncryptionKeyId, GrantSerial, HubId, LogId};
 use crate::signing::{EncryptionPublicKey, WrongLength};
 
@@ -47,7 +46,7 @@ pub fn stanza_position(hubs: &[HubId], hub: &HubId) -> Option<usize> {
 
 /// Identifier of an encryption key: SHA-256 of the public key.
 pub fn encryption_key_id(key: &EncryptionPublicKey) -> EncryptionKeyId {
-    EncryptionKeyId(Sha256::digest(key.as_bytes()).into())
+    EncryptionKeyId(sha256(&[key.as_bytes()]))
 }
 
 /// HPKE info of a grant's stanza: label || suite || consortium || log || roster digest || serial || recipient.

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use minicbor::{Decode, Encode};
-use sha2::{Digest, Sha256};
 use thiserror::Error;
 
+use crate::hash::sha256;
 use crate::ids::{Binding, Commitment, NodeHash, UnixSeconds};
 
 /// First bytes of every leaf.
@@ -257,7 +257,7 @@ impl Leaf {
 
     /// Leaf hash of RFC 9162 section 2.1.1: SHA-256(0x00 || leaf).
     pub fn hash(&self) -> NodeHash {
-        NodeHash(Sha256::new_with_prefix([0u8]).chain_update(self.to_bytes()).finalize().into())
+        NodeHash(sha256(&[&[0], &self.to_bytes()]))
     }
 }
 

@@ -5,13 +5,12 @@
 
 use std::fmt;
 
-use hmac::{Hmac, Mac};
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
-use sha2::{Digest, Sha256};
 use thiserror::Error;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::domain;
+use crate::hash::{HmacKey, sha256};
 use crate::ids::{Commitment, ConsortiumId, LogId};
 use crate::leaves::leaf::{Leaf, LeafFlags, LeafKind};
 use crate::limits::{RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
@@ -76,11 +75,11 @@ pub struct Opening {
 impl Opening {
     /// The commitment to this opening in a leaf of that log, kind and flags.
     pub fn commitment(&self, consortium: &ConsortiumId, log: &LogId, kind: LeafKind, flags: LeafFlags) -> Commitment {
-        let share = Sha256::digest(&self.share);
+        let share = sha256(&[&self.share]);
         let label = domain::COMMITMENT.as_bytes();
         let flags = kind.flag_bits(flags).to_be_bytes();
         let parts = [label, &consortium.0, &log.0, &[kind.code()], &flags, &share, &self.inner_mac];
-        Commitment(hmac(&self.r, &parts))
+        Commitment(HmacKey::new(&self.r.0).mac(&parts))
     }
 
     /// Checks that this is what `leaf` commits to.
@@ -115,7 +114,7 @@ pub struct AuditPart {
 impl AuditPart {
     /// The MAC that the opening carries.
     pub fn inner_mac(&self) -> [u8; 32] {
-        hmac(&self.r2, &[&self.audit])
+        HmacKey::new(&self.r2.0).mac(&[&self.audit])
     }
 
     /// Checks that an opening commits to this audit part.
@@ -133,13 +132,6 @@ impl AuditPart {
 /// The audit part of a record that has none: it still blinds, so that nobody sees which records have one.
 pub const fn empty_audit(r2: Blinding) -> AuditPart {
     AuditPart { r2, audit: Vec::new() }
-}
-
-fn hmac(key: &Blinding, parts: &[&[u8]]) -> [u8; 32] {
-    // The one-block key makes this infallible; an error could only come from a MAC with a fixed key size.
-    let mut mac = Hmac::<Sha256>::new_from_slice(&key.0).expect("HMAC takes keys of any length");
-    parts.iter().for_each(|part| mac.update(part));
-    mac.finalize().into_bytes().into()
 }
 
 /// Why an opening or audit part is not the leaf's.

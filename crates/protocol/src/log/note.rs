@@ -1,8 +1,8 @@
 //! Signed notes (C2SP signed-note) as far as checkpoints need them: text, blank line, signature lines.
 
-use sha2::{Digest, Sha256};
 use thiserror::Error;
 
+use crate::hash::sha256;
 use crate::limits::{NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX};
 
 /// Signature type of signed-note for algorithms without an assigned number; a long identifier follows it in key ids.
@@ -16,11 +16,7 @@ pub struct KeyHint(pub [u8; 4]);
 impl KeyHint {
     /// SHA-256(name || 0x0A || 0xff || long id || public key), cut to four bytes.
     pub fn of(name: &str, long_id: &str, public_key: &[u8]) -> Self {
-        let mut hash = Sha256::new_with_prefix(name);
-        hash.update([b'\n', TYPE_UNASSIGNED]);
-        hash.update(long_id);
-        hash.update(public_key);
-        let [a, b, c, d, ..]: [u8; 32] = hash.finalize().into();
+        let [a, b, c, d, ..] = sha256(&[name.as_bytes(), &[b'\n', TYPE_UNASSIGNED], long_id.as_bytes(), public_key]);
         Self([a, b, c, d])
     }
 }

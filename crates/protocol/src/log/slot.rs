@@ -3,13 +3,12 @@
 //! The leaf commits to a Merkle root over salted statements, padded to a power of two and ordered by hash, so that
 //! neither time nor number nor order tells anything. Each owner gets the statements about its own objects with paths.
 
-use hmac::{Hmac, Mac};
 use minicbor::{Decode, Encode};
-use sha2::Sha256;
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
 use crate::domain;
+use crate::hash::HmacKey;
 use crate::ids::{ConsortiumId, LeafIndex, LogId, NodeHash, TreeSize, UnixSeconds};
 use crate::limits::{
     PROOF_HASHES_MAX, SHARE_BYTES_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_RECEIPT_BYTES_MAX, SLOT_STATEMENTS_MAX,
@@ -327,10 +326,7 @@ fn statement_hash(salt: &[u8; 32], statement: &[u8]) -> NodeHash {
 }
 
 fn derive_salt(seed: &Blinding, number: u64) -> [u8; 32] {
-    let mut mac = Hmac::<Sha256>::new_from_slice(seed.as_bytes()).expect("HMAC takes keys of any length");
-    mac.update(domain::SLOT.as_bytes());
-    mac.update(&number.to_be_bytes());
-    mac.finalize().into_bytes().into()
+    HmacKey::new(seed.as_bytes()).mac(&[domain::SLOT.as_bytes(), &number.to_be_bytes()])
 }
 
 /// Why a slot cannot be made, or a receipt proves nothing.

@@ -1,8 +1,7 @@
 //! Digests of membership and the bytes that officers sign.
 
-use sha2::{Digest, Sha256};
-
 use crate::domain;
+use crate::hash::sha256;
 use crate::ids::{ConsortiumId, RosterDigest, RosterVersion, SpkiDigest};
 use crate::signing::P384PublicKey;
 
@@ -44,5 +43,5 @@ pub fn p384_key_of_pinned(certificate: &[u8]) -> Option<P384PublicKey> {
 
 /// SHA-256 of a P-384 key's SubjectPublicKeyInfo.
 pub fn p384_spki_digest(key: &P384PublicKey) -> SpkiDigest {
-    SpkiDigest(Sha256::digest(p384_spki(key)).into())
+    SpkiDigest(sha256(&[&p384_spki(key)]))
 }

@@ -5,7 +5,6 @@
 //! afterwards.
 
 use minicbor::{Decode, Encode};
-use sha2::{Digest, Sha256};
 use thiserror::Error;
 
 use super::digest::p384_key_of_pinned;
@@ -13,6 +12,7 @@ use super::proven_leaf::{LeafFault, ProvenLeaf};
 use super::roster::HubStatus;
 use super::snapshot::VerifiedRoster;
 use crate::domain;
+use crate::hash::sha256;
 use crate::ids::{ConsortiumId, LogId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::log::public::{PublicShare, RosterShare};
 use crate::signing::{P384Signature, SignatureVerifier};
@@ -92,7 +92,7 @@ impl Endorsement {
         digest: &RosterDigest,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RescueError> {
-        if <[u8; 32]>::from(Sha256::digest(&self.root_certificate)) != before.body().root_certificate {
+        if sha256(&[&self.root_certificate]) != before.body().root_certificate {
             return Err(RescueError::RootCertificate);
         }
         let key = p384_key_of_pinned(&self.root_certificate).ok_or(RescueError::RootCertificate)?;

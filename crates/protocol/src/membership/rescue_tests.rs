@@ -1,5 +1,7 @@
 //! Three hubs whose officers are gone, and each way in which a rescue does not do.
 
+use sha2::{Digest, Sha256};
+
 use super::super::chain::{Accepted, RosterChain, RosterFile};
 use super::super::digest::{p384_spki, roster_digest};
 use super::super::fixtures::*;

@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use sha2::{Digest, Sha256};
 use thiserror::Error;
 
 use crate::codec::encode;
+use crate::hash::sha256;
 use crate::limits::{
     ATTRIBUTES_MAX, OBJECT_MARKINGS_MAX, OBJECT_PATHS_BYTES_MAX, PATH_STEPS_MAX, UNIT_ATTRIBUTES_MAX,
     UNIT_PATHS_BYTES_MAX, UNIT_TYPE_BYTES_MAX,
@@ -151,7 +151,7 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
         for (_, Attribute { path, .. }) in
             path_digests(&unit).zip(&unit.attributes).filter(|(digest, _)| twins.contains(digest))
         {
-            if !seen.insert(Sha256::digest(encode(path))) {
+            if !seen.insert(sha256(&[&encode(path)])) {
                 return Err(ObjectError::DuplicatePath);
             }
         }

@@ -7,8 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use sha2::{Digest, Sha256};
-
+use crate::hash::Hasher;
 use crate::object::publish_share::PublishShare;
 use crate::object::view::read::{in_memory, read_again};
 use crate::object::view::{ReadError, VerifiedView, View, ViewError, read};
@@ -179,17 +178,17 @@ impl Proven {
 /// Makes a digest of a share and of whatever payload passes.
 struct Hashed<T> {
     inner: T,
-    hash: Sha256,
+    hash: Hasher,
 }
 
 impl<T> Hashed<T> {
     fn new(inner: T, share: &PublishShare) -> Self {
         let share = share.to_bytes();
-        Self { inner, hash: Sha256::new_with_prefix((share.len() as u64).to_be_bytes()).chain_update(share) }
+        Self { inner, hash: Hasher::new(&[&(share.len() as u64).to_be_bytes(), &share]) }
     }
 
     fn digest(self) -> [u8; 32] {
-        self.hash.finalize().into()
+        self.hash.finish()
     }
 }
 

@@ -1,12 +1,11 @@
 //! Leaves of the attribute tree: their salts, their one encoding, their hashes.
 
-use hmac::{Hmac, Mac};
 use minicbor::{Encode, Encoder};
-use sha2::{Digest, Sha256};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::codec::Appended;
 use crate::domain::{ATTRIBUTE, ATTRIBUTE_SALT};
+use crate::hash::{HmacKey, sha256};
 use crate::ids::{NodeHash, ObjectUuid};
 use crate::object::cti::{PathStep, UnitKind};
 
@@ -39,23 +38,20 @@ impl std::fmt::Debug for AttributeSeed {
 
 /// HKDF-SHA-256 (RFC 5869) of the seed, extracted once; each salt is one expansion block.
 pub(crate) struct Salts {
-    keyed: Hmac<Sha256>,
+    keyed: HmacKey,
 }
 
 impl Salts {
     pub(crate) fn new(seed: &AttributeSeed) -> Self {
-        let prk = keyed(ATTRIBUTE_SALT.as_bytes()).chain_update(seed.expose()).finalize().into_bytes();
-        Self { keyed: keyed(&prk) }
+        let prk = HmacKey::new(ATTRIBUTE_SALT.as_bytes()).mac(&[seed.expose()]);
+        Self { keyed: HmacKey::new(&prk) }
     }
 
     /// HKDF-Expand with the leaf's index (u64, big-endian) as info: one block, so the counter octet is 1.
     pub(crate) fn at(&self, index: u64) -> Salt {
-        self.keyed.clone().chain_update(index.to_be_bytes()).chain_update([1]).finalize().into_bytes().into()
+        let [a, b, c, d, e, f, g, h] = index.to_be_bytes();
+        self.keyed.mac(&[&[a, b, c, d, e, f, g, h, 1]])
     }
-}
-
-fn keyed(key: &[u8]) -> Hmac<Sha256> {
-    Hmac::new_from_slice(key).expect("HMAC takes a key of any length")
 }
 
 /// What a leaf holds.
@@ -95,7 +91,7 @@ impl LeafHasher {
         self.buffer.push(0);
         self.buffer.extend_from_slice(ATTRIBUTE.as_bytes());
         encode_leaf(&mut self.buffer, salt, index, content).expect("writing to a Vec cannot fail");
-        NodeHash(Sha256::digest(&self.buffer).into())
+        NodeHash(sha256(&[&self.buffer]))
     }
 }
 
@@ -139,7 +135,5 @@ fn encode_leaf(out: &mut Vec<u8>, salt: &Salt, index: u64, content: &LeafContent
 
 /// Interior node of RFC 9162 section 2.1.1: SHA-256(0x01 || left || right).
 pub(crate) fn parent(left: &NodeHash, right: &NodeHash) -> NodeHash {
-    NodeHash(
-        Sha256::new_with_prefix([1]).chain_update(left.as_bytes()).chain_update(right.as_bytes()).finalize().into(),
-    )
+    NodeHash(sha256(&[&[1], &left.0, &right.0]))
 }

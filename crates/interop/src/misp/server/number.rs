@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::ObjectUuid;
 use sha2::{Digest, Sha256};
 
@@ -22,8 +23,7 @@ pub fn number_of(uuid: &ObjectUuid) -> u64 {
 
 /// The ids that a UUID may get, in order of preference. None is 0, which means "no element" in MISP.
 pub fn candidate_number(uuid: &ObjectUuid, attempt: u32) -> u32 {
-    let hash = Sha256::new().chain_update(uuid.0).chain_update(attempt.to_be_bytes()).finalize();
-    let [a, b, c, d, ..]: [u8; 32] = hash.into();
+    let [a, b, c, d, ..] = sha256(&[&uuid.0, &attempt.to_be_bytes()]);
     (u32::from_be_bytes([a, b, c, d]) & NUMBER_MAX).max(1)
 }
 

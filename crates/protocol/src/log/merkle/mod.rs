@@ -7,9 +7,9 @@ mod frontier;
 mod prove;
 mod verify;
 
-use sha2::{Digest, Sha256};
 use thiserror::Error;
 
+use crate::hash::sha256;
 use crate::ids::NodeHash;
 
 pub use frontier::Frontier;
@@ -24,20 +24,17 @@ pub use verify::{
 
 /// Hash of an inner node: SHA-256(0x01 || left || right).
 pub fn node_hash(left: &NodeHash, right: &NodeHash) -> NodeHash {
-    let mut hash = Sha256::new_with_prefix([1u8]);
-    hash.update(left.0);
-    hash.update(right.0);
-    NodeHash(hash.finalize().into())
+    NodeHash(sha256(&[&[1], &left.0, &right.0]))
 }
 
 /// Hash of arbitrary leaf data: SHA-256(0x00 || data).
 pub fn leaf_hash(data: &[u8]) -> NodeHash {
-    NodeHash(Sha256::new_with_prefix([0u8]).chain_update(data).finalize().into())
+    NodeHash(sha256(&[&[0], data]))
 }
 
 /// Root of the tree without leaves: SHA-256 of nothing.
 pub fn empty_root() -> NodeHash {
-    NodeHash(Sha256::digest([]).into())
+    NodeHash(sha256(&[]))
 }
 
 /// Whether `[start, end)` is a subtree: not reversed, and aligned to its own rounded-up size. May be empty.
