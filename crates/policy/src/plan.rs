@@ -127,9 +127,11 @@ impl PlannedView {
             let shown = object.units.numbered(&self.units).filter(|(_, unit)| unit.kind == UnitKind::Attribute).count();
             count.value.trim_matches('"').parse::<usize>().is_ok_and(|stated| stated > shown)
         });
+        let is_whole =
+            self.obligations.is_empty() && self.units.iter().map(|unit| *unit as usize).eq(0..object.units.len());
         move |number, unit, field| {
             !(tells_of_more && number == 0 && field.is_some_and(|field| is_count(unit, field)))
-                && self.discloses_in(schema, number, unit, field)
+                && (is_whole || self.discloses_in(schema, number, unit, field))
         }
     }
 }

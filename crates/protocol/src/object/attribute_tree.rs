@@ -3,6 +3,7 @@
 //! The origin builds it once; every view of the version discloses a part of the same tree, under the same root. Nodes are
 //! not kept: the root needs each leaf once, and a view only the leaves that it hides.
 
+use std::sync::{Arc, OnceLock};
 use std::{panic, thread};
 
 use crate::ids::{NodeHash, ObjectRoot};
@@ -13,7 +14,7 @@ use crate::object::subtrees::{Node, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::units::Units;
-use crate::object::view::{View, ViewError};
+use crate::object::view::{Measured, View, ViewError};
 
 /// From this many leaves on, a second thread hashes the padding while the first hashes the units.
 const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
@@ -28,6 +29,8 @@ pub struct AttributeTree<'a> {
     /// The largest subtrees without any unit, which are the same in every view: padding is half of a tree or more.
     frame: Vec<Node>,
     root: ObjectRoot,
+    /// The encoded full view, which the owner's copy and every unrestricted audience share.
+    pub(super) full: OnceLock<Arc<Measured>>,
 }
 
 impl<'a> AttributeTree<'a> {
@@ -54,7 +57,7 @@ impl<'a> AttributeTree<'a> {
             (nodes, frame.unwrap_or_else(hash_frame))
         });
         let root = join(nodes, &frame).as_slice().first().expect("a tree has at least the system leaves").hash;
-        Ok(Self { units, native_digest, seed, salts, layout, frame, root: ObjectRoot(root.0) })
+        Ok(Self { units, native_digest, seed, salts, layout, frame, root: ObjectRoot(root.0), full: OnceLock::new() })
     }
 
     /// The root that a PUBLISH commits to.

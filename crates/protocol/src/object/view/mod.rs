@@ -24,6 +24,7 @@ use crate::suite::Suite;
 use wire::FullPart;
 
 pub use read::{read, verify};
+pub(in crate::object) use write::Measured;
 pub use write::View;
 
 /// A view whose every part is proven to belong to the published object.

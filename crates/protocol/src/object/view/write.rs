@@ -1,6 +1,7 @@
-//! Views on their way out. A large one is never in memory as a whole: it is written anew each time.
+//! Views on their way out. A view is encoded once, unless it is too large to keep in memory.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use minicbor::Encoder;
 
@@ -14,15 +15,16 @@ use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 
 /// Payloads up to this size are kept as they were written first.
-const KEPT_BYTES_MAX: usize = 1 << 20;
+const KEPT_BYTES_MAX: usize = 16 << 20;
+/// An object with more values would exceed that size, so nothing of it is buffered.
+const KEPT_VALUES_MAX: usize = 1 << 19;
 
 /// What one audience gets of an object: the payload of an envelope, as often as it is needed.
 pub struct View<'t> {
     tree: &'t AttributeTree<'t>,
     /// Absent where nothing is hidden.
     redaction: Option<Redaction>,
-    len: u64,
-    kept: Option<Vec<u8>>,
+    encoded: Arc<Measured>,
 }
 
 struct Redaction {
@@ -73,10 +75,17 @@ impl<'t> View<'t> {
     }
 
     fn new(tree: &'t AttributeTree<'t>, redaction: Option<Redaction>) -> Self {
-        let (mut view, mut first) = (Self { tree, redaction, len: 0, kept: None }, Measured::default());
-        view.write_anew(&mut first).expect("measuring cannot fail");
-        (view.len, view.kept) = (first.len, first.kept);
-        view
+        let view = Self { tree, redaction, encoded: Arc::default() };
+        let encoded = if view.is_full() { tree.full.get_or_init(|| view.measure()).clone() } else { view.measure() };
+        Self { encoded, ..view }
+    }
+
+    fn measure(&self) -> Arc<Measured> {
+        let units = self.tree.units;
+        let may_fit = units.values() <= KEPT_VALUES_MAX && units.octets() <= KEPT_BYTES_MAX as u64;
+        let mut measured = Measured { len: 0, kept: may_fit.then(Vec::new) };
+        self.write_anew(&mut measured).expect("measuring cannot fail");
+        Arc::new(measured)
     }
 
     /// Whether it discloses everything.
@@ -91,7 +100,7 @@ impl<'t> View<'t> {
 
     /// Length of the canonical bytes.
     pub fn bytes(&self) -> u64 {
-        self.len
+        self.encoded.len
     }
 
     /// Whether a share commits to its tree, and is marked as strictly as everything in it.
@@ -110,7 +119,7 @@ impl<'t> View<'t> {
     /// # Errors
     /// Those of `out`.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
-        match &self.kept {
+        match &self.encoded.kept {
             Some(kept) => out.write_all(kept),
             None => self.write_anew(out),
         }
@@ -118,7 +127,7 @@ impl<'t> View<'t> {
 
     /// The canonical bytes in memory.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(usize::try_from(self.len).unwrap_or_default());
+        let mut out = Vec::with_capacity(usize::try_from(self.bytes()).unwrap_or_default());
         self.write_to(&mut out).expect("writing to a Vec cannot fail");
         out
     }
@@ -234,15 +243,10 @@ fn put(encoded: &mut Vec<u8>, unit: &SentUnit<'_>) {
 }
 
 /// Measures what is written, and keeps it if it is little.
-struct Measured {
+#[derive(Default)]
+pub(in crate::object) struct Measured {
     len: u64,
     kept: Option<Vec<u8>>,
-}
-
-impl Default for Measured {
-    fn default() -> Self {
-        Self { len: 0, kept: Some(Vec::new()) }
-    }
 }
 
 impl Write for Measured {
