@@ -73,21 +73,29 @@ impl Proven {
         recorded: impl FnOnce() -> Option<ViewDigest>,
     ) -> Result<VerifiedView, ReadError> {
         let source = || open().map_err(ReadError::Source);
-        let mut first = Hashed::new(source()?, share);
-        io::copy(&mut first, &mut io::sink()).map_err(ReadError::Source)?;
-        let digest = first.digest();
-        if let Some(kept) = self.lock().kept.as_ref().filter(|kept| kept.digest == digest) {
-            return Ok(kept.view.clone());
+        if self.lock().kept.as_ref().is_some_and(|kept| kept.view.share() == share) {
+            let mut payload = Hashed::new(source()?, share);
+            io::copy(&mut payload, &mut io::sink()).map_err(ReadError::Source)?;
+            let digest = payload.digest();
+            if let Some(kept) = self.lock().kept.as_ref().filter(|kept| kept.digest == digest) {
+                return Ok(kept.view.clone());
+            }
         }
-        let is_remembered = self.lock().known.contains(&digest);
-        let is_known = is_remembered || recorded() == Some(digest);
+        // The digest covers the very bytes that were decoded, so a source that changes between passes gains nothing.
         let mut payload = Hashed::new(source()?, share);
-        let view = if is_known { read_again(&mut payload, share) } else { read(&mut payload, share) }?;
-        if payload.digest() != digest {
-            return Err(ReadError::Source(io::Error::new(io::ErrorKind::InvalidData, "it changed while it was read")));
+        match read_again(&mut payload, share) {
+            Ok(view) => {
+                let digest = payload.digest();
+                let is_remembered = self.lock().known.contains(&digest);
+                if is_remembered || recorded() == Some(digest) {
+                    self.remember_view(digest, &view);
+                    return Ok(view);
+                }
+            }
+            Err(error @ ReadError::Source(_)) => return Err(error),
+            Err(ReadError::View(_)) => {}
         }
-        self.remember_view(digest, &view);
-        Ok(view)
+        self.read_new(source()?, share)
     }
 
     /// Reads a payload without hashing it. The caller must know from authenticated storage that exactly these bytes were verified against
@@ -314,6 +322,22 @@ mod tests {
         }
         (0..KEPT_TICKS).for_each(|_| proven.tick());
         assert!(proven.lock().kept.is_none());
+    }
+
+    #[test]
+    fn a_known_payload_is_read_once_and_a_changing_one_is_verified() {
+        let units = units();
+        let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
+        let (proven, share, bytes) = (Proven::default(), share(&tree, Tlp::Red), tree.full_view().to_bytes());
+        let mut forged = bytes.clone();
+        forged[bytes.iter().position(|byte| *byte == b'x').unwrap()] = b'y';
+        let passes = std::cell::Cell::new(0);
+        let open = || Ok(if passes.replace(passes.get() + 1) == 0 { &bytes[..] } else { &forged[..] });
+        assert!(proven.read(open, &share).is_err());
+        proven.note(&tree.full_view(), &share);
+        passes.set(0);
+        assert_eq!(in_memory(proven.read(open, &share)), verify(&bytes, &share));
+        assert_eq!(passes.get(), 1);
     }
 
     #[test]
