@@ -100,9 +100,16 @@ impl AudienceKeys {
 
 /// Opens an envelope if it is for this hub.
 pub(super) fn open(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
-    if received.arrival == Arrival::Fetched && !is_whole(ingest, received)? {
+    let opened = open_or_skip(ingest, keys, received);
+    // Decrypting a view begins with the same check, so its body is not hashed again.
+    let is_checked = matches!(opened, Ok(Opened::View(_)));
+    if received.arrival == Arrival::Fetched && !is_checked && !is_whole(ingest, received)? {
         return Err(ReceiveError::Body);
     }
+    opened
+}
+
+fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
     if is_erased(ingest, received)? {
         return Ok(Opened::Erased);
     }
