@@ -16,7 +16,7 @@ pub use crate::error::{JsonError, JsonFault};
 pub use document::DocumentBuilder;
 pub(crate) use document::write_key;
 pub use marks::marks;
-pub use parser::{Kind, LongArray, Value, parse, parse_large, parse_sequence};
+pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
 pub use rebuild::{Member, each_member, generalised_losses, rebuild};
 pub(crate) use steps::Steps;
 pub use units::{Derived, Part, Step, cut, is_derived, keys};

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_protocol::limits::{ATTRIBUTES_MAX, NESTING_DEPTH_MAX, OBJECT_BYTES_MAX};
 
@@ -42,7 +43,7 @@ impl<'a> Value<'a> {
     pub fn members(&self) -> impl Iterator<Item = Cow<'_, Value<'a>>> {
         let (ready, mut parser) = match &self.kind {
             Kind::Array(members) => (members.as_slice(), Parser::new("", 0)),
-            Kind::Long(array) => (&[][..], Parser::new(array.inside, array.long_levels)),
+            Kind::Long(array) => (&[][..], Parser { values_kept: 0, ..Parser::new(array.inside, array.long_levels) }),
             _ => (&[][..], Parser::new("", 0)),
         };
         ready.iter().map(Cow::Borrowed).chain(std::iter::from_fn(move || parser.next_member().map(Cow::Owned)))
@@ -76,10 +77,24 @@ pub struct LongArray<'a> {
 
 /// Text of an array whose members are kept in any case.
 const ARRAY_BYTES_KEPT: usize = 64 << 10;
+/// A document up to this size keeps all of its first [`VALUES_KEPT`] values, so that most documents are read once.
+const DOCUMENT_BYTES_KEPT: usize = 8 << 20;
+/// About 30 MB as a tree.
+const VALUES_KEPT: usize = 1 << 18;
 /// Long arrays within each other: a list of events, and the attributes of one. Each level reads all that is in it once more.
 const LONG_LEVELS_MAX: u8 = 2;
 /// So many keys of an object are compared one by one with the next; most objects have no more.
 const KEYS_SCANNED: usize = 24;
+
+/// Shorter texts are single tokens, whose count would only make threads contend.
+const COUNTED_BYTES_MIN: usize = 256;
+
+static BYTES_PARSED: AtomicU64 = AtomicU64::new(0);
+
+/// Bytes of JSON documents that this process has parsed. A long array counts each time that it is read.
+pub fn bytes_parsed() -> u64 {
+    BYTES_PARSED.load(Ordering::Relaxed)
+}
 
 /// Parses one document.
 ///
@@ -148,11 +163,17 @@ struct Parser<'a> {
     values: usize,
     /// Levels of long arrays whose members are not kept.
     long_levels: u8,
+    /// No array counts as long before so many values were read.
+    values_kept: usize,
 }
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, long_levels: u8) -> Self {
-        Self { text, bytes: text.as_bytes(), at: 0, values: 0, long_levels }
+        if text.len() >= COUNTED_BYTES_MIN {
+            BYTES_PARSED.fetch_add(text.len() as u64, Ordering::Relaxed);
+        }
+        let values_kept = if text.len() <= DOCUMENT_BYTES_KEPT { VALUES_KEPT } else { 0 };
+        Self { text, bytes: text.as_bytes(), at: 0, values: 0, long_levels, values_kept }
     }
 
     /// The next member of an array whose text was read before.
@@ -209,8 +230,11 @@ impl<'a> Parser<'a> {
                 return Err(self.unexpected());
             }
             let start = self.at;
-            self.string()?;
-            let key = decode_string(self.since(start)).ok_or(JsonError { offset: start, fault: JsonFault::Escape })?;
+            let key = match self.string()? {
+                true => decode_string(self.since(start)),
+                false => self.text.get(start + 1..self.at - 1).map(Cow::Borrowed),
+            };
+            let key = key.ok_or(JsonError { offset: start, fault: JsonFault::Escape })?;
             let is_among_first = members.iter().take(KEYS_SCANNED).any(|(known, _)| *known == key);
             if is_among_first || (members.len() >= KEYS_SCANNED && !seen.insert(key.clone())) {
                 return Err(JsonError { offset: start, fault: JsonFault::DuplicateKey });
@@ -235,7 +259,7 @@ impl<'a> Parser<'a> {
         }
         loop {
             let member = self.value(depth + 1)?;
-            let is_long = self.long_levels > 0 && self.at - start > ARRAY_BYTES_KEPT;
+            let is_long = self.long_levels > 0 && self.values > self.values_kept && self.at - start > ARRAY_BYTES_KEPT;
             if is_long {
                 members = Vec::new();
             } else {
@@ -262,23 +286,23 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Passes over a string that starts here.
-    fn string(&mut self) -> Result<(), JsonError> {
+    /// Passes over a string that starts here. Returns whether it has an escape.
+    fn string(&mut self) -> Result<bool, JsonError> {
         self.at += 1;
+        let mut has_escape = false;
         loop {
+            self.at += plain_bytes(self.bytes.get(self.at..).unwrap_or_default());
             match self.peek() {
                 None => return Err(self.fault(JsonFault::End)),
                 Some(b'"') => {
                     self.at += 1;
-                    return Ok(());
+                    return Ok(has_escape);
                 }
-                Some(b'\\') => self.escape()?,
-                Some(0..=0x1f) => return Err(self.fault(JsonFault::Control)),
-                Some(_) => {
-                    let rest = self.bytes.get(self.at..).unwrap_or_default();
-                    self.at +=
-                        rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f)).unwrap_or(rest.len());
+                Some(b'\\') => {
+                    self.escape()?;
+                    has_escape = true;
                 }
+                Some(_) => return Err(self.fault(JsonFault::Control)),
             }
         }
     }
@@ -401,8 +425,52 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// The number of bytes before the first quote, backslash or control character. Tests eight at a time.
+fn plain_bytes(text: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    // Sets the high bit of the first byte below `limit`. Later bytes may be flagged wrongly.
+    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+    let (words, rest) = text.as_chunks::<8>();
+    for (number, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
+        let found = equal(word, b'"') | equal(word, b'\\') | below(word, 0x20);
+        if found != 0 {
+            return number * 8 + found.trailing_zeros() as usize / 8;
+        }
+    }
+    words.len() * 8 + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f)).count()
+}
+
 /// Decodes a string token that the parser has already accepted.
 fn decode_string(raw: &str) -> Option<Cow<'_, str>> {
     let inner = raw.strip_prefix('"')?.strip_suffix('"')?;
     if inner.contains('\\') { serde_json::from_str(raw).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_is_scanned_up_to_its_first_special_byte() {
+        for (at, byte) in (0..20).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut text = [b'a'; 20];
+            text[at] = byte;
+            let expected = if matches!(byte, b'"' | b'\\' | 0..=0x1f) { at } else { text.len() };
+            assert_eq!(plain_bytes(&text), expected, "{at}, {byte}");
+        }
+    }
+
+    #[test]
+    fn members_are_kept_within_both_limits_and_the_same_beyond_them() {
+        for (count, padding, is_kept) in
+            [(VALUES_KEPT - 1, 0, true), (VALUES_KEPT, 0, false), (ARRAY_BYTES_KEPT, DOCUMENT_BYTES_KEPT, false)]
+        {
+            let text = format!("[{}]{}", vec!["7"; count].join(","), " ".repeat(padding));
+            let (before, value) = (bytes_parsed(), parse_large(text.as_bytes()).unwrap());
+            assert!(bytes_parsed() >= before + text.len() as u64);
+            assert_eq!(matches!(value.kind, Kind::Array(_)), is_kept, "{count}");
+            assert_eq!(value.members().filter(|member| member.raw == "7").count(), count);
+        }
+    }
 }

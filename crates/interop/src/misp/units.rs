@@ -285,7 +285,9 @@ impl Walk {
                 });
             }
             let labels = if kind == UnitKind::Other { self.referenced.with_theirs(labels, member) } else { labels };
-            let marking = labels.marking()?;
+            // Shared markings are compared by address in every later pass.
+            let marking =
+                Some(labels.marking()?).filter(|own| own != outer.marking).unwrap_or_else(|| outer.marking.clone());
             let step = steps.next(member, &marking, Some(outer.marking));
             let uuid =
                 member.get("uuid").and_then(Value::text).and_then(|text| ObjectUuid::parse_hyphenated(&text).ok());
