@@ -101,12 +101,21 @@ static SEARCH: LazyLock<AhoCorasick> = LazyLock::new(|| {
     AhoCorasick::builder().ascii_case_insensitive(true).build(words).expect("a test searches for every mark")
 });
 
+/// Every mark contains one of these.
+const STEMS: [&str; 7] = ["NFD", "DIENSTGEBRAUCH", "VERTRAULICH", "GEHEIM", "CONFIDENTI", "SECRET", "RESTR"];
+
+static STEM_SEARCH: LazyLock<AhoCorasick> = LazyLock::new(|| {
+    let mut builder = AhoCorasick::builder();
+    builder.ascii_case_insensitive(true).prefilter(false).build(STEMS).expect("a test searches for every stem")
+});
+
+/// Rules out most JSON tokens without decoding them. Only accents, invisible characters and escapes can hide a stem.
+pub(super) fn may_have_mark(token: &str) -> bool {
+    !token.is_ascii() || token.contains('\\') || STEM_SEARCH.is_match(token)
+}
+
 /// The authority of a mark in a text; of several the widest, because theirs hold the words of the others (`TRÈS SECRET UE`).
 pub(super) fn mark_in(text: &str) -> Option<Authority> {
-    // Numbers, UUIDs and digests are most of an event, and no mark is written with their letters alone.
-    if text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte.is_ascii_punctuation()) {
-        return None;
-    }
     let words = spelled_out(text);
     let marks = SEARCH.find_overlapping_iter(&words).filter_map(|found| {
         let (_, written, authority) = MARKS.get(found.pattern().as_usize())?;
@@ -203,8 +212,10 @@ mod tests {
     #[test]
     fn every_mark_is_found_as_it_stands_in_the_list() {
         for (mark, _, _) in MARKS {
-            assert!(mark_in(mark).is_some(), "{mark}");
+            assert!(mark_in(mark).is_some() && may_have_mark(&mark.to_lowercase()), "{mark}");
         }
+        assert!(ALONE.iter().all(|(mark, _)| may_have_mark(mark)));
+        assert!(may_have_mark(r"VS-\u004efD") && may_have_mark("VS-N\u{200b}fD") && !may_have_mark("landing page"));
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victi
             Some(_) => {}
             None => {
                 if let Some(text) = text(attribute) {
-                    readings(&text).iter().for_each(|text| add_classes(text, &mut found.personal_data));
+                    readings(&text).for_each(|text| add_classes(&text, &mut found.personal_data));
                 }
             }
         }

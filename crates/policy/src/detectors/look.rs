@@ -21,7 +21,7 @@ pub(super) struct Look<'a> {
 impl Look<'_> {
     /// The role that needs most protection among those that an attribute tells of; `subject` is what the unit is about.
     pub(super) fn at(&self, unit: &Unit, attribute: &Attribute, subject: Option<&Attribute>) -> IdentifierRole {
-        let Some(text) = text(attribute).filter(|text| text.len() >= TEXT_BYTES_MIN) else {
+        let Some(text) = text(attribute).filter(|text| text.len() >= TEXT_BYTES_MIN && !is_only_words(text)) else {
             return IdentifierRole::Attacker;
         };
         let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
@@ -42,7 +42,7 @@ impl Look<'_> {
             roles.has(FieldRoles::BODY) && roles.has(FieldRoles::ATTRIBUTION) && !roles.has(FieldRoles::PROSE)
         };
         let role_in = |text: &str| self.in_text(text, judged_by_type, is_version, is_published, &has_credits);
-        let seen = readings(&text).iter().map(|text| role_in(text.as_ref())).max();
+        let seen = readings(&text).map(|text| role_in(&text)).max();
         seen.filter(|role| *role > IdentifierRole::Attacker && !is_public()).unwrap_or_default()
     }
 
@@ -90,6 +90,11 @@ impl Look<'_> {
         });
         role
     }
+}
+
+/// Every identifier has a digit or a punctuation mark, however it is disguised.
+fn is_only_words(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphabetic() || matches!(byte, b' ' | b'-' | b'_'))
 }
 
 fn is_dotted_number(value: &str) -> bool {

@@ -50,10 +50,10 @@ const CARD_DIGITS_MIN: usize = 14;
 
 /// How a text can be read: as it stands, without what analysts put in so that nobody clicks (`jane[@]ministry[.]example`),
 /// and as a browser reads it (`jane%40ministry.example`).
-pub(super) fn readings(text: &str) -> Vec<Cow<'_, str>> {
+pub(super) fn readings(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let plain = without_disguise(text);
     let decoded = percent_decoded(&plain);
-    [Some(plain), decoded.map(Cow::Owned)].into_iter().flatten().collect()
+    [Some(plain), decoded.map(Cow::Owned)].into_iter().flatten()
 }
 
 fn without_disguise(text: &str) -> Cow<'_, str> {
@@ -100,7 +100,7 @@ fn narrow(c: char) -> Option<char> {
 
 /// A text with its `%40` and the like resolved, also those inside others; nothing if there are none.
 fn percent_decoded(text: &str) -> Option<String> {
-    let mut decoded = decoded_once(text)?;
+    let mut decoded = text.contains('%').then(|| decoded_once(text))??;
     for _ in 1..DECODINGS_MAX {
         match decoded_once(&decoded) {
             Some(next) => decoded = next,
