@@ -43,6 +43,12 @@ impl<'a> Cutter<'a> {
         Self { look, restricted, answers, around: Vec::new() }
     }
 
+    /// Whether [`Self::cut`] would return a unit as it is, provided that it did so for all units before.
+    pub(super) fn leaves_unchanged(&self, unit: &Unit) -> bool {
+        let (own, apart) = self.examine(unit, common_steps(&unit.attributes));
+        own.restriction.is_none() && apart.is_empty()
+    }
+
     /// The next unit, and behind it the fields that left it.
     pub(super) fn cut(&mut self, mut unit: Unit) -> impl Iterator<Item = Marked> + use<> {
         if let Some(first) = unit.attributes.first() {

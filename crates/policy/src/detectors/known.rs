@@ -1,5 +1,6 @@
 //! Identifiers whose role the document itself states, so that text which mentions them can be judged by it.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::IdentifierRole;
@@ -12,24 +13,28 @@ use super::names::spellings;
 /// Longest identifier: that of a host name.
 const IDENTIFIER_BYTES_MAX: usize = 253;
 
-/// The role of each value that an attribute lists.
-pub(super) struct Known(BTreeMap<String, IdentifierRole>);
+type Roles = BTreeMap<String, IdentifierRole>;
 
-impl Known {
-    /// Reads the identifiers of all units.
-    pub(super) fn of(schema: &dyn Schema, units: &Units) -> Self {
-        let mut roles: BTreeMap<String, IdentifierRole> = BTreeMap::new();
-        for unit in units.iter() {
-            let role = unit.marking.identifier_role.unwrap_or_default();
-            let Some(value) = identifier(schema, &unit).and_then(text) else { continue };
-            for part in value.split('|').map(str::trim).filter(|part| part.len() <= IDENTIFIER_BYTES_MAX) {
-                for spelling in spellings(&part.to_lowercase()) {
-                    let known = roles.entry(spelling).or_insert(role);
-                    *known = stated(role, *known);
-                }
-            }
-        }
-        Self(roles)
+/// The role of each value that an attribute lists. Most objects mention no identifier, so the values are collected on first use.
+pub(super) struct Known<'a> {
+    /// Absent once it is detached.
+    source: Option<(&'a dyn Schema, &'a Units)>,
+    roles: OnceCell<Roles>,
+}
+
+impl<'a> Known<'a> {
+    pub(super) fn of(schema: &'a dyn Schema, units: &'a Units) -> Self {
+        Self { source: Some((schema, units)), roles: OnceCell::new() }
+    }
+
+    /// Collects the roles now, so that the units may be changed.
+    pub(super) fn detached(self) -> Known<'static> {
+        self.roles();
+        Known { source: None, roles: self.roles }
+    }
+
+    fn roles(&self) -> &Roles {
+        self.roles.get_or_init(|| self.source.map(|(schema, units)| roles_in(schema, units)).unwrap_or_default())
     }
 
     /// The role of an identifier, or of the domain that a mailbox is in. That a domain is the attacker's says nothing about
@@ -38,10 +43,25 @@ impl Known {
         let identifier = identifier.to_lowercase();
         let of_domain = || {
             let (_, domain) = identifier.rsplit_once('@')?;
-            self.0.get(domain).filter(|role| **role > IdentifierRole::Attacker)
+            self.roles().get(domain).filter(|role| **role > IdentifierRole::Attacker)
         };
-        self.0.get(&identifier).or_else(of_domain).copied()
+        self.roles().get(&identifier).or_else(of_domain).copied()
     }
+}
+
+fn roles_in(schema: &dyn Schema, units: &Units) -> Roles {
+    let mut roles = Roles::new();
+    for unit in units.iter() {
+        let role = unit.marking.identifier_role.unwrap_or_default();
+        let Some(value) = identifier(schema, &unit).and_then(text) else { continue };
+        for part in value.split('|').map(str::trim).filter(|part| part.len() <= IDENTIFIER_BYTES_MAX) {
+            for spelling in spellings(&part.to_lowercase()) {
+                let known = roles.entry(spelling).or_insert(role);
+                *known = stated(role, *known);
+            }
+        }
+    }
+    roles
 }
 
 /// Of two roles of one identifier the one that needs more protection; that somebody stated none is no contradiction.

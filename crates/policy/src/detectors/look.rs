@@ -15,7 +15,7 @@ use super::text::{Found, any_identifier, readings};
 pub(super) struct Look<'a> {
     pub(super) schema: &'a dyn Schema,
     pub(super) internal: &'a Internal,
-    pub(super) known: &'a Known,
+    pub(super) known: &'a Known<'a>,
 }
 
 impl Look<'_> {

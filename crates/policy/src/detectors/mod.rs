@@ -35,7 +35,7 @@ mod victims;
 
 use std::mem::take;
 
-use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
@@ -86,9 +86,18 @@ impl Detectors {
         let known = Known::of(schema, &object.units);
         let restricted = Restricted::of(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
         let answers = Answers::of(schema, &object.units);
+        let reader = Cutter::new(Look { schema, internal: &self.internal, known: &known }, &restricted, &answers);
+        let is_unchanged = |unit: &Unit| !needs_coarser_forms(unit) && reader.leaves_unchanged(unit);
+        let unchanged = object.units.iter().take_while(|unit| is_unchanged(unit)).count();
+        if unchanged == object.units.len() {
+            return Ok(Repeats::default());
+        }
+        let known = known.detached();
         let mut cutter = Cutter::new(Look { schema, internal: &self.internal, known: &known }, &restricted, &answers);
-        let (mut report, mut positions) = (Repeats::default(), Vec::with_capacity(object.units.len()));
-        for unit in take(&mut object.units) {
+        let (mut report, mut positions) = (Repeats::default(), Vec::from_iter(0..unchanged as u32));
+        let mut units = take(&mut object.units).into_iter();
+        object.units.extend(units.by_ref().take(unchanged));
+        for unit in units {
             positions.push(object.units.len() as u32);
             for Marked { mut unit, repeats } in cutter.cut(unit) {
                 match repeats {
@@ -103,7 +112,7 @@ impl Detectors {
                     }
                     repeats => report.further += usize::from(repeats.is_some()),
                 }
-                if unit.marking.identifier_role > Some(IdentifierRole::Attacker) {
+                if needs_coarser_forms(&unit) {
                     coarser::add(schema, &mut unit, &object.uuid, self);
                 }
                 object.units.push(unit);
@@ -114,6 +123,10 @@ impl Detectors {
         }
         Ok(report)
     }
+}
+
+fn needs_coarser_forms(unit: &Unit) -> bool {
+    unit.marking.identifier_role > Some(IdentifierRole::Attacker)
 }
 
 /// Repetitions that a report lists one by one.

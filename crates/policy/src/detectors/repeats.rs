@@ -60,7 +60,7 @@ pub(super) struct Restricted {
 
 impl Restricted {
     /// Collects the values of all units that are more restricted than the object itself.
-    pub(super) fn of(schema: &dyn Schema, object: &CtiObject, known: &Known) -> Result<Self, TooManyValues> {
+    pub(super) fn of(schema: &dyn Schema, object: &CtiObject, known: &Known<'_>) -> Result<Self, TooManyValues> {
         let mut restricted = Self::default();
         if let Some(container) = object.units.first()
             && object.units.markings().any(|marking| marking.strip_attribution)
@@ -108,7 +108,7 @@ impl Restricted {
         schema: &dyn Schema,
         unit: &Unit,
         source: &Source,
-        known: &Known,
+        known: &Known<'_>,
     ) -> Result<(), TooManyValues> {
         let mut is_full = false;
         each_value(schema, unit, source.restriction.limits.is_some(), &mut |holding, value, phrase| {
