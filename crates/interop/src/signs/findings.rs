@@ -1,5 +1,6 @@
 //! The signs in one unit of any format, and the element that each could govern.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
@@ -19,6 +20,9 @@ use crate::json::is_derived;
 
 /// Keys whose meaning is remembered. A document has few, unless its author makes them up.
 const KEYS_MAX: usize = 4096;
+/// The next object reuses the meanings, unless there are more keys than this, or longer ones.
+const REUSED_KEYS_MAX: usize = 256;
+const REUSED_KEY_BYTES_MAX: usize = 64;
 /// Longest value that may be the name of a sibling, or belong to such a name.
 const PAIR_BYTES_MAX: usize = 64;
 
@@ -49,6 +53,11 @@ struct Key {
     is_flag: bool,
 }
 
+thread_local! {
+    /// The keys of the objects that this thread read last. The events of a feed all have the same.
+    static KEYS: Cell<HashMap<String, Key>> = Cell::default();
+}
+
 /// Reads the units of one object.
 pub(super) struct Reader<'f> {
     format: &'f dyn Format,
@@ -57,9 +66,17 @@ pub(super) struct Reader<'f> {
     attachments: Attachments,
 }
 
+impl Drop for Reader<'_> {
+    fn drop(&mut self) {
+        if self.keys.len() <= REUSED_KEYS_MAX && self.keys.keys().all(|key| key.len() <= REUSED_KEY_BYTES_MAX) {
+            KEYS.set(std::mem::take(&mut self.keys));
+        }
+    }
+}
+
 impl<'f> Reader<'f> {
     pub(super) fn new(format: &'f dyn Format) -> Self {
-        Self { format, schema: format.schema(), keys: HashMap::new(), attachments: Attachments::default() }
+        Self { format, schema: format.schema(), keys: KEYS.take(), attachments: Attachments::default() }
     }
 
     /// The findings in a unit, and the positions of its fields whose keys name a victim.
