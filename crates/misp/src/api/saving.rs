@@ -200,7 +200,7 @@ pub(super) async fn respond(
                 portion.retain_outline();
             }
         };
-        Ok(reader.current(name)?.map(|event| (event, change)))
+        Ok(reader.current(name)?.map(|event| (if is_brief { event.brief() } else { event }, change)))
     };
     let release: Fields = saved.release.map(|release| ("Release".to_owned(), release)).into_iter().collect();
     match document(api.clone(), caller.clone(), release.clone(), find).await {

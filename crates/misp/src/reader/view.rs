@@ -24,6 +24,8 @@ pub(crate) struct Large {
     status: Option<Value>,
     /// The organisation's overtaken draft with the same UUID, and its status.
     own: Option<(ServedEvent, Value)>,
+    /// Whether its elements are left out.
+    is_brief: bool,
 }
 
 impl EventView {
@@ -31,7 +33,13 @@ impl EventView {
         let only = if portions.is_one() { portions.iter().next().transpose()? } else { None };
         Ok(match only {
             Some(event) => Self::from(event),
-            None => Self::Large(Box::new(Large { portions, local_tags: Vec::new(), status: None, own: None })),
+            None => Self::Large(Box::new(Large {
+                portions,
+                local_tags: Vec::new(),
+                status: None,
+                own: None,
+                is_brief: false,
+            })),
         })
     }
 
@@ -41,6 +49,14 @@ impl EventView {
             Self::Large(event) => event.local_tags.extend(tags.map(str::to_owned)),
         }
         self
+    }
+
+    /// For a caller that needs only the event's own fields: the elements of a large event are not rebuilt.
+    pub(crate) fn brief(self) -> Self {
+        match self {
+            Self::Large(event) => Self::Large(Box::new(Large { is_brief: true, ..*event })),
+            small @ Self::Small(_) => small,
+        }
     }
 
     /// The same event as a draft with this status.
@@ -106,7 +122,9 @@ impl From<ServedEvent> for EventView {
 
 impl Large {
     fn rebuilt(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
-        self.portions.iter().map(|portion| {
+        let metadata = self.is_brief.then(|| self.portions.metadata());
+        let all = (!self.is_brief).then(|| self.portions.iter());
+        metadata.into_iter().chain(all.into_iter().flatten()).map(|portion| {
             let mut portion = portion.map_err(|error| log_rebuild_error(self.portions.uuid(), error))?;
             portion.add_local_tags(self.local_tags.iter().map(String::as_str));
             if let Some((own, status)) = &self.own {

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::{Attribute, PathStep, UnitKind};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
 use super::markings::Markings;
 use super::{Numbering, Organisation, ServedEvent, Shelf, is_true};
 use crate::format::RebuildError;
-use crate::misp::check_format;
 use crate::misp::portions::{CONTENT, Plan};
+use crate::misp::{WRAPPER, check_format};
 
 /// An event as a server answers it, made portion by portion.
 ///
@@ -80,6 +81,38 @@ impl Portions {
         })
     }
 
+    /// The event's own fields and labels, with its `attribute_count`. The elements of an ordinary event are counted, not rebuilt.
+    ///
+    /// # Errors
+    /// As [`Self::iter`].
+    pub fn metadata(&self) -> Result<ServedEvent, RebuildError> {
+        // No element stands behind the last portion.
+        let mut event = self.portion(self.plan.len())?;
+        match self.plain_attributes() {
+            Some(count) => drop(event.fields.insert(COUNT.to_owned(), count.to_string().into())),
+            None => event = self.iter().try_fold(event, |_, portion| portion)?,
+        }
+        event.retain_metadata();
+        Ok(event)
+    }
+
+    /// The number of attributes, unless something is withheld, deleted or misplaced.
+    fn plain_attributes(&self) -> Option<usize> {
+        let is_deleted = |field: &Attribute| {
+            matches!(field.path.last(), Some(PathStep::Key(key)) if key == "deleted") && field.value != "false"
+        };
+        let mut count = self.view.is_full().then_some(0)?;
+        for unit in self.view.units().iter() {
+            let is_attribute = unit.kind == UnitKind::Attribute;
+            if unit.attributes.iter().any(is_deleted) || is_attribute != unit.attributes.iter().any(is_attribute_value)
+            {
+                return None;
+            }
+            count += usize::from(is_attribute);
+        }
+        Some(count)
+    }
+
     fn portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
         let document = self.plan.document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
         let shelf = Shelf { host: &self.host, creator: &self.creator, published: self.published };
@@ -88,6 +121,20 @@ impl Portions {
 }
 
 const COUNT: &str = "attribute_count";
+
+/// Whether a field is the value of an attribute of the event, or of one of its objects.
+fn is_attribute_value(field: &Attribute) -> bool {
+    use PathStep::Key;
+    let inside = match field.path.as_slice() {
+        [Key(wrapper), inside @ ..] if wrapper == WRAPPER => inside,
+        path => path,
+    };
+    match inside {
+        [Key(list), _, Key(key)] => key == "value" && list == "Attribute",
+        [Key(outer), _, Key(list), _, Key(key)] => key == "value" && list == "Attribute" && outer == "Object",
+        _ => false,
+    }
+}
 
 impl ServedEvent {
     /// Puts portions together; `None` where there is none.

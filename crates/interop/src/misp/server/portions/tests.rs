@@ -37,6 +37,10 @@ fn check(view: &VerifiedView, place: &str) -> usize {
     expected.insert(COUNT.to_owned(), event.fields[COUNT].clone());
     assert_eq!(event.fields, expected, "{place}");
 
+    let mut metadata = event.clone();
+    metadata.retain_metadata();
+    assert_eq!(whole.metadata().unwrap().fields, metadata.fields, "{place}");
+
     let mut count = 0;
     for room in [1, 10_000] {
         let small = portions(view, room);
