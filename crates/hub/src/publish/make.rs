@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::{panic, thread};
 
 use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Draft, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
@@ -37,6 +38,8 @@ use crate::membership::Snapshot;
 
 /// Largest envelope that a direct delivery carries.
 pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;
+/// From this many values on, a second thread stores and indexes the own copy while the first encrypts the views.
+const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 
 /// The leaves of one object, ready for one append.
 #[derive(Default)]
@@ -81,8 +84,17 @@ pub(super) fn make(
     };
     let strictest = object.strictest_marking();
     let own_share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), strictest.clone());
-    let own_copy = own_object(service, object, &own_share, &tree, &strictest)?;
-    let mut made = leaves_of(service, audiences, snapshot, maker, planned, &tree)?;
+    let own = || own_object(service, object, &own_share, &tree, &strictest);
+    let (own_copy, made) = thread::scope(|scope| {
+        let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
+        let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, own).ok()).flatten();
+        let made = leaves_of(service, audiences, snapshot, maker, planned, &tree);
+        (helper.map_or_else(own, |helper| helper.join().unwrap_or_else(|cause| panic::resume_unwind(cause))), made)
+    });
+    // Keys that were granted for this object never reach the log.
+    let granted = made.iter().flat_map(|made| &made.granted);
+    let own_copy = own_copy.inspect_err(|_| granted.for_each(|key| audiences.forget(key)))?;
+    let mut made = made?;
     if let Some(release) = made.leaves.first_mut() {
         release.object = Some(own_copy);
     }
