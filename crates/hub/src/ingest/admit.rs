@@ -13,10 +13,10 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{ObjectRef, ObjectStanding};
 use cresset_provenance::{Reception, StoreError};
 
-use super::open::{OpenedView, Spooled};
+use super::open::OpenedView;
 use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
 use crate::catalog::ownership;
 use crate::review::not_taken::NotTaken;
@@ -40,13 +40,15 @@ impl Intake<'_> {
         opened: OpenedView,
         reception: &mut Reception,
     ) -> Result<Disposition, ReceiveError> {
-        let OpenedView { view, stored, opening, format_fault, classified } = opened;
-        let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
-        let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
+        let OpenedView { view, object, opening, format_fault, classified } = opened;
+        let mut object = object?;
+        let origin = object.record.origin;
+        object.record.stored = self.ingest.log.now();
         if origin == self.ingest.me {
             // An own view that another hub kept: it was decided on when it was published.
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
-            reception.object = Some(object_of(self.ingest, received, origin, ObjectStanding::Own, &view, stored)?);
+            object.record.standing = ObjectStanding::Own;
+            reception.object = Some(object);
             reception.opening = Some(opening);
             return Ok(Disposition::Admitted);
         }
@@ -89,7 +91,7 @@ impl Intake<'_> {
         if received.leaf.kind == LeafKind::Private {
             withdrawal::expect_direct(&self.ingest.store, &received.log, received.index)?;
         }
-        let object = object_of(self.ingest, received, origin, standing, &view, stored)?;
+        object.record.standing = standing;
         let (outcome, disposition) = match &held {
             Some(_) => (Outcome::Held, Disposition::Held),
             None => (Outcome::Admitted, Disposition::Admitted),
@@ -236,33 +238,6 @@ fn check(ingest: &Ingest, share: &PublishShare, units: u64, format_fault: Option
 
 fn hold(reason: NotTaken, words: &str) -> Decision {
     Decision::Hold(reason, words.to_owned())
-}
-
-fn object_of(
-    ingest: &Ingest,
-    received: &Received,
-    origin: HubId,
-    standing: ObjectStanding,
-    view: &VerifiedView,
-    stored: Spooled,
-) -> Result<NewObject, StoreError> {
-    let share = view.share();
-    let record = ObjectRecord {
-        object: ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index },
-        origin,
-        standing,
-        stored: ingest.log.now(),
-        object_root: share.object_root,
-        header: Some(received.digest()),
-        format: share.media_type.clone(),
-        title: String::new(),
-        marking: codec::encode(&share.marking),
-        units: view.units().len() as u64,
-        data_key: None,
-        observables: Vec::new(),
-        retain_until: share.retention,
-    };
-    ingest.catalog.new_verified_object(record, view.units(), stored.payload, Some(stored.digest))
 }
 
 pub(super) fn refuse(

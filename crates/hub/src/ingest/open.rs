@@ -24,7 +24,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::large::{NewPayload, PayloadWriter};
-use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
@@ -61,7 +61,8 @@ pub(super) enum Opened {
 /// A verified view with what proves it.
 pub(super) struct OpenedView {
     pub(super) view: VerifiedView,
-    pub(super) stored: Spooled,
+    /// Indexed and ready for the store. Admission sets its status and time.
+    pub(super) object: Result<NewObject, ReceiveError>,
     pub(super) opening: Opening,
     /// Why the object cannot be rebuilt. Checked here because opening runs in parallel.
     pub(super) format_fault: Option<String>,
@@ -70,9 +71,9 @@ pub(super) struct OpenedView {
 }
 
 /// Share and payload of a verified view, spooled to the store.
-pub(super) struct Spooled {
-    pub(super) payload: NewPayload,
-    pub(super) digest: ViewDigest,
+struct Spooled {
+    payload: NewPayload,
+    digest: ViewDigest,
 }
 
 /// A validated contact card with its opening.
@@ -109,9 +110,10 @@ pub(super) fn open(ingest: &Ingest, keys: &AudienceKeys, received: &Received) ->
     opened
 }
 
-fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
+/// The result for an envelope that was erased, or opened before.
+pub(super) fn handled(ingest: &Ingest, received: &Received) -> Result<Option<Opened>, ReceiveError> {
     if is_erased(ingest, received)? {
-        return Ok(Opened::Erased);
+        return Ok(Some(Opened::Erased));
     }
     if let Some(opening) = ingest.store.opening(&received.log, received.index)? {
         let is_dealt_with = match received.log == ingest.log.id {
@@ -120,8 +122,15 @@ fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Re
             false => ingest.store.inbox_entry(&received.log, received.index)?.is_none(),
         };
         if is_dealt_with {
-            return Ok(Opened::Known);
+            return Ok(Some(Opened::Known));
         }
+    }
+    Ok(None)
+}
+
+fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
+    if let Some(opened) = handled(ingest, received)? {
+        return Ok(opened);
     }
     if received.arrival == Arrival::Fetched && received.log != ingest.log.id && received.is_large() {
         return Ok(Opened::KeptFirst);
@@ -219,12 +228,39 @@ fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Re
             let (format_fault, classified) =
                 (checks::format_error(&ingest.catalog.formats, &view), checks::classification(&view));
             let stored = Spooled { payload: stored.finish()?, digest };
-            Opened::View(Box::new(OpenedView { view, stored, opening, format_fault, classified }))
+            let object = indexed(ingest, received, &view, stored);
+            Opened::View(Box::new(OpenedView { view, object, opening, format_fault, classified }))
         }
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
         Err(ReadError::View(error)) => Opened::Invalid(format!("does not verify: {error}"), opening),
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     })
+}
+
+fn indexed(
+    ingest: &Ingest,
+    received: &Received,
+    view: &VerifiedView,
+    stored: Spooled,
+) -> Result<NewObject, ReceiveError> {
+    let origin = ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
+    let share = view.share();
+    let record = ObjectRecord {
+        object: ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index },
+        origin: origin.ok_or(ReceiveError::UnknownLog(received.log))?,
+        standing: ObjectStanding::Held,
+        stored: ingest.log.now(),
+        object_root: share.object_root,
+        header: Some(received.digest()),
+        format: share.media_type.clone(),
+        title: String::new(),
+        marking: codec::encode(&share.marking),
+        units: view.units().len() as u64,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: share.retention,
+    };
+    Ok(ingest.catalog.new_verified_object(record, view.units(), stored.payload, Some(stored.digest))?)
 }
 
 fn unreadable(part: &str) -> Opened {
