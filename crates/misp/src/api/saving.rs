@@ -20,7 +20,7 @@ use super::events::document;
 use super::read::{pad_not_found, with_reader};
 use super::release::release;
 use crate::contributions::{Contribution, Entry, Status};
-use crate::reader::EventReader;
+use crate::reader::{EventReader, EventView};
 
 /// The deliberately vague error for an event that somebody else is adding, or that a colleague hides from the caller.
 pub(super) const NOT_SAVED: &str = "Event could not be saved.";
@@ -200,7 +200,9 @@ pub(super) async fn respond(
                 portion.retain_outline();
             }
         };
-        Ok(reader.current(name)?.map(|event| (if is_brief { event.brief() } else { event }, change)))
+        let event =
+            if is_brief { reader.brief().current(name)?.map(EventView::brief) } else { reader.current(name)? };
+        Ok(event.map(|event| (event, change)))
     };
     let release: Fields = saved.release.map(|release| ("Release".to_owned(), release)).into_iter().collect();
     match document(api.clone(), caller.clone(), release.clone(), find).await {

@@ -57,6 +57,8 @@ pub struct EventReader<'a> {
     pub(super) of_annotations: bool,
     /// If it reads for a MISP server, the other formats which that gets as events.
     pub(super) server_formats: Option<Arc<[EventFormat]>>,
+    /// Whether its caller serves no attributes or objects.
+    pub(super) is_brief: bool,
 }
 
 impl Events {
@@ -111,6 +113,7 @@ impl Events {
             local_tags: self.local_tags.of(&account.organisation.uuid),
             of_annotations: false,
             server_formats: None,
+            is_brief: false,
         }
     }
 
@@ -155,6 +158,11 @@ impl<'a> EventReader<'a> {
     /// A reader of annotation events if this is one, else of ordinary events.
     pub(crate) fn for_event(&self, event: &ObjectUuid) -> Self {
         Self { of_annotations: is_annotation_event(event), ..self.clone() }
+    }
+
+    /// For a caller that serves no attributes or objects: those of a large event get their numeric ids when they are first served.
+    pub(crate) fn brief(&self) -> Self {
+        Self { is_brief: true, ..self.clone() }
     }
 
     /// Who reads.

@@ -8,6 +8,7 @@ use cresset_interop::misp::server::{
     EventName, IndexEntry, PackedEntry, Portions, Selection, Shelf, annotation_events, first_uuid, portable_uuid,
 };
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
@@ -15,6 +16,9 @@ use super::converted::is_converted;
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView, Events};
 use crate::organisations::{host, member};
+
+/// From this many units on, a brief response registers only the ids that it may show.
+const LAZY_IDS_UNITS_MIN: usize = 10_000;
 
 /// The cached index line of an event, without local tags: other organisations share it.
 pub(super) struct Line(pub(super) PackedEntry);
@@ -166,7 +170,12 @@ impl<'a> EventReader<'a> {
 
     /// Makes a MISP event of what policy shows.
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
-        if !is_converted(authorised.handle()) {
+        let units = authorised.view().units();
+        if self.is_brief && units.len() >= LAZY_IDS_UNITS_MIN {
+            let own =
+                [UnitKind::Container, UnitKind::Tag, UnitKind::Other].into_iter().flat_map(|kind| units.of_kind(kind));
+            self.events.ids.register(&Vec::from_iter(own.filter_map(|unit| unit.uuid)));
+        } else if !is_converted(authorised.handle()) {
             self.events.ids.register_event(&self.objects, authorised.grant(), authorised.view());
         }
         self.render_unregistered(authorised)
