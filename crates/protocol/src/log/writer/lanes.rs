@@ -6,6 +6,9 @@ use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX};
 
 use super::{Append, Moment, Pace};
 
+/// Leaves of the normal lane that delay an urgent flush too little to be worth a signature of their own.
+const TAKEN_ALONG_MAX: usize = 64;
+
 /// How urgent an append is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
@@ -26,6 +29,8 @@ pub(super) struct Lanes {
     normal_interval_ms: u64,
     /// Appends at the front of the normal lane that are flushed as soon as the token bucket allows.
     expedited: usize,
+    /// The last flush left the normal lane waiting, so the next one must not.
+    was_passed_over: bool,
     bucket: Bucket,
 }
 
@@ -38,6 +43,7 @@ impl Lanes {
             normal_bytes: 0,
             normal_interval_ms: pace.normal_interval_ms,
             expedited: 0,
+            was_passed_over: false,
             bucket: Bucket::new(pace.urgent_burst, pace.urgent_per_second, now.millis),
         }
     }
@@ -72,7 +78,7 @@ impl Lanes {
         urgent.into_iter().chain(normal).min()
     }
 
-    /// Everything queued, URGENT first, up to the limits of one flush; `None` while nothing is due.
+    /// What is queued, URGENT first, up to the limits of one flush; `None` while nothing is due.
     pub(super) fn take_if_due(&mut self, now: Moment) -> Option<Vec<Append>> {
         let urgent_due = self.wants_token() && self.bucket.take(now.millis);
         let waited = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
@@ -85,8 +91,11 @@ impl Lanes {
         while let Some(append) = self.urgent.pop_front_if(|append| room.fits(append)) {
             taken.push(append);
         }
+        // Every hub stores a whole flush before it opens any of it, so bulk follows in a flush of its own.
+        self.was_passed_over = !self.was_passed_over && !taken.is_empty() && self.normal_leaves > TAKEN_ALONG_MAX;
         // An urgent append that no longer fits is not overtaken: it may be a barrier.
-        while self.urgent.is_empty()
+        while !self.was_passed_over
+            && self.urgent.is_empty()
             && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| room.fits(append))
         {
             self.expedited = self.expedited.saturating_sub(1);

@@ -218,18 +218,28 @@ fn an_urgent_leaf_takes_what_waits_with_it_and_goes_first() {
 }
 
 #[test]
+fn an_urgent_leaf_leaves_bulk_behind_but_not_twice_in_a_row() {
+    let mut writer = open_writer();
+    writer.step(at(0), append(1, Lane::Normal, 500));
+    let first = writer.step(at(0), append(2, Lane::Urgent, 1));
+    writer.step(at(0), append(3, Lane::Urgent, 1));
+    assert_eq!(flushes(&run(&mut writer, at(0), first)), [vec![2], vec![3, 1]]);
+}
+
+/// The tickets of each flush.
+fn flushes(out: &[Output]) -> Vec<Vec<u64>> {
+    let flushes = out.iter().filter_map(|output| if let Output::Persist(flush) = output { Some(flush) } else { None });
+    flushes.map(|flush| flush.tickets.iter().map(|ticket| ticket.0).collect()).collect()
+}
+
+#[test]
 fn nothing_overtakes_an_urgent_leaf_for_which_a_flush_has_no_room() {
     let mut writer = open_writer();
     let first = writer.step(at(0), append(1, Lane::Urgent, 1));
     writer.step(at(0), append(2, Lane::Urgent, 2_000));
     writer.step(at(0), append(3, Lane::Urgent, 100));
     writer.step(at(0), append(4, Lane::Normal, 1));
-    let all = run(&mut writer, at(0), first);
-    let flushes: Vec<&[Ticket]> = all
-        .iter()
-        .filter_map(|output| if let Output::Persist(flush) = output { Some(flush.tickets.as_slice()) } else { None })
-        .collect();
-    assert_eq!(flushes, [&[Ticket(1)][..], &[Ticket(2)], &[Ticket(3), Ticket(4)]]);
+    assert_eq!(flushes(&run(&mut writer, at(0), first)), [vec![1], vec![2], vec![3, 4]]);
 }
 
 #[test]
@@ -241,14 +251,7 @@ fn a_barrier_stands_between_what_was_before_and_what_comes() {
     {
         writer.step(at(0), append(ticket, lane, 1));
     }
-    let all = run(&mut writer, at(0), first);
-    let flushed: Vec<u64> = all
-        .iter()
-        .filter_map(|output| if let Output::Persist(flush) = output { Some(flush.tickets.clone()) } else { None })
-        .flatten()
-        .map(|ticket| ticket.0)
-        .collect();
-    assert_eq!(flushed, [1, 3, 2, 4, 6, 5]);
+    assert_eq!(flushes(&run(&mut writer, at(0), first)).concat(), [1, 3, 2, 4, 6, 5]);
 }
 
 #[test]
