@@ -111,6 +111,12 @@ enum Place {
 impl EnvelopeQueue {
     /// Takes one input and says which requests to make.
     pub fn step(&mut self, input: QueueInput) -> Vec<EnvelopeRequest> {
+        self.apply(input);
+        self.requests()
+    }
+
+    /// Takes one input of several. Call [`Self::due_requests`] after the last, so that their envelopes share requests.
+    pub fn apply(&mut self, input: QueueInput) {
         match input {
             QueueInput::Wanted { envelope, source } => self.want(envelope, source),
             QueueInput::Stored(leaf) => self.forget(&leaf),
@@ -120,7 +126,11 @@ impl EnvelopeQueue {
             }
             QueueInput::PeerDown(peer) => self.peer_down(peer),
         }
-        self.requests()
+    }
+
+    /// Every request that a peer has room for.
+    pub fn due_requests(&mut self) -> Vec<EnvelopeRequest> {
+        std::iter::from_fn(|| Some(self.requests()).filter(|requests| !requests.is_empty())).flatten().collect()
     }
 
     /// Envelopes not yet stored.

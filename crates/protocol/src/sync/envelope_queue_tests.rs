@@ -57,6 +57,15 @@ fn a_request_takes_many_envelopes_in_log_order() {
 }
 
 #[test]
+fn envelopes_that_are_wanted_together_share_requests() {
+    let mut queue = queue(&[A]);
+    (0..300).for_each(|n| queue.apply(wanted(n, A)));
+    let sizes: Vec<usize> = queue.due_requests().iter().map(|request| request.envelopes.len()).collect();
+    assert_eq!(sizes, [ENVELOPE_RANGES_PER_REQUEST_MAX, 300 - ENVELOPE_RANGES_PER_REQUEST_MAX]);
+    assert_eq!(queue.due_requests(), []);
+}
+
+#[test]
 fn a_request_stays_within_its_bytes_and_a_large_envelope_is_alone() {
     let check = |sizes: &[u64], first: usize| {
         // Four small ones keep the peer busy while the line fills.
