@@ -4,7 +4,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | [`text`], [`duration`], [`http`], [`error`], [`order`], `parallel` | Small shared types and helpers |
+//! | [`text`], [`duration`], [`http`], [`error`], [`order`], `parallel`, `counted_lock` | Small shared types and helpers |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
 //! | [`state`] | The data directory and the clock |
@@ -36,6 +36,7 @@ pub mod benign;
 pub mod catalog;
 mod cleanup;
 pub mod config;
+mod counted_lock;
 pub mod detection;
 pub mod duration;
 pub mod error;

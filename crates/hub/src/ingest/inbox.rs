@@ -10,7 +10,7 @@ use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::{Awaits, InboxEntry};
 
 use super::open::is_excluded;
-use super::{Arrival, Body, Ingest, Intake, PENDING_BYTES_MAX, ReceiveError, Received, defer};
+use super::{Arrival, Body, Ingest, PENDING_BYTES_MAX, ReceiveError, Received, defer, take_all};
 use crate::log::relay::may_fetch;
 
 /// Rows of one log per round.
@@ -82,7 +82,6 @@ fn take_stored(
     leaves: &[(LogId, LeafIndex)],
     mut open_apart: impl FnMut(Received),
 ) -> Result<(), StoreError> {
-    let mut intake = Intake::new(ingest);
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for (log, index) in leaves {
         match load(ingest, log, *index) {
@@ -94,12 +93,11 @@ fn take_stored(
             Err(error) => tracing::warn!(%log, %index, %error, "an envelope was not taken"),
         }
         if bytes >= PENDING_BYTES_MAX {
-            take(&mut intake, std::mem::take(&mut batch));
+            take(ingest, std::mem::take(&mut batch))?;
             bytes = 0;
         }
     }
-    take(&mut intake, batch);
-    intake.settle()
+    take(ingest, batch)
 }
 
 fn load(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<Received, ReceiveError> {
@@ -111,13 +109,14 @@ fn load(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<Received, Rece
     Ok(Received { log: *log, index, leaf: entry.leaf, header, body, arrival: Arrival::Stored })
 }
 
-fn take(intake: &mut Intake<'_>, batch: Vec<Received>) {
+fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<(), StoreError> {
     let leaves: Vec<_> = batch.iter().map(|received| (received.log, received.index)).collect();
-    for ((log, index), disposition) in leaves.into_iter().zip(intake.take(batch)) {
+    for ((log, index), disposition) in leaves.into_iter().zip(take_all(ingest, batch)?) {
         if let Err(error) = disposition {
             tracing::warn!(%log, %index, %error, "an envelope was not taken");
         }
     }
+    Ok(())
 }
 
 enum Look {

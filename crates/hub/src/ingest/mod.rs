@@ -8,6 +8,7 @@ mod checks;
 mod error;
 mod inbox;
 mod open;
+mod slice;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -26,12 +27,11 @@ use cresset_provenance::large::{Bulk, BulkReader};
 use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{Reception, Store, StoreError};
-use parking_lot::{Mutex, MutexGuard};
 
 use crate::catalog::Catalog;
+use crate::counted_lock::{CountedLock, Guard};
 use crate::log::LocalLog;
 use crate::membership::Membership;
-use crate::parallel;
 use crate::policy::Policy;
 use crate::review::not_taken::{NotTaken, NotTakenCounts};
 use crate::review::{self, CASES_PER_LOG_MAX, ReviewQueue};
@@ -44,16 +44,12 @@ pub use error::ReceiveError;
 pub use inbox::entries;
 pub(crate) use inbox::{wake_missing, work_off};
 pub(crate) use open::is_held;
+pub(crate) use slice::take_all;
 pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};
 
-/// Leaves per write.
-const PENDING_MAX: usize = 1_024;
 /// Envelope bytes per write; a larger envelope is written alone.
 const PENDING_BYTES_MAX: u64 = 16 << 20;
-/// Memory for views that are opened in parallel; the rest of a batch is opened one by one. A short envelope can hold a
-/// large view.
-const OPENED_BYTES_MAX: u64 = 48 << 20;
-/// The largest envelope that is opened while holding the ingest lock.
+/// The largest envelope that is opened with the others of its batch.
 const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
 
 /// Opens, admits and stores the objects of other hubs.
@@ -75,7 +71,7 @@ pub struct Ingest {
     /// How long envelopes of others are kept, in seconds.
     pub(crate) relay_retention_s: u64,
     /// Held while received envelopes are decided on and stored.
-    pub intake: Mutex<()>,
+    pub intake: CountedLock,
     /// Objects of other hubs that were stored since the start.
     pub received: AtomicU64,
     /// Objects of other hubs that were held or refused.
@@ -95,7 +91,7 @@ impl Ingest {
             me: log.me,
             store: log.store.clone(),
             membership: log.membership.clone(),
-            intake: Mutex::new(()),
+            intake: CountedLock::default(),
             received: AtomicU64::new(0),
             not_taken: NotTakenCounts::default(),
             log,
@@ -206,12 +202,12 @@ pub enum Disposition {
 pub struct Intake<'a> {
     ingest: &'a Ingest,
     /// One batch decides at a time, so that two hubs' objects with the same UUID see each other.
-    _turn: MutexGuard<'a, ()>,
+    _turn: Guard<'a>,
     pending: Vec<Reception>,
     pending_bytes: u64,
     /// Objects in `pending`: a second version of one is decided on only when the first is stored.
     uuids: BTreeSet<ObjectUuid>,
-    /// Whether this batch contained a grant, so that envelopes without a key are worth retrying.
+    /// Whether a grant may have come since this batch was opened, so that envelopes without a key are worth retrying.
     learnt: bool,
     /// Sightings from the objects in `pending`.
     sightings: Vec<Reported>,
@@ -235,34 +231,7 @@ impl<'a> Intake<'a> {
         }
     }
 
-    /// Handles envelopes in order. Idempotent. A failed envelope is retried later unless it can never succeed.
-    pub fn take(&mut self, batch: Vec<Received>) -> Vec<Result<Disposition, ReceiveError>> {
-        // A leaving hub declares that it holds nothing of others.
-        if self.ingest.log.leaving.is_ordered() {
-            return batch.iter().map(|_| Ok(Disposition::NotForUs)).collect();
-        }
-        let keys = open::AudienceKeys::of(self.ingest, &batch);
-        let (ingest, held) = (self.ingest, AtomicU64::new(0));
-        let open = |received: &Received| open::open(ingest, &keys, received);
-        let ahead = parallel::INGEST.map(batch.iter().collect(), |received: &Received| {
-            let opened = (held.load(Ordering::Relaxed) < OPENED_BYTES_MAX).then(|| open(received));
-            if let Some(Ok(Opened::View(opened))) = &opened {
-                held.fetch_add(opened.view.units().octets(), Ordering::Relaxed);
-            }
-            opened
-        });
-        let taken = batch.into_iter().zip(ahead).map(|(received, ahead)| {
-            let opened = ahead.unwrap_or_else(|| open(&received));
-            self.take_one(received, opened)
-        });
-        taken.collect()
-    }
-
-    fn take_one(
-        &mut self,
-        received: Received,
-        opened: Result<Opened, ReceiveError>,
-    ) -> Result<Disposition, ReceiveError> {
+    fn take(&mut self, received: Received, opened: Result<Opened, ReceiveError>) -> Result<Disposition, ReceiveError> {
         let opened = match opened {
             Ok(Opened::AwaitsKey) if self.learnt => open::open(
                 self.ingest,
@@ -306,8 +275,7 @@ impl<'a> Intake<'a> {
             reception.envelope = Some(ForeignEnvelope { digest, bytes, expires });
         }
         self.pending.push(reception);
-        let is_full = self.pending.len() >= PENDING_MAX || self.pending_bytes >= PENDING_BYTES_MAX;
-        if is_full || matches!(outcome, Ok(Disposition::KeyLearnt)) {
+        if self.pending_bytes >= PENDING_BYTES_MAX || matches!(outcome, Ok(Disposition::KeyLearnt)) {
             self.settle()?;
         }
         outcome
@@ -404,28 +372,13 @@ impl<'a> Intake<'a> {
 
 /// Handles one envelope and makes the result durable.
 pub fn take(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
-    let mut intake = Intake::new(ingest);
-    let disposition = intake.take(vec![received]).pop().unwrap_or(Ok(Disposition::Known));
-    intake.settle()?;
-    disposition
+    take_all(ingest, vec![received])?.pop().unwrap_or(Ok(Disposition::Known))
 }
 
-/// [`take`] for a large envelope. It is opened outside the lock, so that alerts do not wait for it.
+/// [`take`] for a large envelope from the inbox.
 pub(crate) fn take_large(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
-    if ingest.log.leaving.is_ordered() {
-        return Ok(Disposition::NotForUs);
-    }
     // Postpone first, so that a failure below is not retried at once.
     let later = inbox::postponed(ingest, &received.log, received.index, Awaits::Opening)?;
     ingest.store.put_inbox(&[(received.log, received.index, later)])?;
-    let opened = open::open(ingest, &open::AudienceKeys::of(ingest, std::slice::from_ref(&received)), &received);
-    let mut intake = Intake::new(ingest);
-    // Either may have happened meanwhile.
-    if ingest.log.leaving.is_ordered() {
-        return Ok(Disposition::NotForUs);
-    }
-    let opened = if open::is_erased(ingest, &received)? { Ok(Opened::Erased) } else { opened };
-    let disposition = intake.take_one(received, opened);
-    intake.settle()?;
-    disposition
+    take(ingest, received)
 }

@@ -60,6 +60,30 @@ pub(super) fn published_with(
     Received { log, index: LeafIndex(index), leaf, header, body: body.into(), arrival: Arrival::Fetched }
 }
 
+/// The same envelope, as another peer would give it.
+fn copy(ingest: &Ingest, received: &Received) -> Received {
+    let mut body = Vec::new();
+    received.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
+    Received { header: received.header.clone(), body: body.into(), ..*received }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what_changed() {
+    let alone = TestHub::start(|_| ()).await;
+    let ingest = &alone.services.ingest;
+    let bulk: Vec<Received> = (1..=3).map(|index| published(ingest, index, "Feed")).collect();
+    let (duplicate, erased) = (copy(ingest, &bulk[1]), bulk[2].digest());
+    let opened = slice::Slice::open(ingest, bulk);
+
+    assert_eq!(take(ingest, published(ingest, 4, "Alert")).unwrap(), Disposition::Admitted);
+    assert_eq!(take(ingest, duplicate).unwrap(), Disposition::Admitted);
+    ingest.store.erase_envelope(&erased).unwrap();
+
+    let taken: Vec<Disposition> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
+    assert_eq!(taken, [Disposition::Admitted, Disposition::Known, Disposition::Known]);
+    assert_eq!(ingest.received.load(Ordering::Relaxed), 3);
+}
+
 /// Neither stored, nor kept for others to fetch, nor taken when it comes again; and what is written down repeats nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn of_something_classified_only_the_refusal_stays() {
@@ -68,9 +92,7 @@ async fn of_something_classified_only_the_refusal_stays() {
     let (ordinary, classified) =
         (published(ingest, 1, "Lage am Montag"), published(ingest, 2, "VS-NfD: Lage am Montag"));
     let (kept, gone, log) = (ordinary.digest(), classified.digest(), ordinary.log);
-    let mut body = Vec::new();
-    classified.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
-    let again = Received { header: classified.header.clone(), body: body.into(), ..classified };
+    let again = copy(ingest, &classified);
     assert_eq!(take(ingest, ordinary).unwrap(), Disposition::Admitted);
     assert!(ingest.store.envelope(&kept).unwrap().is_some());
 

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::Replicator;
-use crate::ingest::{self, Arrival, Body, Intake, ReceiveError, Received};
+use crate::ingest::{self, Arrival, Body, Ingest, ReceiveError, Received};
 use crate::log::relay::may_fetch;
 
 /// Largest envelope, stanzas and tags included.
@@ -93,9 +93,7 @@ impl Envelopes {
                 }
             }
         }
-        let mut intake = Intake::new(&sync.ingest);
-        take(&mut intake, inline);
-        intake.settle()
+        take(&sync.ingest, inline).map(drop)
     }
 
     /// Ingests a response in leaf order, and requests more.
@@ -128,9 +126,7 @@ impl Envelopes {
                 batch.push(Received { log, index, leaf: entry.leaf, header, body, arrival: Arrival::Fetched });
             }
         }
-        let mut intake = Intake::new(&sync.ingest);
-        let refused = take(&mut intake, batch);
-        intake.settle()?;
+        let refused = take(&sync.ingest, batch)?;
         let count = refused.len() as u64;
         // An envelope that did not match stays queued for another peer.
         leaves.into_iter().filter(|leaf| !refused.contains(leaf)).for_each(|leaf| self.step(QueueInput::Stored(leaf)));
@@ -206,11 +202,11 @@ impl Envelopes {
 }
 
 /// Ingests a batch, and returns the leaves whose envelopes did not match their headers.
-fn take(intake: &mut Intake<'_>, batch: Vec<Received>) -> BTreeSet<LeafPosition> {
+fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<BTreeSet<LeafPosition>, StoreError> {
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
     let mut refused = BTreeSet::new();
-    for (leaf, disposition) in leaves.into_iter().zip(intake.take(batch)) {
+    for (leaf, disposition) in leaves.into_iter().zip(ingest::take_all(ingest, batch)?) {
         let LeafPosition { log, index } = leaf;
         match disposition {
             Ok(disposition) => tracing::debug!(%log, %index, ?disposition, "envelope dealt with"),
@@ -222,7 +218,7 @@ fn take(intake: &mut Intake<'_>, batch: Vec<Received>) -> BTreeSet<LeafPosition>
             }
         }
     }
-    refused
+    Ok(refused)
 }
 
 /// Fetches an envelope as its origin's log names it; `None` if a hub gives another one.

@@ -12,11 +12,11 @@ use cresset_provenance::StoreError;
 use cresset_provenance::desk::Desk;
 use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 use cresset_provenance::withdrawal::Update;
-use parking_lot::Mutex;
 
 use super::class::asks_more;
 use super::mass::Recent;
 use super::{Case, Class, Withdrawals, direct};
+use crate::counted_lock::CountedLock;
 use crate::log::erasures::FOLLOWED;
 use crate::{review, suppression};
 
@@ -38,7 +38,7 @@ pub(super) struct Found {
 impl Withdrawals {
     /// One round over the new leaves of all logs; returns whether there are more. `intake` is the lock of ingest, so that no object
     /// is stored between the look for it and the note that it is withdrawn.
-    pub(crate) fn follow(&self, intake: &Mutex<()>) -> Result<bool, StoreError> {
+    pub(crate) fn follow(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
         let (mut more, mut fault) = (false, None);
         let snapshot = self.log.membership.snapshot();
@@ -57,7 +57,7 @@ impl Withdrawals {
         fault.map_or(Ok(more), Err)
     }
 
-    fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &Mutex<()>) -> Result<bool, StoreError> {
+    fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
         let (size, followed) = (self.store.log_size(log)?.0, self.followed(log)?);
         if followed >= size {
             return self.follow_again_from(log, LeafIndex(size)).map(|()| false);

@@ -1,0 +1,37 @@
+//! A lock for work that is prepared outside it, and checked again only if somebody else held it meanwhile.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::{Mutex, MutexGuard};
+
+/// A mutex that counts its releases.
+#[derive(Debug, Default)]
+pub struct CountedLock {
+    mutex: Mutex<()>,
+    releases: AtomicU64,
+}
+
+/// Holds a [`CountedLock`] until it is dropped.
+#[must_use]
+pub struct Guard<'a> {
+    releases: &'a AtomicU64,
+    _held: MutexGuard<'a, ()>,
+}
+
+impl CountedLock {
+    /// Waits for the lock.
+    pub fn lock(&self) -> Guard<'_> {
+        Guard { releases: &self.releases, _held: self.mutex.lock() }
+    }
+
+    /// Does not wait. If the count is the same later, under the lock, then what the lock protects has not changed since.
+    pub(crate) fn releases(&self) -> u64 {
+        self.releases.load(Ordering::SeqCst)
+    }
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        self.releases.fetch_add(1, Ordering::SeqCst);
+    }
+}

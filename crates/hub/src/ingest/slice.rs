@@ -1,0 +1,76 @@
+//! Takes envelopes in slices. Each is opened outside the ingest lock and stored under it, so that an urgent envelope
+//! waits for one write at most.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cresset_provenance::StoreError;
+
+use super::open::{self, AudienceKeys, Opened};
+use super::{Disposition, Ingest, Intake, ReceiveError, Received};
+use crate::parallel;
+
+/// Envelopes per write.
+const SLICE_ENVELOPES: usize = 128;
+/// Memory for views that are opened in parallel; the rest of a slice is opened one by one. A short envelope can hold a
+/// large view.
+const OPENED_BYTES_MAX: u64 = 48 << 20;
+
+/// What became of each envelope, in order.
+type Taken = Vec<Result<Disposition, ReceiveError>>;
+
+/// Handles envelopes in order, durably. Idempotent. A failed envelope is retried later unless it can never succeed.
+pub(crate) fn take_all(ingest: &Ingest, batch: Vec<Received>) -> Result<Taken, StoreError> {
+    let (mut taken, mut rest) = (Vec::with_capacity(batch.len()), batch.into_iter());
+    while !rest.as_slice().is_empty() {
+        taken.extend(Slice::open(ingest, rest.by_ref().take(SLICE_ENVELOPES).collect()).store()?);
+    }
+    Ok(taken)
+}
+
+/// Envelopes that are opened, and not yet decided on.
+pub(super) struct Slice<'a> {
+    ingest: &'a Ingest,
+    /// Of the ingest lock, before anything was read.
+    releases: u64,
+    keys: AudienceKeys,
+    envelopes: Vec<(Received, Option<Result<Opened, ReceiveError>>)>,
+}
+
+impl<'a> Slice<'a> {
+    pub(super) fn open(ingest: &'a Ingest, batch: Vec<Received>) -> Self {
+        let releases = ingest.intake.releases();
+        let (keys, held) = (AudienceKeys::of(ingest, &batch), AtomicU64::new(0));
+        let envelopes = parallel::INGEST.map(batch, |received: Received| {
+            let is_wanted = held.load(Ordering::Relaxed) < OPENED_BYTES_MAX && !ingest.log.leaving.is_ordered();
+            let opened = is_wanted.then(|| open::open(ingest, &keys, &received));
+            if let Some(Ok(Opened::View(opened))) = &opened {
+                held.fetch_add(opened.view.units().octets(), Ordering::Relaxed);
+            }
+            (received, opened)
+        });
+        Self { ingest, releases, keys, envelopes }
+    }
+
+    pub(super) fn store(self) -> Result<Taken, StoreError> {
+        let Self { ingest, releases, keys, envelopes } = self;
+        let mut intake = Intake::new(ingest);
+        // A leaving hub declares that it holds nothing of others.
+        if ingest.log.leaving.is_ordered() {
+            return Ok(envelopes.iter().map(|_| Ok(Disposition::NotForUs)).collect());
+        }
+        // Another thread may have stored a key, a withdrawal or one of these envelopes.
+        let is_stale = ingest.intake.releases() != releases;
+        intake.learnt = is_stale;
+        let take = |(received, opened): (Received, Option<Result<Opened, ReceiveError>>)| {
+            let opened = match opened {
+                None => open::open(ingest, &keys, &received),
+                Some(opened) if !is_stale || matches!(opened, Err(ReceiveError::Body)) => opened,
+                Some(opened) => open::handled(ingest, &received).transpose().unwrap_or(opened),
+            };
+            intake.take(received, opened)
+        };
+        let taken: Taken = envelopes.into_iter().map(take).collect();
+        intake.settle()?;
+        Ok(taken)
+    }
+}
