@@ -1,9 +1,12 @@
 //! The inbox: a durable list of leaves whose envelopes, keys or openings are still missing.
 
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, Relay};
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::log::entry::Entry;
-use cresset_protocol::sync::envelope_queue::BACKOFF_S_MAX;
+use cresset_protocol::sync::envelope_queue::{
+    BACKOFF_S_MAX, EnvelopeQueue, LeafPosition, QueueInput, Source, WantedEnvelope,
+};
 use cresset_provenance::StoreError;
 use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
@@ -15,21 +18,32 @@ use crate::log::relay::may_fetch;
 
 /// Rows of one log per round.
 const ROUND: usize = 1_024;
+/// Largest envelope, stanzas and tags included.
+pub(crate) const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 
 /// Retries the rows that are due, and returns whether more may be due.
 ///
-/// `fetch` queues a missing envelope, or returns false if it has no room. `open_apart` is offered each large envelope.
-/// In both cases the leaf stays due.
+/// Missing envelopes go into `queue`, and `open_apart` is offered each large one. A leaf stays due if it is offered,
+/// or if the queue has it already or has no room for it.
 pub(crate) fn work_off(
     ingest: &Ingest,
-    mut fetch: impl FnMut(LogId, LeafIndex, &EnvelopeHeader) -> bool,
+    queue: &mut EnvelopeQueue,
     open_apart: impl FnMut(Received),
 ) -> Result<bool, StoreError> {
-    let due = ingest.store.due_inbox(ingest.log.now(), ROUND)?;
+    let releases = ingest.intake.releases();
+    let mut due = ingest.store.due_inbox(ingest.log.now(), ROUND + queue.len())?;
+    due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
+    let mut fetch = |leaf: LeafPosition, header: &EnvelopeHeader| {
+        if let Some(input) = wanted(ingest, leaf, header) {
+            queue.apply(input);
+        }
+        queue.holds(&leaf)
+    };
     let (mut postpone, mut stored) = (Vec::new(), Vec::new());
     let mut more = false;
     for of_log in due.chunk_by(|(a, ..), (b, ..)| a == b) {
-        more |= of_log.len() == ROUND;
+        more |= of_log.len() >= ROUND;
+        let of_log = of_log.get(..ROUND).unwrap_or(of_log);
         let Some((log, ..)) = of_log.first() else { continue };
         let indexes: Vec<LeafIndex> = of_log.iter().map(|(_, index, _)| *index).collect();
         for ((_, index, row), entry) in of_log.iter().zip(entries(ingest, log, &indexes)) {
@@ -41,7 +55,9 @@ pub(crate) fn work_off(
                     continue;
                 }
                 Ok(Look::AwaitsKey) => Awaits::Key,
-                Ok(Look::Missing(header)) if fetch(*log, *index, &header) => Awaits::Envelope,
+                Ok(Look::Missing(header)) if fetch(LeafPosition { log: *log, index: *index }, &header) => {
+                    Awaits::Envelope
+                }
                 Ok(Look::Missing(_)) => break,
                 Ok(Look::Damaged) => Awaits::Opening,
                 // An unreadable row must not block the others.
@@ -54,13 +70,31 @@ pub(crate) fn work_off(
         }
     }
     // Stored first, because a grant among the stored envelopes wakes the rows that wait for its key.
-    ingest.store.put_inbox(&postpone)?;
+    if !postpone.is_empty() {
+        let _intake = ingest.intake.lock();
+        if ingest.intake.releases() != releases {
+            // Another thread may have finished a leaf. With its row back, it would be stored a second time.
+            postpone.retain(|(log, index, _)| !matches!(ingest.store.inbox_entry(log, *index), Ok(None)));
+        }
+        ingest.store.put_inbox(&postpone)?;
+    }
     take_stored(ingest, &stored, open_apart)?;
     Ok(more)
 }
 
+/// What has an envelope queue fetch this envelope; `None` if the roster does not have its log.
+pub(crate) fn wanted(ingest: &Ingest, leaf: LeafPosition, header: &EnvelopeHeader) -> Option<QueueInput> {
+    let origin = ingest.membership.snapshot().roster.hub_by_log(&leaf.log)?.id;
+    // The header says how long the envelope is: no peer makes this hub buffer more.
+    let bytes = header.terms().layout().body_bytes().min(ENVELOPE_BYTES_MAX);
+    let source = Source { origin, others: header.terms().relay != Relay::Nobody };
+    Some(QueueInput::Wanted { envelope: WantedEnvelope { leaf, digest: header.digest(), bytes }, source })
+}
+
 /// Makes every row that waits for an envelope due, because a new peer may have it.
 pub(crate) fn wake_missing(ingest: &Ingest) -> Result<(), StoreError> {
+    // Or the row of a leaf that is just being finished could be written back.
+    let _intake = ingest.intake.lock();
     ingest.store.logs()?.iter().try_for_each(|log| ingest.store.wake_inbox(&log.id, Awaits::Envelope, ROUND))
 }
 

@@ -42,7 +42,7 @@ pub use admit::{contradiction, refusal};
 pub use checks::format_error;
 pub use error::ReceiveError;
 pub use inbox::entries;
-pub(crate) use inbox::{wake_missing, work_off};
+pub(crate) use inbox::{ENVELOPE_BYTES_MAX, wake_missing, wanted, work_off};
 pub(crate) use open::is_held;
 pub(crate) use slice::take_all;
 pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};

@@ -53,9 +53,10 @@ use crate::subject::{Ledger, Subjects};
 use crate::supervisor::Supervisor;
 use crate::suppression::{Key, Suppressions};
 use crate::sync::heartbeat::HeartbeatWriter;
-use crate::sync::replicate::{Replication, ReplicationStatus};
+use crate::sync::lanes::Lanes;
+use crate::sync::replicate::Replication;
 use crate::sync::serve::StoreServer;
-use crate::sync::{Replicator, SeenNote, announce, catch_up, contacts, deliver, gate, withdrawals};
+use crate::sync::{ReplicationStatus, Replicator, SeenNote, announce, catch_up, contacts, deliver, gate, withdrawals};
 use crate::withdrawal::{self, Withdrawals};
 use credentials::Credentials;
 
@@ -175,7 +176,8 @@ impl Services {
         writer::start(lifecycle, &manifest)?;
 
         let (noteworthy, changes) = mpsc::channel(1);
-        let replicating = Replication::resume(sync.clone(), noteworthy, status)?;
+        let lanes = Lanes::start(sync, status.clone(), &mut tasks);
+        let replicating = Replication::resume(sync.clone(), lanes, noteworthy, status)?;
         let (keys_checked, key_check) = oneshot::channel();
         tasks.essential("replication", replicating.run(network.events, seen_notes));
         tasks.essential("announcements", announce::run(sync.clone(), writer_events, services.sign_us.clone()));

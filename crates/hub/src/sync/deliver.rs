@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use cresset_network::{Delivery, DeliveryAck, DeliveryHead, Refusal, RequestError};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
@@ -18,7 +17,7 @@ use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
 
 use super::Replicator;
-use crate::ingest::{self, Arrival, Disposition, Received};
+use crate::ingest::{self, Arrival, Disposition, ENVELOPE_BYTES_MAX, Received};
 use crate::log::opening_backup;
 
 /// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
@@ -36,8 +35,6 @@ const ROUND_MAX: Duration = Duration::from_secs(30);
 const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 /// Longest pause between two tries, in seconds.
 const BACKOFF_S_MAX: u64 = 300;
-/// The largest envelope that a delivery may carry.
-const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 
 /// Empties the outbox for as long as the node runs.
 pub async fn run(sync: Arc<Replicator>) {

@@ -3,35 +3,40 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_network::{EnvelopeRange, RequestError};
-use cresset_protocol::envelope::{EnvelopeHeader, Relay};
+use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
-use cresset_protocol::limits::{ENVELOPE_RANGE_BYTES_MAX, OBJECT_BYTES_MAX};
-use cresset_protocol::sync::engine::Commit;
+use cresset_protocol::limits::ENVELOPE_RANGE_BYTES_MAX;
 use cresset_protocol::sync::envelope_queue::{
-    EnvelopeQueue, EnvelopeRequest, LeafPosition, QueueInput, Source, WantedEnvelope,
+    EnvelopeQueue, EnvelopeRequest, LeafPosition, QueueInput, WantedEnvelope,
 };
 use cresset_provenance::{Bulk, StoreError};
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, block_in_place};
+use tokio::time::MissedTickBehavior;
 
-use super::Replicator;
+use super::{ReplicationStatus, Replicator};
 use crate::ingest::{self, Arrival, Body, Ingest, ReceiveError, Received};
-use crate::log::relay::may_fetch;
 
-/// Largest envelope, stanzas and tags included.
-const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
+/// Capacity of the channel for responses, each at most a few megabytes.
+const ANSWERS_WAITING_MAX: usize = 4;
+/// Between two looks at the inbox.
+const TICK: Duration = Duration::from_secs(1);
 /// Refill the queue from the inbox below this length.
 const REFILL_BELOW: usize = 1_024;
 /// With a longer queue, read the inbox only every so many ticks.
 const TICKS_WHILE_BUSY: u32 = 5;
 
-/// The envelope queue and its requests.
-pub struct Envelopes {
+/// The state of a task that fetches envelopes.
+pub(super) struct Envelopes {
     sync: Arc<Replicator>,
     queue: EnvelopeQueue,
     answers: mpsc::Sender<Answer>,
+    status: watch::Sender<ReplicationStatus>,
+    /// Only one task works on the inbox, which brings back whatever either of them did not get.
+    has_inbox: bool,
     /// The inbox holds leaves that the queue had no room for.
     more_in_inbox: bool,
     /// Ticks since the inbox was last worked on.
@@ -41,75 +46,73 @@ pub struct Envelopes {
 }
 
 /// The response to a request: the body of each envelope, if the peer had it.
-pub struct Answer {
+struct Answer {
     request: EnvelopeRequest,
     bodies: Vec<Option<Bulk>>,
 }
 
-/// The number of envelopes that did not match their headers.
-pub type Refused = u64;
-
 impl Envelopes {
-    /// Starts with an empty queue; the inbox fills it.
-    pub fn new(sync: Arc<Replicator>, answers: mpsc::Sender<Answer>) -> Self {
-        Self { sync, queue: EnvelopeQueue::default(), answers, more_in_inbox: true, ticks: 0, opening: None }
-    }
-
-    /// Envelopes known to exist and not yet handled.
-    pub fn missing(&self) -> u64 {
-        self.queue.len() as u64
-    }
-
-    /// A new peer may have envelopes that are still missing.
-    pub(crate) fn peer_up(&mut self, hub: HubId) {
-        self.step(QueueInput::PeerUp(hub));
-        if let Err(error) = ingest::wake_missing(&self.sync.ingest) {
-            tracing::error!(%error, "the inbox cannot be woken");
+    /// Runs until it is dropped.
+    pub(super) async fn run(
+        sync: Arc<Replicator>,
+        mut inputs: mpsc::Receiver<Vec<QueueInput>>,
+        status: watch::Sender<ReplicationStatus>,
+        has_inbox: bool,
+    ) {
+        let ((answers, mut fetched), queue) = (mpsc::channel(ANSWERS_WAITING_MAX), EnvelopeQueue::default());
+        let mut this = Self { sync, queue, answers, status, has_inbox, more_in_inbox: true, ticks: 0, opening: None };
+        let mut tick = tokio::time::interval(TICK);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                Some(next) = inputs.recv() => this.apply(next),
+                Some(answer) = fetched.recv() => block_in_place(|| this.answered(answer)),
+                _ = tick.tick(), if has_inbox => block_in_place(|| this.tick()),
+            }
+            // What came meanwhile shares the next requests.
+            for _ in 0..inputs.len() {
+                this.apply(inputs.try_recv().unwrap_or_default());
+            }
+            this.request();
+            // Lets a stopping node cancel the task, and the requests start.
+            tokio::task::yield_now().await;
         }
     }
 
-    /// It ends.
-    pub(crate) fn peer_down(&mut self, hub: HubId) {
-        self.step(QueueInput::PeerDown(hub));
-    }
-
-    /// Takes what came inline with committed leaves and fetches the rest.
-    pub(crate) fn committed(&mut self, commit: &Commit) -> Result<(), StoreError> {
-        let sync = self.sync.clone();
-        let mut inline = Vec::new();
-        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
-            let Some(header) = entry.header().filter(|header| may_fetch(&sync.log, header.terms().relay)) else {
-                continue;
-            };
-            let found = commit.inline.binary_search_by_key(&index, |envelope| envelope.index).ok();
-            match found.and_then(|at| commit.inline.get(at)) {
-                Some(envelope) => {
-                    let (leaf, header, body) = (*entry.leaf(), header.clone(), envelope.bytes.clone().into());
-                    inline.push(Received { log: commit.log, index, leaf, header, body, arrival: Arrival::Inline });
+    fn apply(&mut self, inputs: Vec<QueueInput>) {
+        for input in inputs {
+            match input {
+                QueueInput::Wanted { envelope, .. } => {
+                    self.queue.apply(input);
+                    self.more_in_inbox |= !self.queue.holds(&envelope.leaf);
                 }
-                None => {
-                    // Without room it comes back through the inbox.
-                    self.want(commit.log, index, header);
+                // A new peer may have envelopes that are still missing.
+                QueueInput::PeerUp(_) if self.has_inbox => {
+                    self.queue.apply(input);
+                    if let Err(error) = block_in_place(|| ingest::wake_missing(&self.sync.ingest)) {
+                        tracing::error!(%error, "the inbox cannot be woken");
+                    }
                 }
+                _ => self.queue.apply(input),
             }
         }
-        take(&sync.ingest, inline).map(drop)
     }
 
-    /// Ingests a response in leaf order, and requests more.
-    pub fn answered(&mut self, Answer { request, bodies }: Answer) -> Result<Refused, StoreError> {
+    /// Ingests a response in leaf order.
+    fn answered(&mut self, Answer { request, bodies }: Answer) {
         let given = request.envelopes.iter().zip(bodies);
         let given = given.filter_map(|(envelope, body)| Some((envelope.leaf, body?))).collect();
-        let outcome = self.deal_with(given);
-        // Whatever happened, the peer has room for another request now.
-        self.step(QueueInput::Answered(request));
-        if self.more_in_inbox && self.queue.len() < REFILL_BELOW {
-            self.work_off()?;
+        if let Err(error) = self.deal_with(given) {
+            tracing::error!(%error, "envelopes cannot be stored");
         }
-        outcome
+        // Whatever happened, the peer has room for another request now.
+        self.queue.apply(QueueInput::Answered(request));
+        if self.has_inbox && self.more_in_inbox && self.queue.len() < REFILL_BELOW {
+            self.work_off();
+        }
     }
 
-    fn deal_with(&mut self, given: Vec<(LeafPosition, Bulk)>) -> Result<Refused, StoreError> {
+    fn deal_with(&mut self, given: Vec<(LeafPosition, Bulk)>) -> Result<(), StoreError> {
         let sync = self.sync.clone();
         let leaves: Vec<LeafPosition> = given.iter().map(|(leaf, _)| *leaf).collect();
         let of_logs = leaves.chunk_by(|a, b| a.log == b.log).filter_map(|of_log| Some((of_log.first()?.log, of_log)));
@@ -127,34 +130,38 @@ impl Envelopes {
             }
         }
         let refused = take(&sync.ingest, batch)?;
-        let count = refused.len() as u64;
+        if !refused.is_empty() {
+            let count = refused.len() as u64;
+            self.status.send_modify(|status| *status.refused.entry("envelope".into()).or_default() += count);
+        }
         // An envelope that did not match stays queued for another peer.
-        leaves.into_iter().filter(|leaf| !refused.contains(leaf)).for_each(|leaf| self.step(QueueInput::Stored(leaf)));
-        Ok(count)
+        let stored = leaves.into_iter().filter(|leaf| !refused.contains(leaf));
+        stored.for_each(|leaf| self.queue.apply(QueueInput::Stored(leaf)));
+        Ok(())
     }
 
-    /// Called about once a second.
-    pub fn tick(&mut self) -> Result<(), StoreError> {
+    fn tick(&mut self) {
         self.ticks += 1;
-        if self.queue.len() >= REFILL_BELOW && self.ticks < TICKS_WHILE_BUSY {
-            return Ok(());
+        if self.queue.len() < REFILL_BELOW || self.ticks >= TICKS_WHILE_BUSY {
+            self.ticks = 0;
+            self.work_off();
         }
-        self.ticks = 0;
-        self.work_off()
+        let missing = self.queue.len() as u64;
+        self.status.send_modify(|status| status.envelopes_missing = missing);
     }
 
     /// Works on the inbox: what has its key by now, and what is still to be fetched.
-    fn work_off(&mut self) -> Result<(), StoreError> {
-        let sync = self.sync.clone();
+    fn work_off(&mut self) {
         // Check first, so that the inbox cannot offer the envelope that is just being finished.
         let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
         let mut large = Vec::new();
-        let want = |log, index, header: &EnvelopeHeader| self.want(log, index, header);
-        self.more_in_inbox = ingest::work_off(&sync.ingest, want, |received| large.push(received))?;
+        match ingest::work_off(&self.sync.ingest, &mut self.queue, |received| large.push(received)) {
+            Ok(more) => self.more_in_inbox = more,
+            Err(error) => tracing::error!(%error, "the inbox cannot be worked on"),
+        }
         if is_free {
             self.open_one_of(large);
         }
-        Ok(())
     }
 
     /// Logs take turns: no hub keeps the large envelopes of another from being opened.
@@ -171,23 +178,8 @@ impl Envelopes {
         self.opening = Some((log, tokio::task::spawn_blocking(open)));
     }
 
-    /// Queues an envelope; false if the queue is full.
-    fn want(&mut self, log: LogId, index: LeafIndex, header: &EnvelopeHeader) -> bool {
-        let origin = self.sync.membership.snapshot().roster.hub_by_log(&log).map(|hub| hub.id);
-        // The header says how long the envelope is: no peer makes this hub buffer more.
-        let bytes = header.terms().layout().body_bytes().min(ENVELOPE_BYTES_MAX);
-        let leaf = LeafPosition { log, index };
-        if let Some(origin) = origin {
-            let source = Source { origin, others: header.terms().relay != Relay::Nobody };
-            self.step(QueueInput::Wanted { envelope: WantedEnvelope { leaf, digest: header.digest(), bytes }, source });
-        }
-        let taken = self.queue.holds(&leaf);
-        self.more_in_inbox |= !taken;
-        taken
-    }
-
-    fn step(&mut self, input: QueueInput) {
-        for request in self.queue.step(input) {
+    fn request(&mut self) {
+        for request in self.queue.due_requests() {
             let (sync, answers) = (self.sync.clone(), self.answers.clone());
             tokio::spawn(async move {
                 let bodies = fetch(&sync, &request).await.unwrap_or_else(|error| {
@@ -202,7 +194,7 @@ impl Envelopes {
 }
 
 /// Ingests a batch, and returns the leaves whose envelopes did not match their headers.
-fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<BTreeSet<LeafPosition>, StoreError> {
+pub(super) fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<BTreeSet<LeafPosition>, StoreError> {
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
     let mut refused = BTreeSet::new();
@@ -230,7 +222,7 @@ pub(crate) async fn fetch_envelope(
     let layout = header.terms().layout();
     let body = fetch_large(sync, hub, header.digest(), layout.body_bytes()).await?;
     let mut digester = layout.digester();
-    let read = tokio::task::block_in_place(|| io::copy(&mut sync.store.read_bulk(&body), &mut digester));
+    let read = block_in_place(|| io::copy(&mut sync.store.read_bulk(&body), &mut digester));
     read.map_err(RequestError::NotKept)?;
     Ok(header.check_digested(digester).is_ok().then_some(body))
 }
@@ -241,7 +233,7 @@ async fn fetch_large(sync: &Replicator, hub: HubId, digest: HeaderDigest, bytes:
     let mut body = sync.store.spool().map_err(not_kept)?;
     let fetched = sync.network.fetch_envelope(hub, digest, bytes, &mut body).await;
     // Dropping a partial spool blocks on the disk too.
-    tokio::task::block_in_place(|| fetched.and_then(|_| body.finish().map_err(not_kept)))
+    block_in_place(|| fetched.and_then(|_| body.finish().map_err(not_kept)))
 }
 
 async fn fetch(sync: &Replicator, request: &EnvelopeRequest) -> Result<Vec<Option<Bulk>>, RequestError> {

@@ -9,11 +9,15 @@ pub mod evidence;
 pub mod gate;
 mod heads;
 pub mod heartbeat;
+pub(crate) mod lanes;
 pub mod replicate;
 mod roster_push;
 pub mod serve;
+#[cfg(test)]
+mod tests;
 pub mod withdrawals;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_network::NetworkHandle;
@@ -79,6 +83,17 @@ impl Replicator {
             notes,
         }
     }
+}
+
+/// Figures for status and metrics.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicationStatus {
+    /// Leaves known to exist and not yet held.
+    pub lag: u64,
+    /// Envelopes not yet fetched.
+    pub envelopes_missing: u64,
+    /// Refused messages by reason.
+    pub refused: BTreeMap<String, u64>,
 }
 
 /// A signed note with the hub that sent it and its log.

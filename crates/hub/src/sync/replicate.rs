@@ -1,4 +1,4 @@
-//! Drives the sync engine: network in, store and network out. One task owns the engine and the envelope queue.
+//! Drives the sync engine: network in, store and network out. One task owns the engine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,35 +18,23 @@ use cresset_protocol::log::public::{PublicShare, RosterShare};
 use cresset_protocol::log::writer::Head;
 use cresset_protocol::sync::comparison::WantedNote;
 use cresset_protocol::sync::engine::{Commit, Engine, Input, MirrorState, Offence, Output};
+use cresset_protocol::sync::envelope_queue::QueueInput;
 use cresset_provenance::StoreError;
 use cresset_provenance::logs::StoredHead;
 use cresset_provenance::peers::Observation;
 use tokio::sync::mpsc;
 
-use super::Replicator;
+use super::{ReplicationStatus, Replicator};
 use crate::log::relay::may_fetch;
-use crate::sync::envelopes::{Answer, Envelopes};
+use crate::sync::lanes::Lanes;
 use crate::sync::roster_push::RosterPushers;
 use crate::sync::{SeenNote, evidence, gate, heads};
 
 /// Capacity of the channel for request results.
 const RESULTS_WAITING_MAX: usize = 256;
-/// Capacity of the channel for envelope responses, each at most a few megabytes.
-const ANSWERS_WAITING_MAX: usize = 4;
 const BAD_GENESIS: &str = "genesis leaf of a mirror";
-/// The tick of the engine and the inbox.
+/// The tick of the engine.
 const TICK: Duration = Duration::from_secs(1);
-
-/// Figures for status and metrics.
-#[derive(Clone, Debug, Default)]
-pub struct ReplicationStatus {
-    /// Leaves known to exist and not yet held.
-    pub lag: u64,
-    /// Envelopes not yet fetched.
-    pub envelopes_missing: u64,
-    /// Refused messages by reason.
-    pub refused: BTreeMap<String, u64>,
-}
 
 /// The result of a request, for the engine.
 enum Arrived {
@@ -61,8 +49,7 @@ enum Arrived {
 pub struct Replication {
     sync: Arc<Replicator>,
     engine: Engine,
-    envelopes: Envelopes,
-    fetched: mpsc::Receiver<Answer>,
+    lanes: Lanes,
     arrived: mpsc::Sender<Arrived>,
     inbox: mpsc::Receiver<Arrived>,
     noteworthy: mpsc::Sender<()>,
@@ -73,22 +60,13 @@ impl Replication {
     /// Resumes from the store.
     pub(crate) fn resume(
         sync: Arc<Replicator>,
+        lanes: Lanes,
         noteworthy: mpsc::Sender<()>,
         status: tokio::sync::watch::Sender<ReplicationStatus>,
     ) -> Result<Self, StoreError> {
-        let directory = sync.membership.snapshot().directory.clone();
-        let mut stored = BTreeMap::new();
-        for record in sync.store.logs()? {
-            if record.id != sync.log.id {
-                stored.insert(record.id, mirror_state(&sync, &record.id)?);
-            }
-        }
-        let mut engine = Engine::new(sync.me, directory, Arc::new(Verifier), stored);
-        evidence::resume(&sync.log, &mut engine)?;
+        let engine = stored_engine(&sync)?;
         let (arrived, inbox) = mpsc::channel(RESULTS_WAITING_MAX);
-        let (answers, fetched) = mpsc::channel(ANSWERS_WAITING_MAX);
-        let envelopes = Envelopes::new(sync.clone(), answers);
-        Ok(Self { sync, engine, envelopes, fetched, arrived, inbox, noteworthy, status })
+        Ok(Self { sync, engine, lanes, arrived, inbox, noteworthy, status })
     }
 
     /// Runs until the network ends.
@@ -106,18 +84,6 @@ impl Replication {
                 Some((from, log, note)) = seen_notes.recv() => {
                     self.step(Input::Notes { from, notes: vec![(log, note)] }).await;
                 }
-                Some(answer) = self.fetched.recv() => {
-                    // An urgent object follows the leaves before it, which must not each wait for a batch of envelopes.
-                    for _ in 0..events.len() {
-                        let Ok(event) = events.try_recv() else { break };
-                        self.network(event, &mut couriers).await;
-                    }
-                    for _ in 0..self.inbox.len() {
-                        let Ok(arrived) = self.inbox.try_recv() else { break };
-                        self.arrived(arrived).await;
-                    }
-                    self.fetched(answer);
-                }
                 Ok(()) = changes.changed() => {
                     let directory = changes.borrow_and_update().directory.clone();
                     self.step(Input::Directory(directory)).await;
@@ -134,7 +100,7 @@ impl Replication {
                 tracing::info!(hub = %peer.hub, limited = peer.limited, "peer connected");
                 if !peer.limited {
                     self.step(Input::PeerUp(peer.hub)).await;
-                    self.envelopes.peer_up(peer.hub);
+                    self.lanes.peer_changed(QueueInput::PeerUp(peer.hub)).await;
                     self.sync.log.outbox.notify_one();
                 }
             }
@@ -142,7 +108,7 @@ impl Replication {
                 couriers.peer_down(&hub);
                 tracing::info!(%hub, "peer gone");
                 self.step(Input::PeerDown(hub)).await;
-                self.envelopes.peer_down(hub);
+                self.lanes.peer_changed(QueueInput::PeerDown(hub)).await;
             }
             NetworkEvent::Announcement { id, from, bytes } => {
                 self.step(Input::Announcement { from, id, bytes }).await;
@@ -160,23 +126,12 @@ impl Replication {
         }
     }
 
-    fn fetched(&mut self, answer: Answer) {
-        match tokio::task::block_in_place(|| self.envelopes.answered(answer)) {
-            Ok(0) => {}
-            Ok(refused) => self.count("envelope".into(), refused),
-            Err(error) => tracing::error!(%error, "envelopes cannot be stored"),
-        }
-    }
-
     async fn tick(&mut self) {
         tokio::task::block_in_place(|| self.sync.membership.keep_time(self.sync.log.now()));
         self.sync.ingest.catalog.proven.tick();
         self.step(Input::Tick).await;
-        if let Err(error) = tokio::task::block_in_place(|| self.envelopes.tick()) {
-            tracing::error!(%error, "the inbox cannot be worked on");
-        }
-        let (lag, missing) = (self.engine.lag(), self.envelopes.missing());
-        self.status.send_modify(|status| (status.lag, status.envelopes_missing) = (lag, missing));
+        let lag = self.engine.lag();
+        self.status.send_modify(|status| status.lag = lag);
     }
 
     async fn step(&mut self, input: Input) {
@@ -196,7 +151,7 @@ impl Replication {
             Output::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
             Output::Commit(commit) => {
                 match tokio::task::block_in_place(|| self.commit(&commit)) {
-                    Ok(()) => {}
+                    Ok(()) => self.lanes.committed(&commit).await,
                     // These errors must not restart the engine for every further leaf of that log.
                     Err(error @ (StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed)) => {
                         tracing::error!(log = %commit.log, %error, "a log breaks a rule for good; nothing more of it is taken");
@@ -217,8 +172,13 @@ impl Replication {
                 self.ask_path(peer, PathRequest { log, index, size, root });
             }
             Output::Convicted { at, evidence } => {
-                self.count("forked-log".into(), 1);
-                if let Err(error) = tokio::task::block_in_place(|| evidence::record(&self.sync.log, at, &evidence)) {
+                self.count("forked-log".into());
+                let record = || {
+                    // No object of the forked log is admitted between its check and this.
+                    let _intake = self.sync.ingest.intake.lock();
+                    evidence::record(&self.sync.log, at, &evidence)
+                };
+                if let Err(error) = tokio::task::block_in_place(record) {
                     tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
                 }
             }
@@ -226,7 +186,7 @@ impl Replication {
         }
     }
 
-    fn commit(&mut self, commit: &Commit) -> Result<(), StoreError> {
+    fn commit(&self, commit: &Commit) -> Result<(), StoreError> {
         let entries: Vec<Entry> = commit.entries.iter().map(|entry| entry.entry().clone()).collect();
         self.register(commit)?;
         let complete = commit.frontier.size() == commit.checkpoint.checkpoint.size;
@@ -248,10 +208,6 @@ impl Replication {
         if noteworthy {
             // A full channel means that the heartbeat is already notified.
             let _ = self.noteworthy.try_send(());
-        }
-        if let Err(error) = self.envelopes.committed(commit) {
-            // The leaves are stored, and the inbox has what their envelopes still need.
-            tracing::error!(log = %commit.log, %error, "envelopes that came along cannot be stored yet");
         }
         Ok(())
     }
@@ -366,14 +322,14 @@ impl Replication {
 
     async fn misbehaviour(&mut self, peer: HubId, what: Offence) {
         tracing::warn!(%peer, ?what, "a peer broke the protocol");
-        self.count(format!("{what:?}").to_lowercase(), 1);
+        self.count(format!("{what:?}").to_lowercase());
         if matches!(what, Offence::Head) {
             let _ = self.sync.network.disconnect(peer).await;
         }
     }
 
-    fn count(&self, reason: String, refused: u64) {
-        self.status.send_modify(|status| *status.refused.entry(reason).or_default() += refused);
+    fn count(&self, reason: String) {
+        self.status.send_modify(|status| *status.refused.entry(reason).or_default() += 1);
     }
 
     fn stored_head(&self, log: &LogId, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
@@ -384,10 +340,9 @@ impl Replication {
     }
 
     fn restart_engine(&mut self) {
-        let status = self.status.clone();
-        match Self::resume(self.sync.clone(), self.noteworthy.clone(), status) {
-            Ok(fresh) => {
-                self.engine = fresh.engine;
+        match stored_engine(&self.sync) {
+            Ok(engine) => {
+                self.engine = engine;
                 for peer in self.sync.network.peers().into_iter().filter(|peer| !peer.limited) {
                     for output in self.engine.step(self.sync.log.now(), Input::PeerUp(peer.hub), &*self.sync.store) {
                         if let Output::AskHeads(hub) = output {
@@ -399,6 +354,20 @@ impl Replication {
             Err(error) => tracing::error!(%error, "replication cannot resume from the store"),
         }
     }
+}
+
+/// The engine as the store has it.
+fn stored_engine(sync: &Replicator) -> Result<Engine, StoreError> {
+    let directory = sync.membership.snapshot().directory.clone();
+    let mut stored = BTreeMap::new();
+    for record in sync.store.logs()? {
+        if record.id != sync.log.id {
+            stored.insert(record.id, mirror_state(sync, &record.id)?);
+        }
+    }
+    let mut engine = Engine::new(sync.me, directory, Arc::new(Verifier), stored);
+    evidence::resume(&sync.log, &mut engine)?;
+    Ok(engine)
 }
 
 /// Frontier and newest head of a mirror on disk.

@@ -1,0 +1,111 @@
+//! Hands the envelopes of mirrored leaves to two tasks, so that replication and urgent envelopes never wait for bulk.
+
+use std::sync::Arc;
+
+use cresset_protocol::ids::LeafIndex;
+use cresset_protocol::limits::ENVELOPE_RANGE_BYTES_MAX;
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::sync::engine::Commit;
+use cresset_protocol::sync::envelope_queue::{LeafPosition, QueueInput};
+use tokio::sync::{mpsc, watch};
+
+use super::envelopes::{self, Envelopes};
+use super::{ReplicationStatus, Replicator};
+use crate::ingest::{self, Arrival, Received};
+use crate::log::relay::may_fetch;
+use crate::supervisor::Supervisor;
+
+/// Commits that a task may be behind before replication waits for it.
+const COMMITS_WAITING_MAX: usize = 256;
+/// Envelopes of one commit that are fetched first. A whole feed that is published as urgent is bulk.
+const URGENT_PER_COMMIT_MAX: usize = 64;
+
+/// The inputs of both tasks.
+pub(crate) struct Lanes {
+    sync: Arc<Replicator>,
+    urgent: mpsc::Sender<Vec<QueueInput>>,
+    bulk: mpsc::Sender<Vec<QueueInput>>,
+}
+
+/// Which task fetches an envelope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Route {
+    Urgent,
+    Bulk,
+    /// A grant has to precede the envelopes of either lane.
+    Both,
+}
+
+impl Lanes {
+    /// Starts both tasks.
+    pub(crate) fn start(
+        sync: &Arc<Replicator>,
+        status: watch::Sender<ReplicationStatus>,
+        tasks: &mut Supervisor,
+    ) -> Self {
+        let (urgent, inputs) = mpsc::channel(COMMITS_WAITING_MAX);
+        tasks.essential("urgent envelopes", Envelopes::run(sync.clone(), inputs, status.clone(), false));
+        let (bulk, inputs) = mpsc::channel(COMMITS_WAITING_MAX);
+        tasks.essential("envelopes", Envelopes::run(sync.clone(), inputs, status, true));
+        Self { sync: sync.clone(), urgent, bulk }
+    }
+
+    /// Tells both tasks that a peer came or went.
+    pub(super) async fn peer_changed(&self, input: QueueInput) {
+        self.send(vec![input.clone()], vec![input]).await;
+    }
+
+    /// Takes what came inline with committed leaves, and has the rest fetched.
+    pub(super) async fn committed(&self, commit: &Commit) {
+        let (sync, log) = (&self.sync, commit.log);
+        let (mut inline, mut urgent, mut bulk) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
+            let Some(header) = entry.header().filter(|header| may_fetch(&sync.log, header.terms().relay)) else {
+                continue;
+            };
+            let found = commit.inline.binary_search_by_key(&index, |envelope| envelope.index).ok();
+            if let Some(envelope) = found.and_then(|at| commit.inline.get(at)) {
+                let (leaf, header, body) = (*entry.leaf(), header.clone(), envelope.bytes.clone().into());
+                inline.push(Received { log, index, leaf, header, body, arrival: Arrival::Inline });
+            } else if let Some(wanted) = ingest::wanted(&sync.ingest, LeafPosition { log, index }, header) {
+                match route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {
+                    Route::Urgent => urgent.push(wanted),
+                    Route::Bulk => bulk.push(wanted),
+                    Route::Both => {
+                        urgent.push(wanted.clone());
+                        bulk.push(wanted);
+                    }
+                }
+            }
+        }
+        if !inline.is_empty()
+            && let Err(error) = tokio::task::block_in_place(|| envelopes::take(&sync.ingest, inline))
+        {
+            // The leaves are stored, and the inbox has what their envelopes still need.
+            tracing::error!(%log, %error, "envelopes that came along cannot be stored yet");
+        }
+        self.send(urgent, bulk).await;
+    }
+
+    async fn send(&self, urgent: Vec<QueueInput>, bulk: Vec<QueueInput>) {
+        for (lane, inputs) in [(&self.urgent, urgent), (&self.bulk, bulk)] {
+            if !inputs.is_empty() {
+                // The tasks end only with the node.
+                let _ = lane.send(inputs).await;
+            }
+        }
+    }
+}
+
+/// `ahead` envelopes of the same commit are urgent already. A large one would hold up the others.
+fn route(leaf: &Leaf, bytes: u64, ahead: usize) -> Route {
+    match leaf.kind {
+        _ if bytes > ENVELOPE_RANGE_BYTES_MAX || ahead >= URGENT_PER_COMMIT_MAX => Route::Bulk,
+        LeafKind::KeyGrant => Route::Both,
+        _ if leaf.flags.urgent => Route::Urgent,
+        _ => Route::Bulk,
+    }
+}
+
+#[cfg(test)]
+mod tests;
