@@ -1,5 +1,7 @@
 //! Encrypted envelopes by header digest, one's own and those kept for others, with retention and erasure.
 
+mod relayed;
+
 use std::sync::Arc;
 
 use cresset_protocol::ids::{HeaderDigest, LogId, UnixSeconds};
@@ -7,8 +9,12 @@ use minicbor::{Decode, Encode};
 
 use crate::db::{Batch, Db, Held};
 use crate::error::{Result, StoreError};
+use crate::keys::Keys;
 use crate::large::{Bulk, BulkReader, MEMORY_BYTES_MAX, SpoolWriter};
-use crate::schema::{Cf, Key, last_number};
+use crate::logs::Logs;
+use crate::schema::{Cf, Key};
+
+pub(crate) use relayed::{Relayed, Source};
 
 /// Why an envelope is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -43,6 +49,20 @@ pub struct EnvelopeStatus {
     pub expires: Option<UnixSeconds>,
 }
 
+/// A row of [`Cf::EnvelopeMeta`]: an [`EnvelopeStatus`], and the source of an envelope whose bytes are not stored.
+#[derive(Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct StatusRow {
+    #[n(0)]
+    pub(crate) holding: EnvelopeHolding,
+    #[n(1)]
+    len: u64,
+    #[n(2)]
+    pub(crate) expires: Option<UnixSeconds>,
+    #[n(3)]
+    pub(crate) source: Option<Source>,
+}
+
 /// Former name of [`EnvelopeStatus`].
 #[deprecated(note = "use `EnvelopeStatus`")]
 pub type EnvelopeStanding = EnvelopeStatus;
@@ -50,6 +70,8 @@ pub type EnvelopeStanding = EnvelopeStatus;
 /// Envelopes: own ones, relayed ones and backups kept for other hubs.
 pub struct Envelopes {
     pub(crate) db: Arc<Db>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) keys: Arc<Keys>,
 }
 
 impl Envelopes {
@@ -123,10 +145,11 @@ impl Envelopes {
     /// # Errors
     /// The database's.
     pub fn envelope_reader(&self, header: &HeaderDigest) -> Result<Option<BulkReader<'static>>> {
-        Ok(self.db.held(Cf::Envelope, header)?.map(|held| match held {
-            Held::Whole(bytes) => BulkReader::whole(bytes.into()),
-            Held::Pieces(pieces) => BulkReader::in_pieces(Arc::clone(&self.db), pieces),
-        }))
+        Ok(match self.db.held(Cf::Envelope, header)? {
+            Some(Held::Whole(bytes)) => Some(BulkReader::whole(bytes.into())),
+            Some(Held::Pieces(pieces)) => Some(BulkReader::in_pieces(Arc::clone(&self.db), pieces)),
+            None => self.derive(header)?.map(|bytes| BulkReader::whole(bytes.into())),
+        })
     }
 
     /// An envelope's length and up to `length` of its bytes from `offset` on: fewer at its end, none behind it. Of a large one only the
@@ -144,12 +167,12 @@ impl Envelopes {
         }
     }
 
-    /// Whether an envelope's bytes are here. Damage can take them and leave the standing.
+    /// Whether an envelope's bytes can be read. Damage, or the erasure of the object that they are derived from, leaves only the status.
     ///
     /// # Errors
     /// The database's.
     pub fn holds_envelope(&self, header: &HeaderDigest) -> Result<bool> {
-        self.db.holds(Cf::Envelope, header)
+        Ok(self.db.holds(Cf::Envelope, header)? || self.derive(header)?.is_some())
     }
 
     /// Whether and why an envelope is held.
@@ -157,7 +180,8 @@ impl Envelopes {
     /// # Errors
     /// The database's.
     pub fn status(&self, header: &HeaderDigest) -> Result<Option<EnvelopeStatus>> {
-        self.db.get_row(Cf::EnvelopeMeta, header)
+        let row = self.db.get_row::<StatusRow>(Cf::EnvelopeMeta, header)?;
+        Ok(row.map(|StatusRow { holding, len, expires, .. }| EnvelopeStatus { holding, len, expires }))
     }
 
     /// Destroys an envelope for good, held or not yet seen: it is never fetched, stored or served again.
@@ -202,44 +226,12 @@ impl Envelopes {
         batch.let_go(Cf::Envelope, header)?;
         let standing = EnvelopeStatus { holding: EnvelopeHolding::Erased, len: 0, expires: None };
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
-        self.holds_envelope(header)
+        self.db.holds(Cf::Envelope, header)
     }
 
-    /// Drops foreign envelopes whose retention has ended, and the oldest of the others until they take no more than
-    /// `bytes_max`; at most `limit` in all. Returns how many. They may come back.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
-        // Own ones take room in the family too: only when all together take more is it worth counting.
-        let is_over = self.db.bytes(Cf::Envelope) + self.db.bytes(Cf::Piece) > bytes_max;
-        let mut surplus = if is_over { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
-        let mut dropped = 0;
-        for row in self.db.scan(Cf::EnvelopeExpiry, &[], None).take(limit) {
-            let (key, len) = row?;
-            let (Some((expires, digest)), true) = (key.split_first_chunk::<8>(), key.len() == 8 + HeaderDigest::LEN)
-            else {
-                return Err(StoreError::Inconsistent { what: "envelope expiry" });
-            };
-            if u64::from_be_bytes(*expires) > now.0 && surplus == 0 {
-                break;
-            }
-            surplus = surplus.saturating_sub(last_number(&len).unwrap_or(0));
-            batch.let_go(Cf::Envelope, digest)?;
-            batch.delete(Cf::EnvelopeMeta, digest);
-            batch.delete(Cf::EnvelopeExpiry, &key);
-            dropped += 1;
-        }
-        batch.commit_unsynced()?;
-        Ok(dropped)
-    }
-
-    /// Bytes of all foreign envelopes.
-    fn relayed_bytes(&self) -> Result<u64> {
-        let rows = self.db.scan(Cf::EnvelopeExpiry, &[], None);
-        rows.map(|row| row.map(|(_, len)| last_number(&len).unwrap_or(0))).sum()
+    /// Bytes on disk of envelopes, opening backups and the pieces of large values.
+    pub fn bytes(&self) -> u64 {
+        self.db.bytes(Cf::Envelope) + self.db.bytes(Cf::Piece)
     }
 
     pub(crate) fn put_own_envelope(batch: &mut Batch<'_>, header: impl AsRef<[u8]> + Copy, bytes: &Held) -> Result<()> {
@@ -278,19 +270,4 @@ impl Envelopes {
         }
         Ok(spool.finish()?.0)
     }
-}
-
-/// Puts a foreign envelope with the row that drops it when its time has come.
-pub(crate) fn put_foreign(
-    batch: &mut Batch<'_>,
-    header: &HeaderDigest,
-    bytes: &Held,
-    standing: &EnvelopeStatus,
-) -> Result<()> {
-    batch.hold(Cf::Envelope, header, bytes)?;
-    batch.put_row(Cf::EnvelopeMeta, header, standing);
-    if let Some(expires) = standing.expires {
-        batch.put(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()), standing.len.to_be_bytes());
-    }
-    Ok(())
 }

@@ -7,7 +7,7 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::record::Opening;
 
 use crate::db::{Batch, decode_row, next_number};
-use crate::envelopes::{EnvelopeHolding, EnvelopeStatus};
+use crate::envelopes::{EnvelopeHolding, StatusRow};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
 use crate::record::{ObjectRecord, ObjectStatus};
@@ -57,7 +57,7 @@ impl Store {
             }
         }
         for row in self.db.scan(Cf::EnvelopeMeta, &[], None) {
-            let standing: EnvelopeStatus = decode_row(Cf::EnvelopeMeta, &row?.1)?;
+            let standing: StatusRow = decode_row(Cf::EnvelopeMeta, &row?.1)?;
             match standing.holding {
                 EnvelopeHolding::Foreign => holdings.envelopes += 1,
                 EnvelopeHolding::Kept => holdings.backups += 1,
@@ -159,7 +159,7 @@ impl Store {
             self.destroy_private_openings(&log.id, &kept)?;
         }
         self.delete_rows(Cf::EnvelopeMeta, |batch, key, value| {
-            let standing: EnvelopeStatus = decode_row(Cf::EnvelopeMeta, value)?;
+            let standing: StatusRow = decode_row(Cf::EnvelopeMeta, value)?;
             if matches!(standing.holding, EnvelopeHolding::Foreign | EnvelopeHolding::Kept) {
                 batch.let_go(Cf::Envelope, key)?;
                 batch.delete(Cf::EnvelopeMeta, key);

@@ -49,7 +49,7 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
                 rebuild::clear_feed(&mut batch);
                 batch.put(Cf::Meta, PLAINTEXT_KEY, []);
             }
-            // Versions 4 and 5 only keep older programs out.
+            // Versions 4, 5 and 7 add forms of rows and still read the old ones: they only keep older programs out.
             _ => {}
         }
         batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());

@@ -23,6 +23,7 @@ use crate::schema::{Cf, Key, LocalLog};
 /// Deprecated name of [`ObjectStatus`]. Not a type alias, so that its variants can still be imported.
 pub use crate::record::ObjectStatus as ObjectStanding;
 pub use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
+pub(crate) use payload::EnvelopeKey;
 pub use payload::{NewPayload, PayloadWriter};
 pub use payload_reader::PayloadReader;
 

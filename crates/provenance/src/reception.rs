@@ -8,12 +8,13 @@ use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
 use crate::db::{Batch, Counter};
-use crate::envelopes::{EnvelopeHolding, EnvelopeStatus, put_foreign};
-use crate::error::{Result, StoreError};
+use crate::envelopes::{Relayed, Source};
+use crate::error::Result;
 use crate::keys::AudienceKeyInfo;
 use crate::large::Bulk;
 use crate::logs::inbox::InboxEntry;
 use crate::objects::{NewObject, put_objects};
+use crate::record::ObjectStatus;
 use crate::schema::{Cf, Key, LocalLog};
 use crate::store::Store;
 
@@ -90,18 +91,7 @@ impl Store {
     /// [`crate::StoreError::DataKeys`] without data keys, [`crate::StoreError::UnknownLog`], the database's.
     pub fn receive(&self, mut receptions: Vec<Reception>) -> Result<()> {
         let destroyed: BTreeSet<HeaderDigest> = receptions.iter().filter_map(|reception| reception.destroyed).collect();
-        let mut dealt_with = destroyed.clone();
-        for reception in &mut receptions {
-            // The same envelope may have come through another leaf.
-            let envelope = reception.envelope.take().filter(|envelope| dealt_with.insert(envelope.digest));
-            let spooled = |envelope: ForeignEnvelope| {
-                Ok::<_, StoreError>(ForeignEnvelope {
-                    bytes: Bulk(self.envelopes.spooled(envelope.bytes)?),
-                    ..envelope
-                })
-            };
-            reception.envelope = envelope.map(spooled).transpose()?;
-        }
+        let envelopes = self.take_envelopes(&mut receptions, destroyed.clone())?;
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
         let objects = if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects(objects)? };
         // Counters and standings are read and changed here.
@@ -110,8 +100,7 @@ impl Store {
         for object in &objects {
             self.objects.drop_replaced(&mut batch, &object.record.object)?;
         }
-        let envelopes = receptions.iter().filter_map(|reception| reception.envelope.as_ref());
-        batch.prepare_to_hold(Cf::Envelope, envelopes.map(|envelope| envelope.digest))?;
+        self.envelopes.put_relayed(&mut batch, envelopes)?;
         // After all deletions, which could take postings that a new version shares.
         let placed =
             objects.iter().map(|it| Ok((self.logs.number(&it.record.object.log)?, it.record.object.index, it)));
@@ -132,13 +121,27 @@ impl Store {
         Ok(())
     }
 
-    /// Whether an envelope is to be kept: it is new, or damage took its bytes.
-    fn lacks_envelope(&self, digest: &HeaderDigest) -> Result<bool> {
-        match self.envelopes.status(digest)?.map(|standing| standing.holding) {
-            None => Ok(true),
-            Some(EnvelopeHolding::Foreign) => Ok(!self.db.holds(Cf::Envelope, digest)?),
-            Some(_) => Ok(false),
+    /// Takes the envelopes out of the receptions, each once, except those in `seen`.
+    fn take_envelopes(&self, receptions: &mut [Reception], mut seen: BTreeSet<HeaderDigest>) -> Result<Vec<Relayed>> {
+        // Deriving an envelope takes the consortium, and the header and opening of its leaf.
+        let is_bound = self.identity()?.is_some();
+        let mut envelopes = Vec::new();
+        for reception in receptions {
+            // The same envelope may have come through another leaf.
+            let envelope = reception.envelope.take().filter(|envelope| seen.insert(envelope.digest));
+            let Some(ForeignEnvelope { digest, bytes, expires }) = envelope else { continue };
+            let (log, index) = (self.logs.number(&reception.log)?.0, reception.index);
+            let is_derivable =
+                is_bound && reception.opening.is_some() && index.0 < self.logs.log_size(&reception.log)?.0;
+            // A held object may be dropped, and this hub's decision must not affect what it relays.
+            let object = reception.object.as_mut();
+            let object = object.filter(|object| is_derivable && object.record.standing == ObjectStatus::Admitted);
+            let key = object.and_then(|object| object.payload.take_envelope_key());
+            let source = key.map(|key| Source { log, index, key });
+            let bytes = if source.is_some() { bytes.0 } else { self.envelopes.spooled(bytes)? };
+            envelopes.push(Relayed { digest, expires, bytes, source });
         }
+        Ok(envelopes)
     }
 
     fn put_reception(
@@ -149,13 +152,6 @@ impl Store {
         numbers: &mut Numbers,
     ) -> Result<()> {
         let leaf = Key::leaf(log, reception.index);
-        if let Some(envelope) = &reception.envelope
-            && self.lacks_envelope(&envelope.digest)?
-        {
-            let len = envelope.bytes.len();
-            let standing = EnvelopeStatus { holding: EnvelopeHolding::Foreign, len, expires: Some(envelope.expires) };
-            put_foreign(batch, &envelope.digest, &envelope.bytes.0, &standing)?;
-        }
         if let Some(key) = &reception.audience_key {
             self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;
         }

@@ -1,12 +1,30 @@
 //! Names and records of what is stored, shared by all parts of the store.
 
 use cresset_protocol::ids::{
-    HeaderDigest, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
+    ConsortiumId, HeaderDigest, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
 };
 use minicbor::{Decode, Encode};
 
 use crate::erasure::DataKeyId;
 use crate::schema::Key;
+
+/// Key of the [`Identity`] in the family `meta`.
+pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
+
+/// Whom a data directory belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Identity {
+    /// The consortium.
+    #[n(0)]
+    pub consortium: ConsortiumId,
+    /// The hub.
+    #[n(1)]
+    pub hub: HubId,
+    /// The log that it writes now.
+    #[n(2)]
+    pub log: LogId,
+}
 
 /// Where a view of an object comes from: it names the object in this store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]

@@ -50,9 +50,9 @@ column_families! {
     Audit = "audit";
     /// Header digest -> envelope bytes.
     Envelope = "envelope";
-    /// Header digest -> standing of the envelope.
+    /// Header digest -> status of the envelope, and its source if it is derived from an object.
     EnvelopeMeta = "envelope_meta";
-    /// (expiry, header digest) -> length.
+    /// (expiry, header digest) -> length; 0xff, the same -> digests of the derived envelopes of one batch.
     EnvelopeExpiry = "envelope_expiry";
     /// (uuid, version, l, index) -> object record.
     Object = "object";

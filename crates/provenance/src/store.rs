@@ -5,10 +5,8 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_token::keystore::{KeyName, KeyStore};
-use minicbor::{Decode, Encode};
 
 use crate::catalog::Catalog;
 use crate::cursors::Cursors;
@@ -23,10 +21,12 @@ use crate::objects::Objects;
 use crate::policies::Policies;
 use crate::postgres::KeySlots;
 use crate::queues::Queues;
+use crate::record::IDENTITY_KEY;
 use crate::schema::{Cf, Key};
 use crate::sightings::Sightings;
 
 pub use crate::db::StoreOptions;
+pub use crate::record::Identity;
 
 /// Everything that a hub keeps on disk. Cheap to share in an `Arc`; safe from many threads.
 ///
@@ -53,24 +53,8 @@ pub struct Store {
     pub(crate) db: Arc<Db>,
 }
 
-/// Whom a data directory belongs to.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct Identity {
-    /// The consortium.
-    #[n(0)]
-    pub consortium: ConsortiumId,
-    /// The hub.
-    #[n(1)]
-    pub hub: HubId,
-    /// The log that it writes now.
-    #[n(2)]
-    pub log: LogId,
-}
-
 /// What a disk writes at a time.
 const PROBE_BYTES: usize = 4_096;
-pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 
 impl Store {
     pub(crate) fn on(db: Db) -> Result<Self> {
@@ -87,7 +71,7 @@ impl Store {
         let objects =
             Arc::new(Objects { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog: catalog.clone() });
         Ok(Self {
-            envelopes: Arc::new(Envelopes { db: db.clone() }),
+            envelopes: Arc::new(Envelopes { db: db.clone(), logs: logs.clone(), keys: keys.clone() }),
             cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone() }),
             queues: Arc::new(Queues {
                 db: db.clone(),

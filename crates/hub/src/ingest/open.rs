@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::envelope::{
-    AudienceKey, OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant,
+    AudienceKey, ObjectKey, OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant,
 };
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaTerms};
@@ -153,7 +153,8 @@ fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> 
             match keys.0.get(&(received.log, *audience)) {
                 Some(Ok(Some(key))) => {
                     let body = received.body.reader(ingest)?;
-                    verified(ingest, received, open_for_audience(&received.header, &received.leaf, body, key)?)
+                    let opened = open_for_audience(&received.header, &received.leaf, body, key)?;
+                    verified(ingest, received, opened, key.object_key(&received.header).ok())
                 }
                 Some(Err(_)) => Err(ReceiveError::AudienceKey),
                 Some(Ok(None)) | None if is_excluded(ingest, &received.log, audience)? => Ok(Opened::NotForUs),
@@ -207,8 +208,15 @@ fn is_whole(ingest: &Ingest, received: &Received) -> Result<bool, ReceiveError> 
 }
 
 /// Verifies and spools the payload in one pass. The spooled copy is discarded if the object is refused.
-fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
+/// With its `key`, the envelope is relayed from that copy instead of being stored too.
+fn verified(
+    ingest: &Ingest,
+    received: &Received,
+    opened: OpenedEnvelope<impl Read>,
+    key: Option<ObjectKey>,
+) -> Result<Opened, ReceiveError> {
     let OpenedEnvelope { opening, payload } = opened;
+    let payload_bytes = payload.len();
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
         Err(PublishShareError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("record")),
@@ -217,7 +225,7 @@ fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Re
     };
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
     let mut stored = ingest.store.payload_writer(&name)?;
-    stored_view::write_front(&opening.share, payload.len(), &mut stored).map_err(StoreError::of_stream)?;
+    stored_view::write_front(&opening.share, payload_bytes, &mut stored).map_err(StoreError::of_stream)?;
     let mut copied = Copied { from: payload, to: &mut stored, fault: None };
     let view = ingest.catalog.proven.read_new_digested(&mut copied, &share);
     if let Some(fault) = copied.fault {
@@ -227,8 +235,11 @@ fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Re
         Ok((view, digest)) => {
             let (format_fault, classified) =
                 (checks::format_error(&ingest.catalog.formats, &view), checks::classification(&view));
-            let stored = Spooled { payload: stored.finish()?, digest };
-            let object = indexed(ingest, received, &view, stored);
+            let payload = match key {
+                Some(key) => stored.finish_with_envelope_key(&key, payload_bytes)?,
+                None => stored.finish()?,
+            };
+            let object = indexed(ingest, received, &view, Spooled { payload, digest });
             Opened::View(Box::new(OpenedView { view, object, opening, format_fault, classified }))
         }
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
@@ -317,7 +328,7 @@ fn direct(ingest: &Ingest, received: &Received, stanzas: &StanzaTerms) -> Result
     };
     match open_direct(&received.header, &received.leaf, received.body.reader(ingest)?, choice, &pair) {
         Ok(opened) if is_contacts(&received.leaf, &opened.opening) => contacts(opened),
-        Ok(opened) => verified(ingest, received, opened),
+        Ok(opened) => verified(ingest, received, opened, None),
         Err(OpenError::NotAddressed) => Ok(Opened::NotForUs),
         Err(error) => Err(error.into()),
     }

@@ -5,9 +5,11 @@ use std::io::Read;
 use cresset_crypto::envelope::{AudienceKey, Draft, encrypt_for_audience};
 use cresset_protocol::envelope::Relay;
 use cresset_protocol::ids::GrantSerial;
+use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{LeafFlags, LeafKind};
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
 use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::fsck::{Fsck, Part};
 use cresset_provenance::keys::AudienceKeyInfo;
 
 use super::*;
@@ -109,4 +111,39 @@ async fn of_something_classified_only_the_refusal_stays() {
     let holds =
         |text: &str| statements.iter().any(|(_, bytes)| bytes.windows(text.len()).any(|part| part == text.as_bytes()));
     assert!(holds("classified") && !holds("Lage"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() {
+    let alone = TestHub::start(|_| ()).await;
+    let ingest = &alone.services.ingest;
+    let Store { envelopes, logs, objects, .. } = &*ingest.store;
+    let [of_erased_object, erased, expiring] = [0, 1, 2].map(|index| {
+        let received = published(ingest, index, "relayed");
+        let entry = Entry { leaf: received.leaf, header: Some(received.header.to_wire()), opening: None };
+        logs.commit_mirror(&received.log, received.index, &[entry], None, &[]).unwrap();
+        let (digest, mut body) = (received.digest(), Vec::new());
+        received.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
+        assert_eq!(take(ingest, received).unwrap(), Disposition::Admitted);
+        assert_eq!(envelopes.envelope(&digest).unwrap(), Some(body));
+        digest
+    });
+    let holding = |digest: &HeaderDigest| envelopes.status(digest).unwrap().map(|status| status.holding);
+
+    let uuid = ObjectUuid::parse_hyphenated("00000000-0000-4000-8000-000000000000").unwrap();
+    objects.erase_object(&objects.object_versions(&uuid).unwrap()[0].object).unwrap();
+    assert!(!envelopes.holds_envelope(&of_erased_object).unwrap(), "no second copy is stored");
+    let (consortium, own) = (ingest.log.consortium, ingest.log.id);
+    let report = ingest.store.fsck(&Fsck { consortium, own, is_signed: &|_, _| true, progress: &|_| {} }).unwrap();
+    assert!(report.findings.iter().all(|finding| finding.part != Part::Envelopes), "a repair would fetch it again");
+
+    envelopes.erase_envelope(&erased).unwrap();
+    assert_eq!(envelopes.envelope(&erased).unwrap(), None);
+    assert_eq!(envelopes.expire_envelopes(ingest.log.now(), 0, 99).unwrap(), 0, "they take no room");
+    assert!(envelopes.holds_envelope(&expiring).unwrap());
+
+    let later = UnixSeconds(ingest.log.now().0 + ingest.relay_retention_s);
+    assert_eq!(envelopes.expire_envelopes(later, u64::MAX, 99).unwrap(), 2);
+    assert_eq!((envelopes.envelope(&expiring).unwrap(), holding(&expiring)), (None, None));
+    assert_eq!(holding(&erased), Some(EnvelopeHolding::Erased));
 }

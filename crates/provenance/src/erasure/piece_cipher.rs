@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use aws_lc_rs::aead::{LessSafeKey, NONCE_LEN};
+use cresset_crypto::envelope::ObjectKey;
 use cresset_protocol::envelope::segment_nonce;
 use zeroize::Zeroizing;
 
@@ -13,6 +14,8 @@ use crate::error::Result;
 
 /// A key encrypts one secret, so the nonce of a whole one may be constant.
 const WHOLE_NONCE: [u8; NONCE_LEN] = [0; NONCE_LEN];
+/// For the key of the envelope that the secret came in. The nonces of pieces start with zeroes.
+const ENVELOPE_KEY_NONCE: [u8; NONCE_LEN] = [0xff; NONCE_LEN];
 
 /// Encrypts or opens one secret. Its key serves no other.
 pub(crate) struct PieceCipher {
@@ -46,6 +49,18 @@ impl PieceCipher {
         let open = |encoding, sealed| self.open_as(Layout::Whole, encoding, WHOLE_NONCE, sealed);
         let plain = open(Encoding::Lz4, sealed.clone()).or_else(|| open(Encoding::Plain, sealed));
         plain.ok_or_else(|| damaged(&self.keys))
+    }
+
+    /// Encrypts the key of the envelope that the secret came in. Call it at most once: the nonce is constant.
+    pub(crate) fn seal_envelope_key(&self, key: &ObjectKey) -> Result<Vec<u8>> {
+        seal(&self.key, ENVELOPE_KEY_NONCE, &self.context.whole(), key.reveal()).ok_or_else(|| damaged(&self.keys))
+    }
+
+    /// Undoes [`PieceCipher::seal_envelope_key`].
+    pub(crate) fn open_envelope_key(&self, sealed: &[u8]) -> Result<ObjectKey> {
+        let key = open(&self.key, ENVELOPE_KEY_NONCE, &self.context.whole(), sealed.to_vec());
+        let key = key.and_then(|key| key.as_slice().try_into().ok()).ok_or_else(|| damaged(&self.keys))?;
+        Ok(ObjectKey::from_revealed_bytes(key))
     }
 
     fn seal_as(&self, layout: Layout, nonce: [u8; NONCE_LEN], plain: &[u8]) -> Result<Vec<u8>> {

@@ -11,7 +11,7 @@ use super::report::{Fault, Finding, FsckReport, Part, Remedy};
 use super::{Fsck, Progress};
 use crate::catalog::rebuild;
 use crate::db::decode_row;
-use crate::envelopes::{EnvelopeHolding, EnvelopeStatus};
+use crate::envelopes::{EnvelopeHolding, StatusRow};
 use crate::error::{Result, StoreError};
 use crate::large::BulkReader;
 use crate::logs::leaf_index::{by_hash, by_header, log_of_header_key};
@@ -115,7 +115,7 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
     for row in store.db.scan(Cf::EnvelopeMeta, &[], None) {
         let held = row.and_then(|(key, value)| {
             let digest = HeaderDigest::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "envelope" })?;
-            Ok((digest, decode_row::<EnvelopeStatus>(Cf::EnvelopeMeta, &value)?))
+            Ok((digest, decode_row::<StatusRow>(Cf::EnvelopeMeta, &value)?))
         });
         let (digest, standing) = match held {
             Ok(held) => held,
@@ -126,6 +126,10 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         }
         report.envelopes += 1;
         (plan.progress)(Progress { part: "envelopes", done: report.envelopes, total: None });
+        // Checked with its object. If that was erased, the envelope is not missing: receiving it again would bring the object back.
+        if standing.source.is_some() {
+            continue;
+        }
         let body = store.envelopes.envelope_reader(&digest);
         let fault = match body.and_then(|body| body.map(|body| is_body_of(store, plan, &digest, body)).transpose()) {
             Ok(Some(true)) => continue,

@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+use cresset_crypto::envelope::ObjectKey;
+use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::catalog::CatalogEntry;
@@ -13,7 +15,19 @@ use crate::objects::{Objects, payload_context};
 use crate::record::ObjectRef;
 
 /// The payload of an object, or the document of an entry in a queue, that is to be stored. Dropped before the store has taken it in, it is gone, and no disk ever had its key.
-pub struct NewPayload(Content, Option<CatalogEntry>);
+pub struct NewPayload(Content, Option<CatalogEntry>, Option<EnvelopeKey>);
+
+/// What encrypts the end of a stored payload into the envelope that it came in.
+#[derive(Debug, Encode, Decode)]
+#[cbor(array)]
+pub(crate) struct EnvelopeKey {
+    /// Length of the envelope's payload.
+    #[n(0)]
+    pub(crate) payload_bytes: u32,
+    /// The envelope's key, under the payload's data key.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub(crate) sealed: Vec<u8>,
+}
 
 enum Content {
     Plain(Zeroizing<Vec<u8>>),
@@ -24,11 +38,15 @@ impl NewPayload {
     /// Attaches the catalog entry of the object whose payload this is. Without one the object is stored unindexed.
     #[must_use]
     pub fn with_entry(self, entry: CatalogEntry) -> Self {
-        Self(self.0, Some(entry))
+        Self(self.0, Some(entry), self.2)
     }
 
     pub(crate) fn take_entry(&mut self) -> Option<CatalogEntry> {
         self.1.take()
+    }
+
+    pub(crate) fn take_envelope_key(&mut self) -> Option<EnvelopeKey> {
+        self.2.take()
     }
 
     /// Octets in the clear.
@@ -47,7 +65,7 @@ impl NewPayload {
 
 impl From<Zeroizing<Vec<u8>>> for NewPayload {
     fn from(bytes: Zeroizing<Vec<u8>>) -> Self {
-        Self(Content::Plain(bytes), None)
+        Self(Content::Plain(bytes), None, None)
     }
 }
 
@@ -84,7 +102,21 @@ impl PayloadWriter {
             let pieces = pieces.finish()?;
             (pieces.len, Held::Pieces(pieces))
         };
-        Ok(NewPayload(Content::Encrypted { key, context, len, held }, None))
+        Ok(NewPayload(Content::Encrypted { key, context, len, held }, None, None))
+    }
+
+    /// [`PayloadWriter::finish`] for what ends in the `payload_bytes` of an audience envelope with this key. A reception that brings
+    /// both then stores the content once. Large payloads keep their envelope, which is relayed in ranges.
+    ///
+    /// # Errors
+    /// As [`PayloadWriter::finish`].
+    pub fn finish_with_envelope_key(self, key: &ObjectKey, payload_bytes: u64) -> Result<NewPayload> {
+        let sealed = self.cipher.seal_envelope_key(key)?;
+        let mut payload = self.finish()?;
+        if matches!(payload.0, Content::Encrypted { held: Held::Whole(_), .. }) {
+            payload.2 = u32::try_from(payload_bytes).ok().map(|payload_bytes| EnvelopeKey { payload_bytes, sealed });
+        }
+        Ok(payload)
     }
 
     fn take(&mut self, bytes: &[u8]) -> Result<usize> {

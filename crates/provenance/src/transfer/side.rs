@@ -9,8 +9,8 @@ use crate::erasure::{self, KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
 use crate::open::open_embedded;
 use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, Pages, Writes};
+use crate::record::{IDENTITY_KEY, Identity};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number, range_end};
-use crate::store::{IDENTITY_KEY, Identity};
 
 type Row = (Vec<u8>, Vec<u8>);
 type Rows<'a> = Box<dyn Iterator<Item = Result<Row>> + 'a>;

@@ -1,0 +1,171 @@
+//! Envelopes of other hubs, kept for relaying until their retention ends.
+//!
+//! An envelope whose object is stored here takes no room of its own: it is encrypted again from the payload when a peer asks
+//! for it. Its key is under the object's data key, so it can be relayed only for as long as the object can be read.
+
+use cresset_crypto::envelope::reencrypt;
+use cresset_protocol::envelope::EnvelopeHeader;
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, UnixSeconds};
+use cresset_protocol::object::publish_share::PublishShare;
+use minicbor::{Decode, Encode};
+
+use super::{EnvelopeHolding, Envelopes, StatusRow};
+use crate::db::{Batch, Held, Row, decode_row};
+use crate::error::{Result, StoreError};
+use crate::objects::{EnvelopeKey, payload_context};
+use crate::record::{IDENTITY_KEY, Identity, ObjectRecord, ObjectRef};
+use crate::schema::{Cf, Key, LocalLog, last_number};
+
+/// First byte of the keys of [`Cf::EnvelopeExpiry`] that list the derived envelopes of one batch. Other keys start with a time.
+const RUN: u8 = 0xff;
+
+/// What an envelope is derived from: the object of this leaf.
+#[derive(Debug, Encode, Decode)]
+#[cbor(array)]
+pub(crate) struct Source {
+    #[n(0)]
+    pub(crate) log: u32,
+    #[n(1)]
+    pub(crate) index: LeafIndex,
+    #[n(2)]
+    pub(crate) key: EnvelopeKey,
+}
+
+/// An envelope on its way into the store.
+pub(crate) struct Relayed {
+    pub(crate) digest: HeaderDigest,
+    pub(crate) expires: UnixSeconds,
+    pub(crate) bytes: Held,
+    /// Stored in the place of the bytes.
+    pub(crate) source: Option<Source>,
+}
+
+impl Envelopes {
+    /// Puts the envelopes that are new or were lost. The caller holds the commit lock.
+    pub(crate) fn put_relayed(&self, batch: &mut Batch<'_>, envelopes: Vec<Relayed>) -> Result<()> {
+        let digests: Vec<HeaderDigest> = envelopes.iter().map(|envelope| envelope.digest).collect();
+        let with_bytes = envelopes.iter().filter(|envelope| envelope.source.is_none());
+        batch.prepare_to_hold(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
+        let (mut run, mut run_expires) = (Vec::new(), 0);
+        for (envelope, row) in envelopes.into_iter().zip(self.db.get_many(Cf::EnvelopeMeta, &digests)?) {
+            let Relayed { digest, expires, bytes, source } = envelope;
+            let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
+            let is_kept = match row.map(|row| row.holding) {
+                None => false,
+                // An earlier source is the object that this batch replaces.
+                Some(EnvelopeHolding::Foreign) if source.is_some() => self.db.holds(Cf::Envelope, digest)?,
+                Some(EnvelopeHolding::Foreign) => self.holds_envelope(&digest)?,
+                Some(_) => true,
+            };
+            if is_kept {
+                continue;
+            }
+            if source.is_some() {
+                run.extend_from_slice(digest.as_bytes());
+                run_expires = expires.0.max(run_expires);
+            } else {
+                batch.hold(Cf::Envelope, digest, &bytes)?;
+                let key = Key::number(expires.0).then(digest.as_bytes());
+                batch.put(Cf::EnvelopeExpiry, key, bytes.len().to_be_bytes());
+            }
+            let row = StatusRow { holding: EnvelopeHolding::Foreign, len: bytes.len(), expires: Some(expires), source };
+            batch.put_row(Cf::EnvelopeMeta, digest, &row);
+        }
+        if let Some(first) = run.get(..HeaderDigest::LEN) {
+            batch.put(Cf::EnvelopeExpiry, Key::bytes(&[RUN]).then_number(run_expires).then(first), &run);
+        }
+        Ok(())
+    }
+
+    /// The bytes of an envelope that has a source. `None` once its object is erased, replaced or lost.
+    pub(super) fn derive(&self, digest: &HeaderDigest) -> Result<Option<Vec<u8>>> {
+        let row = self.db.get_row::<StatusRow>(Cf::EnvelopeMeta, digest)?;
+        let Some(source) = row.and_then(|row| row.source) else { return Ok(None) };
+        match self.derive_from(digest, &source) {
+            Err(StoreError::Gap { .. } | StoreError::OutOfRange { .. }) => Ok(None),
+            Err(error) if error.is_of_one_payload() => Ok(None),
+            bytes => bytes,
+        }
+    }
+
+    fn derive_from(&self, digest: &HeaderDigest, source: &Source) -> Result<Option<Vec<u8>>> {
+        let identity = self.db.get_row::<Identity>(Cf::Meta, IDENTITY_KEY)?;
+        let Some((identity, log)) = identity.zip(self.logs.id_of(LocalLog(source.log))) else { return Ok(None) };
+        let wire = self.logs.entry(&log, source.index)?.header.unwrap_or_default();
+        let header = EnvelopeHeader::from_wire(&wire, &identity.consortium, &log).ok();
+        let header = header.filter(|header| header.digest() == *digest);
+        let Some((header, opening)) = header.zip(self.logs.opening(&log, source.index)?) else { return Ok(None) };
+        let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
+        let object = ObjectRef { uuid: share.uuid, version: share.version, log, index: source.index };
+        let row_key = self.logs.object_key(&object)?;
+        let id = self.db.get_row::<ObjectRecord>(Cf::Object, &row_key)?.and_then(|record| record.data_key);
+        let Some((id, ciphertext)) = id.zip(self.db.get(Cf::Payload, &row_key)?) else { return Ok(None) };
+        let cipher = self.keys.data_keys()?.stored_piece_cipher(id, &payload_context(&object))?;
+        let (key, stored) = (cipher.open_envelope_key(&source.key.sealed)?, cipher.open_whole(ciphertext)?);
+        let payload = stored.len().checked_sub(source.key.payload_bytes as usize).and_then(|start| stored.get(start..));
+        Ok(payload.and_then(|payload| reencrypt(&header, &key, &opening, payload)))
+    }
+
+    /// Drops foreign envelopes whose retention has ended, and the oldest of the others until they take no more than
+    /// `bytes_max`. Stops at `limit`, or at the end of a batch of derived ones. Returns how many. They may come back.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
+        // Own ones take room in the family too: only when all together take more is it worth counting.
+        let mut surplus = if self.bytes() > bytes_max { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.batch();
+        let mut dropped = 0;
+        for row in self.expiry_rows().take(limit) {
+            let (key, len) = row?;
+            let (expires, digest) = split_expiry(&key)?;
+            if expires > now && surplus == 0 {
+                break;
+            }
+            surplus = surplus.saturating_sub(last_number(&len).unwrap_or(0));
+            batch.let_go(Cf::Envelope, digest)?;
+            batch.delete(Cf::EnvelopeMeta, digest);
+            batch.delete(Cf::EnvelopeExpiry, &key);
+            dropped += 1;
+        }
+        for row in self.db.scan(Cf::EnvelopeExpiry, &[RUN], None).take(limit) {
+            let (key, digests) = row?;
+            if dropped >= limit || split_expiry(key.get(1..).unwrap_or_default())?.0 > now {
+                break;
+            }
+            let (digests, _) = digests.as_chunks::<{ HeaderDigest::LEN }>();
+            for (digest, row) in digests.iter().zip(self.db.get_many(Cf::EnvelopeMeta, digests)?) {
+                let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
+                // It may have been erased since, which must stay known, or received again.
+                if row.is_some_and(|row| row.source.is_some() && row.expires <= Some(now)) {
+                    batch.delete(Cf::EnvelopeMeta, digest);
+                    dropped += 1;
+                }
+            }
+            batch.delete(Cf::EnvelopeExpiry, &key);
+        }
+        batch.commit_unsynced()?;
+        Ok(dropped)
+    }
+
+    /// Bytes of all foreign envelopes that take room.
+    fn relayed_bytes(&self) -> Result<u64> {
+        self.expiry_rows().map(|row| row.map(|(_, len)| last_number(&len).unwrap_or(0))).sum()
+    }
+
+    /// One row for each of them, oldest first.
+    fn expiry_rows(&self) -> impl Iterator<Item = Result<Row>> {
+        let rows = self.db.scan(Cf::EnvelopeExpiry, &[], None);
+        rows.take_while(|row| !matches!(row, Ok((key, _)) if key.first() == Some(&RUN)))
+    }
+}
+
+fn split_expiry(key: &[u8]) -> Result<(UnixSeconds, &[u8])> {
+    match key.split_first_chunk::<8>() {
+        Some((expires, digest)) if digest.len() == HeaderDigest::LEN => {
+            Ok((UnixSeconds(u64::from_be_bytes(*expires)), digest))
+        }
+        _ => Err(StoreError::Inconsistent { what: "envelope expiry" }),
+    }
+}
