@@ -25,6 +25,7 @@ use crate::schema::SLOTS_PER_SEGMENT;
 mod attached;
 mod compression;
 mod context;
+mod dictionary;
 mod in_postgres;
 mod piece_cipher;
 pub(crate) mod segments;

@@ -3,9 +3,10 @@
 //! Compressed and uncompressed plaintexts are encrypted with different associated data, so neither can pass for the other and
 //! nothing is decompressed before it is authenticated.
 
-use lz4_flex::block::{compress_into, decompress_into, get_maximum_output_size};
+use lz4_flex::block::{compress_into_with_dict, decompress_into_with_dict, get_maximum_output_size};
 use zeroize::Zeroizing;
 
+use super::dictionary::DICTIONARY;
 use crate::large::MEMORY_BYTES_MAX;
 
 const LENGTH_BYTES: usize = size_of::<u32>();
@@ -17,17 +18,17 @@ pub(super) fn compress(plain: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut out = Zeroizing::new(vec![0; LENGTH_BYTES + get_maximum_output_size(plain.len())]);
     let (head, block) = out.split_first_chunk_mut::<LENGTH_BYTES>()?;
     *head = length.to_be_bytes();
-    let used = LENGTH_BYTES + compress_into(plain, block).ok()?;
+    let used = LENGTH_BYTES + compress_into_with_dict(plain, block, DICTIONARY).ok()?;
     out.truncate(used);
     (used < plain.len()).then_some(out)
 }
 
-/// Undoes [`compress`].
+/// Undoes [`compress`]. Blocks of schema 6 were made without the dictionary, and so never refer to it.
 pub(super) fn decompress(compressed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (head, block) = compressed.split_first_chunk::<LENGTH_BYTES>()?;
     let length = usize::try_from(u32::from_be_bytes(*head)).ok().filter(|length| *length <= MEMORY_BYTES_MAX)?;
     let mut out = Zeroizing::new(vec![0; length]);
-    (decompress_into(block, &mut out).ok()? == length).then_some(out)
+    (decompress_into_with_dict(block, &mut out, DICTIONARY).ok()? == length).then_some(out)
 }
 
 #[cfg(test)]
@@ -39,6 +40,27 @@ mod tests {
         let text = b"category: Network activity; ".repeat(100);
         assert_eq!(*decompress(&compress(&text).unwrap()).unwrap(), text);
         assert!(compress(b"").is_none() && compress(b"too short to repeat").is_none());
+    }
+
+    #[test]
+    fn fields_that_occur_once_are_compressed() {
+        let fields =
+            b"\x82\x81gdeletedefalse\x82\x81sdisable_correlationefalse\x82\x81iobject_idc\"0\"\x82\x81jfirst_seendnull";
+        let compressed = compress(fields).unwrap();
+        assert!(compressed.len() < fields.len() / 2, "{}", compressed.len());
+        assert_eq!(*decompress(&compressed).unwrap(), fields);
+    }
+
+    #[test]
+    fn stored_blocks_stay_readable() {
+        let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, DICTIONARY);
+        assert_eq!(
+            data_encoding::HEXLOWER.encode(digest.as_ref()),
+            "0c407bbcd62382a39f3f46772fa652f3b5e8f8caf5b183b57e1908429cea1cb3"
+        );
+        let text = b"category: Network activity; ".repeat(100);
+        let of_schema_6 = [&2_800u32.to_be_bytes()[..], &lz4_flex::block::compress(&text)].concat();
+        assert_eq!(*decompress(&of_schema_6).unwrap(), text);
     }
 
     #[test]
