@@ -152,10 +152,12 @@ impl Store {
         let kept = self.kept_leaves(me)?;
         for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
             let inbox = Key::log(self.logs.number(&log.id)?);
+            let commit = self.db.lock_commit();
             let mut batch = self.db.batch();
             batch.delete_from(Cf::AudienceKey, log.id.as_bytes(), log.id.as_bytes());
             batch.delete_from(Cf::Inbox, inbox.as_ref(), inbox.as_ref());
             batch.commit()?;
+            drop(commit);
             self.destroy_private_openings(&log.id, &kept)?;
         }
         self.delete_rows(Cf::EnvelopeMeta, |batch, key, value| {

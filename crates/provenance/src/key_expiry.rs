@@ -9,8 +9,8 @@ use cresset_protocol::log::entry::Entry;
 use crate::error::{Result, StoreError};
 use crate::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S, context};
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::inbox::{Awaits, InboxEntry};
-use crate::schema::{Cf, Key, last_number};
+use crate::logs::inbox::{self, Awaits, InboxEntry};
+use crate::schema::{Cf, Key};
 use crate::store::Store;
 
 /// Inbox entries whose leaves are read at a time.
@@ -133,8 +133,7 @@ impl Store {
 
     /// Audiences of the envelopes that are not dealt with yet.
     fn awaited_audiences(&self, consortium: &ConsortiumId, log: &LogId) -> Result<BTreeSet<AudienceId>> {
-        let rows = self.db.scan(Cf::Inbox, Key::log(self.logs.number(log)?).as_ref(), None);
-        let waiting = rows.map(|row| Ok(LeafIndex(last_number(&row?.0).unwrap_or_default())));
+        let waiting = inbox::scan(&self.db, self.logs.number(log)?).map(|row| row.map(|(index, _)| index));
         let mut awaited = BTreeSet::new();
         for indexes in waiting.collect::<Result<Vec<_>>>()?.chunks(LEAVES_PER_READ) {
             for entry in self.logs.entries_at(log, indexes)? {

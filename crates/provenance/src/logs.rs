@@ -23,7 +23,6 @@ use minicbor::{Decode, Encode};
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::inbox::{Awaits, InboxEntry};
 use crate::logs::tree::{Edges, LogTree};
 use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LocalLog, last_number};
@@ -153,7 +152,7 @@ impl Logs {
     }
 
     /// Commits verified, contiguous leaves of a mirror, optionally with the head that proves them, in one synced batch:
-    /// leaves, headers, public openings, tiles, indexes, head, and an inbox row for each leaf in `awaited`.
+    /// leaves, headers, public openings, tiles, indexes, head, and an inbox entry for each leaf in `awaited`.
     ///
     /// # Errors
     /// [`StoreError::NotContiguous`]; [`StoreError::RootMismatch`] if `head` has the resulting size and another root;
@@ -181,9 +180,7 @@ impl Logs {
             self.put_head(&mut batch, id, number, head)?;
         }
         // In the same batch: a crash can lose neither the leaf nor the knowledge that its envelope is still to come.
-        for index in awaited {
-            batch.put_row(Cf::Inbox, Key::leaf(number, *index), &InboxEntry::new(Awaits::Envelope));
-        }
+        inbox::add(&mut batch, number, awaited)?;
         batch.commit()?;
         let size = edges.size();
         self.set_edges(number, edges);

@@ -9,9 +9,9 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 use crate::db::{Db, decode_row, next_number};
-use crate::error::{Result, StoreError};
+use crate::error::Result;
 use crate::keys::Keys;
-use crate::logs::Logs;
+use crate::logs::{Logs, inbox};
 use crate::objects::Objects;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 
@@ -52,7 +52,7 @@ impl Queues {
     /// Changes the state of leaves in the inbox. Not synced: an older state only means one more try.
     ///
     /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn put_inbox(&self, rows: &[(LogId, LeafIndex, InboxEntry)]) -> Result<()> {
         let mut batch = self.db.batch();
         for (log, index, entry) in rows {
@@ -64,23 +64,22 @@ impl Queues {
     /// State of a leaf in the inbox.
     ///
     /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn inbox_entry(&self, log: &LogId, index: LeafIndex) -> Result<Option<InboxEntry>> {
-        self.db.get_row(Cf::Inbox, Key::leaf(self.logs.number(log)?, index))
+        inbox::get(&self.db, self.logs.number(log)?, index)
     }
 
     /// Makes up to `limit` leaves of a log that await the same thing due at once.
     ///
     /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn wake_inbox(&self, log: &LogId, awaits: Awaits, limit: usize) -> Result<()> {
-        let prefix = Key::log(self.logs.number(log)?);
+        let number = self.logs.number(log)?;
         let mut batch = self.db.batch();
-        for row in self.db.scan(Cf::Inbox, prefix.as_ref(), None).take(limit) {
-            let (key, value) = row?;
-            let entry: InboxEntry = decode_row(Cf::Inbox, &value)?;
-            if entry.awaits == awaits {
-                batch.put_row(Cf::Inbox, &key, &InboxEntry { next_try: UnixSeconds(0), ..entry });
+        for row in inbox::scan(&self.db, number).take(limit) {
+            let (index, entry) = row?;
+            if entry.awaits == awaits && entry.next_try != UnixSeconds(0) {
+                batch.put_row(Cf::Inbox, Key::leaf(number, index), &InboxEntry { next_try: UnixSeconds(0), ..entry });
             }
         }
         batch.commit_unsynced()
@@ -89,10 +88,11 @@ impl Queues {
     /// Takes a leaf out of the inbox.
     ///
     /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn remove_inbox(&self, log: &LogId, index: LeafIndex) -> Result<()> {
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        batch.delete(Cf::Inbox, Key::leaf(self.logs.number(log)?, index));
+        inbox::remove(&mut batch, &[(self.logs.number(log)?, index)])?;
         batch.commit_unsynced()
     }
 
@@ -104,17 +104,9 @@ impl Queues {
     pub fn due_inbox(&self, now: UnixSeconds, limit: usize) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>> {
         let mut out = Vec::new();
         for log in self.logs.logs()? {
-            let end = out.len() + limit;
-            for row in self.db.scan(Cf::Inbox, Key::log(self.logs.number(&log.id)?).as_ref(), None) {
-                if out.len() == end {
-                    break;
-                }
-                let (key, value) = row?;
-                let entry: InboxEntry = decode_row(Cf::Inbox, &value)?;
-                let index = last_number(&key).ok_or(StoreError::Inconsistent { what: "inbox" })?;
-                if entry.next_try <= now {
-                    out.push((log.id, LeafIndex(index), entry));
-                }
+            let rows = inbox::scan(&self.db, self.logs.number(&log.id)?);
+            for row in rows.filter(|row| !matches!(row, Ok((_, entry)) if entry.next_try > now)).take(limit) {
+                out.push(row.map(|(index, entry)| (log.id, index, entry))?);
             }
         }
         Ok(out)

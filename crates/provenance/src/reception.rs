@@ -1,7 +1,7 @@
 //! Taking in what leaves of other hubs bind: envelope, opening, object, audience key and statement of many leaves in one
 //! synced batch, so that a crash leaves each of them dealt with or still in the inbox.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{AudienceId, HeaderDigest, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::record::Opening;
@@ -12,7 +12,7 @@ use crate::envelopes::{Relayed, Source};
 use crate::error::Result;
 use crate::keys::AudienceKeyInfo;
 use crate::large::Bulk;
-use crate::logs::inbox::InboxEntry;
+use crate::logs::inbox::{self, InboxEntry};
 use crate::objects::{NewObject, put_objects};
 use crate::record::ObjectStatus;
 use crate::schema::{Cf, Key, LocalLog};
@@ -106,10 +106,20 @@ impl Store {
             objects.iter().map(|it| Ok((self.logs.number(&it.record.object.log)?, it.record.object.index, it)));
         put_objects(&mut batch, &placed.collect::<Result<Vec<_>>>()?)?;
         let mut numbers = Numbers::default();
+        let mut awaits = BTreeMap::new();
         for reception in &receptions {
             let log = self.logs.number(&reception.log)?;
             self.put_reception(&mut batch, log, reception, &mut numbers)?;
+            awaits.insert((log, reception.index), reception.awaits);
         }
+        let mut done = Vec::with_capacity(awaits.len());
+        for ((log, index), entry) in awaits {
+            match entry {
+                Some(entry) => batch.put_row(Cf::Inbox, Key::leaf(log, index), &entry),
+                None => done.push((log, index)),
+            }
+        }
+        inbox::remove(&mut batch, &done)?;
         let mut held = Vec::new();
         for digest in &destroyed {
             if self.envelopes.destroy_envelope(&mut batch, digest)? {
@@ -165,10 +175,6 @@ impl Store {
         if let Some(review) = &reception.review {
             let key = Key::number(numbers.review.next(batch, "review")?);
             batch.put(Cf::Review, &key, self.keys.seal_row(Cf::Review, &key, review)?);
-        }
-        match &reception.awaits {
-            Some(entry) => batch.put_row(Cf::Inbox, &leaf, entry),
-            None => batch.delete(Cf::Inbox, &leaf),
         }
         Ok(())
     }

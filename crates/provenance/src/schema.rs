@@ -80,7 +80,7 @@ column_families! {
     PublishKey = "publish_key";
     /// Sequence -> leaf accepted while the gate was closed or the token slow.
     Intake = "intake";
-    /// (l, index) -> leaf that awaits its envelope or opening.
+    /// (l, index) -> leaf that awaits its envelope or opening; (l, 0xff, N) -> bitmap of the new such leaves of a bundle.
     Inbox = "inbox";
     /// (hub, sequence) -> delivery to retry.
     Outbox = "outbox";

@@ -16,7 +16,7 @@ use crate::catalog::rebuild;
 use crate::db::{self, Hole, Mended, StoreLock, StoreOptions};
 use crate::error::Result;
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::inbox::{Awaits, InboxEntry};
+use crate::logs::inbox::{self, Awaits, InboxEntry};
 use crate::rot::CorrectedByte;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
@@ -192,8 +192,11 @@ impl Store {
                 for (index, row) in (first..).zip(rows).filter(|(_, row)| row.header.is_some()) {
                     let key = Key::leaf(log, LeafIndex(index));
                     let grant_lost = keys_lost && row.leaf.kind == LeafKind::KeyGrant;
-                    let receipt_lost =
-                        by_leaf.iter().any(|hole| hole.covers(key.as_ref())) && !self.db.contains(Cf::Opening, &key)?;
+                    let bitmap = inbox::bitmap_key(log, LeafIndex(index));
+                    let is_in = |hole: &&Hole| {
+                        hole.covers(key.as_ref()) || hole.family == Cf::Inbox && hole.covers(bitmap.as_ref())
+                    };
+                    let receipt_lost = by_leaf.iter().any(is_in) && !self.db.contains(Cf::Opening, &key)?;
                     // A refused one has an opening and no object, too: it is refused again.
                     let object_lost = row.leaf.kind == LeafKind::Publish
                         && objects.as_ref().is_some_and(|there| !there.contains(&(log, LeafIndex(index))))

@@ -1,7 +1,24 @@
-//! The inbox row that is written together with a mirrored leaf.
+//! The inbox: mirrored leaves that are not dealt with yet.
+//!
+//! A new leaf is one bit in the bitmap of its bundle. Only a leaf that has to wait gets a row, which overrides its bit.
 
-use cresset_protocol::ids::UnixSeconds;
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{LeafIndex, UnixSeconds};
 use minicbor::{Decode, Encode};
+
+use super::bundles::BUNDLE_LEAVES;
+use crate::db::{Batch, Db, Row, decode_row};
+use crate::error::{Result, StoreError};
+use crate::schema::{Cf, Key, LocalLog, last_number};
+
+/// Follows the log in the key of a bitmap. In the key of a leaf's row that byte is the highest of its index, 0.
+const BITMAPS: u8 = 0xff;
+/// What a bit stands for.
+const NEW: InboxEntry = InboxEntry::new(Awaits::Envelope);
+
+type Bitmap = [u8; BUNDLE_LEAVES as usize / 8];
 
 /// What a mirrored leaf still needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -37,5 +54,142 @@ impl InboxEntry {
     /// A leaf that has just come.
     pub const fn new(awaits: Awaits) -> Self {
         Self { awaits, attempts: 0, next_try: UnixSeconds(0) }
+    }
+}
+
+/// Adds leaves that have just been mirrored. The caller holds the commit lock.
+pub(crate) fn add(batch: &mut Batch<'_>, log: LocalLog, indexes: &[LeafIndex]) -> Result<()> {
+    set_bits(batch, indexes.iter().map(|index| (log, *index)), true)
+}
+
+/// Takes leaves out. Call it once for a batch, with the commit lock.
+pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLog, LeafIndex)]) -> Result<()> {
+    let keys: Vec<Key> = leaves.iter().map(|(log, index)| Key::leaf(*log, *index)).collect();
+    // Most have no row, and every scan of the inbox would have to step over their tombstones.
+    for (key, row) in keys.iter().zip(batch.db().get_many(Cf::Inbox, &keys)?) {
+        if row.is_some() {
+            batch.delete(Cf::Inbox, key);
+        }
+    }
+    set_bits(batch, leaves.iter().copied(), false)
+}
+
+/// The state of one leaf.
+pub(crate) fn get(db: &Db, log: LocalLog, index: LeafIndex) -> Result<Option<InboxEntry>> {
+    match db.get_row(Cf::Inbox, Key::leaf(log, index))? {
+        None => Ok(is_set(&read_bitmap(db, &bitmap_key(log, index))?, index).then_some(NEW)),
+        entry => Ok(entry),
+    }
+}
+
+/// The leaves of a log, ascending.
+pub(crate) fn scan(db: &Db, log: LocalLog) -> impl Iterator<Item = Result<(LeafIndex, InboxEntry)>> {
+    let rows = db.scan(Cf::Inbox, Key::log(log).then_byte(0).as_ref(), None);
+    let mut rows = rows.map(|row| row.and_then(parse_row)).peekable();
+    let bitmaps = db.scan(Cf::Inbox, Key::log(log).then_byte(BITMAPS).as_ref(), None);
+    let expand = |row: Result<Row>| match row.and_then(parse_bitmap) {
+        Ok(indexes) => indexes.into_iter().map(|index| Ok((index, NEW))).collect(),
+        Err(error) => vec![Err(error)],
+    };
+    let mut new = bitmaps.flat_map(expand).peekable();
+    std::iter::from_fn(move || match (rows.peek(), new.peek()) {
+        (Some(Ok((row, _))), Some(Ok((bit, _)))) => match row.cmp(bit) {
+            Ordering::Less => rows.next(),
+            Ordering::Greater => new.next(),
+            Ordering::Equal => new.next().and(rows.next()),
+        },
+        (None, _) | (_, Some(Err(_))) => new.next(),
+        _ => rows.next(),
+    })
+}
+
+/// Key of the bitmap that has a leaf's bit.
+pub(crate) fn bitmap_key(log: LocalLog, index: LeafIndex) -> Key {
+    Key::log(log).then_byte(BITMAPS).then_number(index.0 / BUNDLE_LEAVES)
+}
+
+fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LocalLog, LeafIndex)>, value: bool) -> Result<()> {
+    let mut masks = BTreeMap::<(LocalLog, u64), Bitmap>::new();
+    for (log, index) in leaves {
+        let (byte, bit) = position(index);
+        let mask = masks.entry((log, index.0 - index.0 % BUNDLE_LEAVES)).or_default();
+        mask.get_mut(byte).into_iter().for_each(|byte| *byte |= bit);
+    }
+    for ((log, first), mask) in masks {
+        let key = bitmap_key(log, LeafIndex(first));
+        let before = read_bitmap(batch.db(), &key)?;
+        let mut after = before;
+        after.iter_mut().zip(mask).for_each(|(byte, mask)| *byte = if value { *byte | mask } else { *byte & !mask });
+        match after {
+            _ if after == before => {}
+            _ if after == Bitmap::default() => batch.delete(Cf::Inbox, key),
+            _ => batch.put(Cf::Inbox, key, after),
+        }
+    }
+    Ok(())
+}
+
+fn read_bitmap(db: &Db, key: &Key) -> Result<Bitmap> {
+    db.get(Cf::Inbox, key)?.map_or(Ok(Bitmap::default()), |bytes| bytes.try_into().map_err(|_| inconsistent()))
+}
+
+fn parse_row((key, value): Row) -> Result<(LeafIndex, InboxEntry)> {
+    Ok((LeafIndex(last_number(&key).ok_or_else(inconsistent)?), decode_row(Cf::Inbox, &value)?))
+}
+
+fn parse_bitmap((key, value): Row) -> Result<Vec<LeafIndex>> {
+    let bitmap = Bitmap::try_from(&*value).map_err(|_| inconsistent())?;
+    let first = last_number(&key).and_then(|bundle| bundle.checked_mul(BUNDLE_LEAVES)).ok_or_else(inconsistent)?;
+    Ok((0..BUNDLE_LEAVES).map(|offset| LeafIndex(first + offset)).filter(|index| is_set(&bitmap, *index)).collect())
+}
+
+fn is_set(bitmap: &Bitmap, index: LeafIndex) -> bool {
+    let (byte, bit) = position(index);
+    bitmap.get(byte).is_some_and(|byte| byte & bit != 0)
+}
+
+const fn position(index: LeafIndex) -> (usize, u8) {
+    ((index.0 % BUNDLE_LEAVES / 8) as usize, 1 << (index.0 % 8))
+}
+
+const fn inconsistent() -> StoreError {
+    StoreError::Inconsistent { what: "inbox" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::tests::{LOG, open};
+    use crate::reception::Reception;
+
+    #[test]
+    fn rows_override_bits_and_removal_clears_both() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        for indexes in [[1, 255, 256], [257, 600, 601]] {
+            let mut batch = store.db.batch();
+            add(&mut batch, LocalLog(0), &indexes.map(LeafIndex)).unwrap();
+            batch.commit().unwrap();
+        }
+        let stored_rows = || store.db.scan(Cf::Inbox, &[], None).count();
+        assert_eq!(stored_rows(), 3);
+        // Leaf 7 has only a row, like all leaves of schema 6.
+        let later = InboxEntry { awaits: Awaits::Key, attempts: 1, next_try: UnixSeconds(9) };
+        store.queues.put_inbox(&[(LOG, LeafIndex(7), later), (LOG, LeafIndex(256), later)]).unwrap();
+        let due = |now| {
+            let due = store.queues.due_inbox(UnixSeconds(now), 99).unwrap();
+            due.into_iter().map(|(_, index, _)| index.0).collect::<Vec<_>>()
+        };
+        assert_eq!((due(0), due(9)), (vec![1, 255, 257, 600, 601], vec![1, 7, 255, 256, 257, 600, 601]));
+        let entry = |index| store.queues.inbox_entry(&LOG, LeafIndex(index)).unwrap();
+        assert_eq!([255, 256, 258].map(entry), [Some(NEW), Some(later), None]);
+
+        let done = |index| Reception::nothing(LOG, LeafIndex(index));
+        let waits = |index| Reception { awaits: Some(later), ..done(index) };
+        // The last reception of a leaf counts.
+        store.receive(vec![done(7), done(256), waits(1), done(1), done(600), waits(600), done(601)]).unwrap();
+        assert_eq!((due(0), due(9)), (vec![255, 257], vec![255, 257, 600]));
+        [255, 257, 600].into_iter().for_each(|index| store.queues.remove_inbox(&LOG, LeafIndex(index)).unwrap());
+        assert_eq!(stored_rows(), 0);
     }
 }

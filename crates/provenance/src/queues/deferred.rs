@@ -5,7 +5,7 @@
 use cresset_protocol::ids::{LeafIndex, LogId};
 
 use crate::error::Result;
-use crate::logs::inbox::{Awaits, InboxEntry};
+use crate::logs::inbox::{self, Awaits, InboxEntry};
 use crate::queues::Queues;
 use crate::schema::{Cf, Key};
 
@@ -26,10 +26,12 @@ impl Queues {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn defer(&self, log: &LogId, index: LeafIndex, retry: Retry) -> Result<()> {
-        let leaf = Key::leaf(self.logs.number(log)?, index);
+        let number = self.logs.number(log)?;
+        let leaf = Key::leaf(number, index);
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, Key::bytes(PREFIX).then(leaf.as_ref()), [u8::from(retry == Retry::Inbox)]);
-        batch.delete(Cf::Inbox, &leaf);
+        inbox::remove(&mut batch, &[(number, index)])?;
         batch.commit_unsynced()
     }
 
