@@ -287,9 +287,14 @@ where
 }
 
 /// The next free number of a counter in `meta`, taken within `batch`.
-pub(crate) fn next_number(db: &Db, batch: &mut Batch<'_>, counter: &str) -> Result<u64> {
+pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &str) -> Result<u64> {
+    next_numbers(batch, counter, 1)
+}
+
+/// The first of `count` such numbers.
+pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &str, count: u64) -> Result<u64> {
     let key = Key::bytes(counter.as_bytes());
-    let next = match db.get(Cf::Meta, &key)? {
+    let next = match batch.db().get(Cf::Meta, &key)? {
         Some(bytes) => {
             let bytes: [u8; 8] =
                 bytes.as_slice().try_into().map_err(|_| StoreError::Inconsistent { what: "counter" })?;
@@ -297,7 +302,7 @@ pub(crate) fn next_number(db: &Db, batch: &mut Batch<'_>, counter: &str) -> Resu
         }
         None => 0,
     };
-    batch.put(Cf::Meta, key, (next + 1).to_be_bytes());
+    batch.put(Cf::Meta, key, (next + count).to_be_bytes());
     Ok(next)
 }
 
@@ -307,7 +312,7 @@ pub(crate) struct Counter(Option<u64>);
 impl Counter {
     pub(crate) fn next(&mut self, batch: &mut Batch<'_>, name: &str) -> Result<u64> {
         let next = match self.0 {
-            None => next_number(batch.db(), batch, name)?,
+            None => next_number(batch, name)?,
             Some(last) => {
                 batch.put(Cf::Meta, Key::bytes(name.as_bytes()), (last + 2).to_be_bytes());
                 last + 1

@@ -6,18 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::record::Opening;
 
-use crate::db::{Batch, decode_row, next_number};
+use crate::db::{Batch, decode_row};
 use crate::envelopes::{EnvelopeHolding, StatusRow};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
+use crate::queues::statements;
 use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
 /// Rows that change in one batch.
 const ROWS_PER_BATCH: usize = 1_024;
-/// Counter of the statements that wait for a slot.
-const STATEMENT: &str = "statement";
 
 /// What is held of others, counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -124,7 +123,7 @@ impl Store {
         }
         self.keys.data_keys()?.destroy(&keys)?;
         let (mut batch, mut destroyed) = (self.db.batch(), 0);
-        let mut number = next_number(&self.db, &mut batch, STATEMENT)?;
+        let mut stated = Vec::new();
         for (_, fate, record) in fates {
             let statement = match fate {
                 Fate::Destroyed(statement) => {
@@ -135,10 +134,9 @@ impl Store {
                 Fate::Kept(statement) => statement,
                 Fate::Stated => continue,
             };
-            batch.put(Cf::Statement, Key::number(number), statement);
-            number += 1;
+            stated.push(statement);
         }
-        batch.put(Cf::Meta, Key::bytes(STATEMENT.as_bytes()), number.to_be_bytes());
+        statements::add(&mut batch, stated)?;
         batch.commit()?;
         Ok(destroyed)
     }

@@ -13,7 +13,7 @@ use crate::envelopes::Envelopes;
 use crate::error::{Result, StoreError};
 use crate::logs::{HEAD_PENDING, Logs, StoredHead};
 use crate::objects::{EncryptedObject, put_objects};
-use crate::queues::{Delivery, delivery_number, outbox_key};
+use crate::queues::{Delivery, delivery_number, outbox_key, statements};
 use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
@@ -214,6 +214,7 @@ impl Store {
         for (index, leaf) in (first.0..).zip(leaves) {
             put_companions(&mut batch, number, LeafIndex(index), leaf)?;
         }
+        statements::remove(&mut batch, &leaves.iter().flat_map(|leaf| &leaf.statements).copied().collect())?;
         for intake in intakes {
             batch.delete(Cf::Intake, Key::number(*intake));
         }
@@ -252,7 +253,7 @@ impl Store {
     pub(crate) fn queue_intake(&self, intake: &Intake) -> Result<u64> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = next_number(&self.db, &mut batch, "intake")?;
+        let number = next_number(&mut batch, "intake")?;
         batch.put_row(Cf::Intake, Key::number(number), intake);
         intake.leaves.iter().flat_map(PreparedLeaf::pieces).for_each(|pieces| batch.names(pieces));
         for key in intake.leaves.iter().filter_map(|leaf| leaf.publish_key) {
@@ -296,7 +297,7 @@ impl Store {
     }
 }
 
-/// Writes what belongs to a leaf, except its object.
+/// Writes what belongs to a leaf, except its object. The caller also removes the statements that it takes.
 pub(crate) fn put_companions(
     batch: &mut Batch<'_>,
     number: LocalLog,
@@ -316,9 +317,6 @@ pub(crate) fn put_companions(
     for (row, delivery) in (0u64..).zip(&leaf.deliveries) {
         let delivery = Delivery { index: Some(index), ..delivery.clone() };
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, delivery_number(number, index, row)), &delivery);
-    }
-    for statement in &leaf.statements {
-        batch.delete(Cf::Statement, Key::number(*statement));
     }
     if let Some(publish_key) = &leaf.publish_key {
         batch.put_row(Cf::PublishKey, publish_key.0, &PublishState::at(number, index));

@@ -87,7 +87,7 @@ impl Policies {
     pub fn put_access(&self, entry: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = next_number(&self.db, &mut batch, "access")?;
+        let number = next_number(&mut batch, "access")?;
         batch.put(Cf::Access, Key::number(number), entry);
         batch.commit_unsynced()
     }

@@ -2,6 +2,7 @@
 
 pub mod deferred;
 mod entries;
+pub(crate) mod statements;
 
 use std::sync::Arc;
 
@@ -119,7 +120,7 @@ impl Queues {
     pub fn put_delivery(&self, delivery: &Delivery) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = next_number(&self.db, &mut batch, "outbox")?;
+        let number = next_number(&mut batch, "outbox")?;
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number), delivery);
         batch.commit()?;
         Ok(QueueNumber(number))
@@ -166,7 +167,7 @@ impl Queues {
     /// # Errors
     /// The database's.
     pub fn statements(&self, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
-        self.numbered_bytes(Cf::Statement, limit)
+        statements::oldest(&self.db, limit)
     }
 
     /// Drops statements that a slot leaf has taken. Normally part of that leaf's batch ([`crate::NewLeaf::statements`]).
@@ -174,17 +175,10 @@ impl Queues {
     /// # Errors
     /// The database's.
     pub fn remove_statements(&self, numbers: &[QueueNumber]) -> Result<()> {
+        let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        for number in numbers {
-            batch.delete(Cf::Statement, Key::number(number.0));
-        }
+        statements::remove(&mut batch, &numbers.iter().map(|number| number.0).collect())?;
         batch.commit()
-    }
-
-    pub(crate) fn numbered_bytes(&self, cf: Cf, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
-        let rows = self.db.scan(cf, &[], None).take(limit);
-        rows.map(|row| row.map(|(key, value)| (QueueNumber(last_number(&key).unwrap_or_default()), value.into_vec())))
-            .collect()
     }
 
     fn numbered<T>(&self, cf: Cf, prefix: &[u8], limit: usize) -> Result<Vec<(QueueNumber, T)>>

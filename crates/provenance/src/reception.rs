@@ -14,6 +14,7 @@ use crate::keys::AudienceKeyInfo;
 use crate::large::Bulk;
 use crate::logs::inbox::{self, InboxEntry};
 use crate::objects::{NewObject, put_objects};
+use crate::queues::statements;
 use crate::record::ObjectStatus;
 use crate::schema::{Cf, Key, LocalLog};
 use crate::store::Store;
@@ -105,11 +106,13 @@ impl Store {
         let placed =
             objects.iter().map(|it| Ok((self.logs.number(&it.record.object.log)?, it.record.object.index, it)));
         put_objects(&mut batch, &placed.collect::<Result<Vec<_>>>()?)?;
-        let mut numbers = Numbers::default();
+        let stated = receptions.iter_mut().filter_map(|reception| reception.statement.take());
+        statements::add(&mut batch, stated.collect())?;
+        let mut reviews = Counter::default();
         let mut awaits = BTreeMap::new();
         for reception in &receptions {
             let log = self.logs.number(&reception.log)?;
-            self.put_reception(&mut batch, log, reception, &mut numbers)?;
+            self.put_reception(&mut batch, log, reception, &mut reviews)?;
             awaits.insert((log, reception.index), reception.awaits);
         }
         let mut done = Vec::with_capacity(awaits.len());
@@ -159,7 +162,7 @@ impl Store {
         batch: &mut Batch<'_>,
         log: LocalLog,
         reception: &Reception,
-        numbers: &mut Numbers,
+        reviews: &mut Counter,
     ) -> Result<()> {
         let leaf = Key::leaf(log, reception.index);
         if let Some(key) = &reception.audience_key {
@@ -168,21 +171,10 @@ impl Store {
         if let Some(opening) = &reception.opening {
             batch.put_row(Cf::Opening, &leaf, opening);
         }
-        if let Some(statement) = &reception.statement {
-            let number = numbers.statement.next(batch, "statement")?;
-            batch.put(Cf::Statement, Key::number(number), statement);
-        }
         if let Some(review) = &reception.review {
-            let key = Key::number(numbers.review.next(batch, "review")?);
+            let key = Key::number(reviews.next(batch, "review")?);
             batch.put(Cf::Review, &key, self.keys.seal_row(Cf::Review, &key, review)?);
         }
         Ok(())
     }
-}
-
-/// Counters that go on within one batch, which cannot read its own writes.
-#[derive(Default)]
-struct Numbers {
-    statement: Counter,
-    review: Counter,
 }

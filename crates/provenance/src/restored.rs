@@ -1,7 +1,7 @@
 //! The own log after its disk was restored from a backup: what was persisted and never signed goes back into the durable
 //! queue, and what peers hold of the log takes its place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::Entry;
@@ -14,7 +14,7 @@ use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::objects::put_objects;
 use crate::own_log::{CLOSED, Intake, PreparedLeaf, PublishKey, PublishState, Taken, pending_key, put_companions};
-use crate::queues::{Delivery, delivery_number};
+use crate::queues::{Delivery, delivery_number, statements};
 use crate::record::{ObjectRecord, QueueNumber};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
@@ -67,7 +67,7 @@ impl Store {
             leaves.extend(intake.leaves);
             batch.delete(Cf::Intake, Key::number(row));
         }
-        let mut next = next_number(&self.db, &mut batch, "intake")?;
+        let mut next = next_number(&mut batch, "intake")?;
         for leaf in leaves {
             if let Some(key) = leaf.publish_key {
                 batch.delete(Cf::PublishKey, key.0);
@@ -169,7 +169,7 @@ impl Store {
         }
         if !leaves.is_empty() {
             let urgent = leaves.iter().any(|leaf| leaf.entry.leaf.flags.urgent);
-            let mut row = next_number(&self.db, &mut batch, "intake")?;
+            let mut row = next_number(&mut batch, "intake")?;
             batch.put_row(Cf::Intake, Key::number(row), &Intake { urgent, leaves });
             for (old, intake) in since {
                 row += 1;
@@ -201,12 +201,13 @@ impl Store {
             let _commit = self.db.lock_commit();
             let (mut batch, all) = (self.db.batch(), intake.leaves.len());
             // What was set aside comes of several callers: another node may have written some of it and not the rest.
-            let mut waiting = Vec::new();
+            let (mut waiting, mut stated) = (Vec::new(), BTreeSet::new());
             for leaf in intake.leaves {
                 match self.logs.index_of(log, &leaf.entry.leaf.hash())? {
                     Some(index) => {
                         put_objects(&mut batch, leaf.object.as_ref().map(|object| (number, index, object)).as_slice())?;
                         put_companions(&mut batch, number, index, &leaf)?;
+                        stated.extend(leaf.statements);
                     }
                     // The log has a beginning; whoever repeats this one hears so.
                     None if opens_log && leaf.entry.leaf.kind.opening_is_public() => {
@@ -217,6 +218,7 @@ impl Store {
                     None => waiting.push(leaf),
                 }
             }
+            statements::remove(&mut batch, &stated)?;
             settled.waiting += usize::from(!waiting.is_empty());
             if waiting.len() == all {
                 continue;
@@ -245,7 +247,7 @@ impl Store {
         let queued = self.intakes()?;
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let mut next = next_number(&self.db, &mut batch, "intake")?;
+        let mut next = next_number(&mut batch, "intake")?;
         let mut taken = 0;
         for (row, Intake { urgent, leaves }) in queued {
             let all = leaves.len();

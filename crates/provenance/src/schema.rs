@@ -90,7 +90,7 @@ column_families! {
     Observation = "observation";
     /// (log id, size up to which the log counts) -> fork evidence.
     Evidence = "evidence";
-    /// Sequence -> statement that waits for its slot leaf.
+    /// (last sequence, 0) -> statements that wait for their slot leaf.
     Statement = "statement";
     /// Sequence -> thing held for a person.
     Review = "review";

@@ -1,8 +1,9 @@
 //! The writes of a withdrawal. Each is one synced batch, so that what a hub has done and what it states never disagree.
 
-use crate::db::{Batch, Counter};
+use crate::db::Batch;
 use crate::error::Result;
 use crate::objects::put_status;
+use crate::queues::statements;
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
@@ -44,11 +45,7 @@ impl Store {
                 None => batch.delete(Cf::Cursor, name),
             }
         }
-        let mut numbers = Counter::default();
-        for statement in update.statements {
-            let number = numbers.next(&mut batch, "statement")?;
-            batch.put(Cf::Statement, Key::number(number), statement);
-        }
+        statements::add(&mut batch, update.statements)?;
         batch.commit()?;
         drop(commit);
         for key in erased.iter().filter(|_| erased.len() <= COMPACTED_AT_ONCE_MAX) {

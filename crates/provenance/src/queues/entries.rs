@@ -9,7 +9,7 @@ use crate::db::{Batch, Counter, Held, Row};
 use crate::erasure::{Context, DataKeyId};
 use crate::error::{Result, StoreError};
 use crate::objects::{NewPayload, PayloadReader, PayloadWriter, put_status};
-use crate::queues::Queues;
+use crate::queues::{Queues, statements};
 use crate::record::{Item, ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, Key, last_number};
 
@@ -224,8 +224,7 @@ impl Queues {
         if ruling == Ruling::Admit {
             self.admit(&mut batch, object)?;
         }
-        let told = Counter::default().next(&mut batch, "statement")?;
-        batch.put(Cf::Statement, Key::number(told), statement);
+        statements::add(&mut batch, vec![statement.to_vec()])?;
         batch.delete(Cf::Review, Key::number(number.0));
         batch.commit()
     }

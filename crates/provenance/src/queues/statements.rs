@@ -1,0 +1,104 @@
+//! Statements that wait for a slot leaf. Those of one batch share a row, whose key is the number of the last and a zero byte.
+//! A row of schema 6 has one statement, and only its number as key.
+
+use std::collections::BTreeSet;
+
+use minicbor::bytes::ByteVec;
+
+use crate::db::{Batch, Db, decode_row, next_numbers};
+use crate::error::{Result, StoreError};
+use crate::record::QueueNumber;
+use crate::schema::{Cf, Key};
+
+const STATEMENTS_PER_ROW: usize = 1_024;
+
+type Run = Vec<(u64, ByteVec)>;
+
+/// Queues statements. Call it once for a batch, with the commit lock.
+pub(crate) fn add(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()> {
+    if statements.is_empty() {
+        return Ok(());
+    }
+    let first = next_numbers(batch, "statement", statements.len() as u64)?;
+    let numbered: Run = (first..).zip(statements.into_iter().map(ByteVec::from)).collect();
+    numbered.chunks(STATEMENTS_PER_ROW).for_each(|run| put(batch, run));
+    Ok(())
+}
+
+/// The oldest statements.
+pub(crate) fn oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
+    let (mut rows, mut out) = (db.scan(Cf::Statement, &[], None), Vec::new());
+    while out.len() < limit
+        && let Some((key, value)) = rows.next().transpose()?
+    {
+        let run = parse(&key, &value)?.into_iter().take(limit - out.len());
+        out.extend(run.map(|(number, statement)| (QueueNumber(number), Vec::from(statement))));
+    }
+    Ok(out)
+}
+
+/// Takes statements out. Call it once for a batch, with the commit lock.
+pub(crate) fn remove(batch: &mut Batch<'_>, numbers: &BTreeSet<u64>) -> Result<()> {
+    let Some((first, last)) = numbers.first().zip(numbers.last()) else { return Ok(()) };
+    for row in batch.db().scan(Cf::Statement, &[], Some(Key::number(*first).as_ref())) {
+        let (key, value) = row?;
+        let mut run = parse(&key, &value)?;
+        if run.first().is_some_and(|(number, _)| number > last) {
+            break;
+        }
+        let before = run.len();
+        run.retain(|(number, _)| !numbers.contains(number));
+        if run.len() < before {
+            batch.delete(Cf::Statement, &key);
+            put(batch, &run);
+        }
+    }
+    Ok(())
+}
+
+fn put(batch: &mut Batch<'_>, run: &[(u64, ByteVec)]) {
+    if let Some((last, _)) = run.last() {
+        batch.put_row(Cf::Statement, Key::number(*last).then_byte(0), &run);
+    }
+}
+
+fn parse(key: &[u8], value: &[u8]) -> Result<Run> {
+    match key.split_first_chunk::<8>() {
+        Some((number, [])) => Ok(vec![(u64::from_be_bytes(*number), value.to_vec().into())]),
+        Some(_) => decode_row(Cf::Statement, value),
+        None => Err(StoreError::Inconsistent { what: "statement" }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::tests::open;
+    use crate::withdrawal::Update;
+
+    #[test]
+    fn statements_leave_their_rows_one_by_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let mut batch = store.db.batch();
+        let of_schema_6 = next_numbers(&mut batch, "statement", 1).unwrap();
+        batch.put(Cf::Statement, Key::number(of_schema_6), 0u64.to_be_bytes());
+        batch.commit().unwrap();
+        for numbers in [1..1_500u64, 1_500..1_503] {
+            let statements = numbers.map(|number| number.to_be_bytes().to_vec()).collect();
+            store.update(Update { statements, ..Update::default() }).unwrap();
+        }
+        assert_eq!(store.db.scan(Cf::Statement, &[], None).count(), 4);
+        let queued = |limit| {
+            let queued = store.queues.statements(limit).unwrap();
+            assert!(queued.iter().all(|(number, statement)| *statement == number.0.to_be_bytes()));
+            queued.into_iter().map(|(number, _)| number.0).collect::<Vec<_>>()
+        };
+        assert_eq!((queued(3), queued(usize::MAX)), (vec![0, 1, 2], Vec::from_iter(0..1_503)));
+        let taken: Vec<_> = (0..1_498).chain([1_502]).map(QueueNumber).collect();
+        for _ in 0..2 {
+            store.queues.remove_statements(&taken).unwrap();
+            assert_eq!(queued(9), [1_498, 1_499, 1_500, 1_501]);
+        }
+    }
+}
