@@ -121,6 +121,12 @@ impl Db {
         }
     }
 
+    /// Shows a value to `read` without copying it: for a small part of a long row.
+    pub(crate) fn read<T>(&self, cf: Cf, key: impl AsRef<[u8]>, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+        let Backend::Embedded(rocks) = &self.backend else { return Ok(self.get(cf, key)?.map(|value| read(&value))) };
+        Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.read_fault(&e))?.map(|value| read(&value)))
+    }
+
     /// The values of several keys, from one snapshot and in one call or round trip.
     pub(crate) fn get_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<Option<Vec<u8>>>> {
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
@@ -140,7 +146,9 @@ impl Db {
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
         match &self.backend {
-            Backend::Embedded(rocks) => rocks.contains(cf, key.as_ref()).map_err(|e| self.read_fault(&e)),
+            Backend::Embedded(rocks) => {
+                Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.read_fault(&e))?.is_some())
+            }
             Backend::Postgres(databases) => Ok(databases.main.contains(cf.name(), key.as_ref())?),
         }
     }

@@ -111,7 +111,7 @@ impl Logs {
     /// # Errors
     /// [`StoreError::UnknownLog`] or the database's.
     pub fn log_size(&self, id: &LogId) -> Result<TreeSize> {
-        Ok(self.edges(self.number(id)?)?.size())
+        self.size(self.number(id)?)
     }
 
     /// Frontier over all stored leaves, recomputed from the right-edge tiles.
@@ -224,7 +224,7 @@ impl Logs {
     /// [`StoreError::UnknownLog`], [`StoreError::Gap`] for leaves that are being fetched again, or the database's.
     pub fn entries(&self, id: &LogId, range: Range<u64>) -> Result<Vec<Entry>> {
         let number = self.number(id)?;
-        let end = range.end.min(self.edges(number)?.size().0);
+        let end = range.end.min(self.size(number)?.0);
         let mut out = Vec::new();
         let mut at = range.start;
         while at < end {
@@ -243,7 +243,7 @@ impl Logs {
     /// [`StoreError::OutOfRange`] and those of [`Logs::entries`].
     pub fn entries_at(&self, id: &LogId, indexes: &[LeafIndex]) -> Result<Vec<Entry>> {
         let number = self.number(id)?;
-        let size = self.edges(number)?.size();
+        let size = self.size(number)?;
         let mut out = Vec::with_capacity(indexes.len());
         for of_bundle in indexes.chunk_by(|a, b| a.0 / BUNDLE_LEAVES == b.0 / BUNDLE_LEAVES) {
             let (Some(first), Some(last)) = (of_bundle.first(), of_bundle.last()) else { continue };
@@ -309,6 +309,12 @@ impl Logs {
         let edges = Edges::load(&self.db, number)?;
         cache.insert(number, edges.clone());
         Ok(edges)
+    }
+
+    /// The size of the edges, without copying them.
+    fn size(&self, number: LocalLog) -> Result<TreeSize> {
+        let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(Edges::size);
+        cached.map_or_else(|| Ok(self.edges(number)?.size()), Ok)
     }
 
     pub(crate) fn set_edges(&self, number: LocalLog, edges: Edges) {

@@ -4,6 +4,8 @@ use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 
 /// Version of the layout on disk.
 pub const SCHEMA_VERSION: u32 = 7;
+/// Bytes of a digest that the leaf indexes hold.
+pub(crate) const DIGEST_PREFIX_BYTES: usize = 8;
 
 macro_rules! column_families {
     ($($(#[$doc:meta])* $name:ident = $label:literal;)*) => {
@@ -139,6 +141,23 @@ impl Cf {
     /// Families that queries read at random. Their index and filter blocks stay in memory: each is larger than a shard of the cache.
     pub(crate) const fn is_queried(self) -> bool {
         matches!(self, Self::Object | Self::Payload | Self::Summary | Self::Index)
+    }
+
+    /// Families that are looked up by the first bytes of their keys. Filters over those let a scan skip most files.
+    pub(crate) const fn filtered_prefix_bytes(self) -> Option<usize> {
+        match self {
+            Self::Object => Some(ObjectUuid::LEN),
+            Self::LeafByHeader => Some(DIGEST_PREFIX_BYTES),
+            _ => None,
+        }
+    }
+
+    /// Families that are only read by seeking, which no filter helps.
+    pub(crate) const fn is_only_scanned(self) -> bool {
+        matches!(
+            self,
+            Self::Tail | Self::LeafByHash | Self::EnvelopeExpiry | Self::ObjectByTime | Self::Index | Self::Statement
+        )
     }
 
     /// Families whose keys begin with the log's local number.

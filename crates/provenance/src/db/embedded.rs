@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use rocksdb::{
-    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBIterator, DBRawIterator,
-    Direction, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
+    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBIterator, DBPinnableSlice,
+    DBRawIterator, Direction, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 use rustix::fs::statvfs;
 
@@ -44,13 +44,15 @@ impl Rocks {
         values.into_iter().map(|value| Ok(value?.map(|value| value.to_vec()))).collect()
     }
 
-    pub(super) fn contains(&self, cf: Cf, key: &[u8]) -> Result<bool, rocksdb::Error> {
-        Ok(self.inner.get_pinned_cf(self.family(cf), key)?.is_some())
+    pub(super) fn get_pinned(&self, cf: Cf, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, rocksdb::Error> {
+        self.inner.get_pinned_cf(self.family(cf), key)
     }
 
     pub(super) fn scan(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> DBIterator<'_> {
         let mode = IteratorMode::From(from.unwrap_or(prefix), Direction::Forward);
-        self.inner.iterator_cf_opt(self.family(cf), up_to_the_end_of(prefix), mode)
+        let mut read = up_to_the_end_of(prefix);
+        read.set_prefix_same_as_start(cf.filtered_prefix_bytes().is_some_and(|bytes| prefix.len() >= bytes));
+        self.inner.iterator_cf_opt(self.family(cf), read, mode)
     }
 
     pub(super) fn scan_back(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> DBIterator<'_> {

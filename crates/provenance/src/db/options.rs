@@ -2,7 +2,7 @@
 
 use rocksdb::{
     BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode, LruCacheOptions,
-    Options,
+    Options, SliceTransform,
 };
 
 use crate::schema::Cf;
@@ -60,7 +60,9 @@ pub(super) fn tolerant(options: &StoreOptions) -> Options {
 }
 
 fn common(options: &StoreOptions) -> Options {
-    let mut db = Options::default();
+    // Without this, every iterator over a family with a prefix filter could skip rows beyond its first prefix.
+    let db = Options::default().get_options_from_string("prefix_seek_opt_in_only=true");
+    let mut db = db.expect("RocksDB has had this option since version 9.8");
     db.set_max_background_jobs(2);
     db.set_db_write_buffer_size(options.memtable_bytes);
     db.set_max_total_wal_size(options.memtable_bytes as u64 * 2);
@@ -82,9 +84,10 @@ pub(super) fn families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
 fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     let mut block = BlockBasedOptions::default();
     block.set_block_cache(cache);
-    // The index is only read by seeking, which no filter helps.
-    if cf != Cf::Index {
+    let prefix_bytes = cf.filtered_prefix_bytes();
+    if !cf.is_only_scanned() {
         block.set_bloom_filter(10.0, false);
+        block.set_whole_key_filtering(prefix_bytes.is_none());
     }
     block.set_cache_index_and_filter_blocks(!cf.is_queried());
     block.set_checksum_type(ChecksumType::CRC32c);
@@ -93,8 +96,13 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     family.set_block_based_table_factory(&block);
     family.set_write_buffer_size(options.memtable_bytes / 4);
     family.set_arena_block_size(ARENA_BLOCK_BYTES);
-    family.set_memtable_whole_key_filtering(true);
-    family.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
+    if !cf.is_only_scanned() {
+        family.set_memtable_whole_key_filtering(prefix_bytes.is_none());
+        family.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
+    }
+    if let Some(bytes) = prefix_bytes {
+        family.set_prefix_extractor(SliceTransform::create_fixed_prefix(bytes));
+    }
     // Most keys are random, so each compaction of level 0 rewrites the whole next level: that must not be much larger than level 0.
     family.set_max_bytes_for_level_base(options.memtable_bytes as u64);
     if cf == Cf::Piece {

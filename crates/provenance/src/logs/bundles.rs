@@ -79,8 +79,8 @@ impl Logs {
         let key = Key::log(number).then_number(range.start / BUNDLE_LEAVES);
         let count = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
         let in_bundle = |bundle: &[u8]| unframe(bundle, range.start % BUNDLE_LEAVES, count);
-        let mut rows = match self.db.get(Cf::Bundle, &key)? {
-            Some(bundle) => in_bundle(&bundle)?,
+        let mut rows = match self.db.read(Cf::Bundle, &key, in_bundle)? {
+            Some(rows) => rows?,
             None => self.tail(number, range.clone())?.iter().map(|row| StoredRow::parse(row)).collect::<Result<_>>()?,
         };
         if rows.len() < count

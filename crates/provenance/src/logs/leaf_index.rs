@@ -8,13 +8,12 @@ use cresset_protocol::log::leaf::Leaf;
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, DIGEST_PREFIX_BYTES, Key, LocalLog, last_number};
 
-const PREFIX_BYTES: usize = 8;
 /// Rows changed in one batch of a migration.
 const ROWS_PER_BATCH: usize = 16_384;
 /// Both kinds of keys: prefix, log and index.
-const INDEX_KEY_BYTES: usize = PREFIX_BYTES + 4 + 8;
+const INDEX_KEY_BYTES: usize = DIGEST_PREFIX_BYTES + 4 + 8;
 
 pub(crate) fn by_hash(log: LocalLog, hash: &[u8], index: LeafIndex) -> Key {
     Key::log(log).then(prefix(hash)).then_number(index.0)
@@ -26,11 +25,11 @@ pub(crate) fn by_header(header: &[u8], log: LocalLog, index: LeafIndex) -> Key {
 
 /// The local number of the log in a key of the header index.
 pub(crate) fn log_of_header_key(key: &[u8]) -> Option<[u8; 4]> {
-    key.get(PREFIX_BYTES..).and_then(|rest| rest.first_chunk::<4>()).copied()
+    key.get(DIGEST_PREFIX_BYTES..).and_then(|rest| rest.first_chunk::<4>()).copied()
 }
 
 fn prefix(digest: &[u8]) -> &[u8] {
-    digest.get(..PREFIX_BYTES).unwrap_or(digest)
+    digest.get(..DIGEST_PREFIX_BYTES).unwrap_or(digest)
 }
 
 impl Logs {
