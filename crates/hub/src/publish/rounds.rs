@@ -336,7 +336,8 @@ impl<'a> Rounds<'a> {
     }
 
     fn wait_for_oldest(&mut self) {
-        for (place, published, answer) in self.under_way.pop_front().into_iter().flatten() {
+        // The last answer first, so that this thread is woken once.
+        for (place, published, answer) in self.under_way.pop_front().into_iter().flatten().rev() {
             let answer = answer.recv().unwrap_or(AppendAnswer::Unavailable);
             self.is_stuck |=
                 matches!(answer, AppendAnswer::Busy | AppendAnswer::Refused(_) | AppendAnswer::Unavailable);

@@ -143,7 +143,9 @@ impl Executor {
 
     fn handle(&mut self, message: Message) {
         match message {
-            Message::Append { leaves, lane, reply } => self.append(leaves, lane, reply),
+            Message::Append { appends, lane } => {
+                appends.into_iter().for_each(|(leaves, reply)| self.append(leaves, lane, reply));
+            }
             Message::FlushSoon => {
                 let now = self.now();
                 self.todo.extend(self.writer.flush_soon(now));

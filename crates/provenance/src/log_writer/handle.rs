@@ -45,7 +45,7 @@ struct Running {
 const MESSAGES_MAX: usize = 4_096;
 
 pub(crate) enum Message {
-    Append { leaves: Vec<PreparedLeaf>, lane: Lane, reply: Reply },
+    Append { appends: Vec<(Vec<PreparedLeaf>, Reply)>, lane: Lane },
     FlushSoon,
     PeerHead { hub: HubId, view: PeerView },
     PeersAsked,
@@ -164,23 +164,24 @@ impl LogWriter {
     }
 
     fn hand_over(&self, running: Option<&Running>, appends: Vec<Vec<PreparedLeaf>>, replies: Vec<Reply>, lane: Lane) {
+        let mut taken = Vec::with_capacity(appends.len());
         for (leaves, reply) in appends.into_iter().zip(replies) {
             // CLOSE itself may be repeated: the first try may have found the writer busy.
             if self.closed.load(Ordering::Relaxed) && !closes(&leaves) {
                 reply(AppendAnswer::Refused(Arc::new(StoreError::Closed)));
-                continue;
-            }
-            let Some(running) = running else {
+            } else if running.is_none() {
                 reply(self.queue(leaves, lane));
-                continue;
-            };
-            match running.messages.try_send(Message::Append { leaves, lane, reply }) {
-                Ok(()) => {}
-                Err(TrySendError::Full(Message::Append { reply, .. })) => reply(AppendAnswer::Busy),
-                Err(TrySendError::Disconnected(Message::Append { reply, .. })) => reply(AppendAnswer::Unavailable),
-                Err(_) => {}
+            } else {
+                taken.push((leaves, reply));
             }
         }
+        let Some(running) = running else { return };
+        let (refused, answer) = match running.messages.try_send(Message::Append { appends: taken, lane }) {
+            Err(TrySendError::Full(Message::Append { appends, .. })) => (appends, AppendAnswer::Busy),
+            Err(TrySendError::Disconnected(Message::Append { appends, .. })) => (appends, AppendAnswer::Unavailable),
+            _ => return,
+        };
+        refused.into_iter().for_each(|(_, reply)| reply(answer.clone()));
     }
 
     /// [`LogWriter::append`], waiting for the answer.
