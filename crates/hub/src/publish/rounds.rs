@@ -23,12 +23,12 @@ use crate::membership::Snapshot;
 use crate::order::PublishOrder;
 use crate::parallel;
 
-/// Leaves per batch.
-const ROUND_LEAVES: usize = 1_024;
+/// Leaves per batch. An alert waits until every hub has mirrored the flush before it.
+const ROUND_LEAVES: usize = 512;
 /// Bytes per batch; a larger object goes alone.
-const ROUND_BYTES: u64 = 16 << 20;
+const ROUND_BYTES: u64 = 8 << 20;
 /// Batches in flight: more leaves than one flush takes, fewer than the writer's limit.
-const ROUNDS_UNDER_WAY: usize = 4;
+const ROUNDS_UNDER_WAY: usize = 8;
 /// Objects that are prepared in parallel.
 const BATCH_OBJECTS: usize = 256;
 /// Memory of their units; a larger object is prepared alone.
@@ -318,6 +318,10 @@ impl<'a> Rounds<'a> {
         }
         self.service.log.writer.append_all(appends, self.lane);
         drop(turn);
+        if self.lane == Lane::Normal {
+            // Flushes stay small, and grow by themselves while the token is slow.
+            self.service.log.writer.flush_soon();
+        }
         self.under_way.push_back(round);
         while self.under_way.len() > ROUNDS_UNDER_WAY {
             self.wait_for_oldest();
@@ -326,9 +330,6 @@ impl<'a> Rounds<'a> {
 
     fn wait_for_all(&mut self) {
         self.submit();
-        if self.lane == Lane::Normal && !self.under_way.is_empty() {
-            self.service.log.writer.flush_soon();
-        }
         while !self.under_way.is_empty() {
             self.wait_for_oldest();
         }
