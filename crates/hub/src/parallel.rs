@@ -1,16 +1,36 @@
-//! Spreads the work on a batch of objects over the cores.
+//! Spreads the work on a batch of objects over the cores, at a lower priority than everything else.
 
+use std::cell::Cell;
 use std::sync::LazyLock;
 
 use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
-/// Publishing and ingest have a pool each: an alert that arrives must not queue behind a feed that is being published.
+/// Publishing and ingest have a pool each: what arrives must not queue behind a feed that is being published.
 pub(crate) static PUBLISH: Pool = Pool(LazyLock::new(|| threads("publish")));
 pub(crate) static INGEST: Pool = Pool(LazyLock::new(|| threads("ingest")));
 
 /// Fewer items are done in the caller's thread, so that a single object never waits for the pool.
 const ITEMS_MIN: usize = 16;
+/// Added to the nice value of the pools' threads, which still get a tenth of a busy core.
+const NICE: i32 = 10;
+
+thread_local! {
+    static IS_URGENT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs work. If it is urgent, its batches stay in this thread: they neither queue in a pool nor lose priority.
+pub(crate) fn with_urgency<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
+    /// Also after a panic, because the thread is used again.
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_URGENT.set(self.0);
+        }
+    }
+    let _restore = Restore(IS_URGENT.replace(is_urgent));
+    work()
+}
 
 /// Threads that start with the first batch. Where the system gives none, the caller does the work.
 pub(crate) struct Pool(LazyLock<Option<ThreadPool>>);
@@ -18,7 +38,7 @@ pub(crate) struct Pool(LazyLock<Option<ThreadPool>>);
 impl Pool {
     /// Applies a function to every item. The results are in the order of the items.
     pub(crate) fn map<T: Send, U: Send>(&self, items: Vec<T>, function: impl Fn(T) -> U + Send + Sync) -> Vec<U> {
-        match (items.len() >= ITEMS_MIN).then(|| self.0.as_ref()).flatten() {
+        match (items.len() >= ITEMS_MIN && !IS_URGENT.get()).then(|| self.0.as_ref()).flatten() {
             Some(pool) => pool.install(|| items.into_par_iter().map(function).collect()),
             None => items.into_iter().map(function).collect(),
         }
@@ -26,7 +46,17 @@ impl Pool {
 }
 
 fn threads(name: &'static str) -> Option<ThreadPool> {
-    ThreadPoolBuilder::new().thread_name(move |number| format!("{name}-{number}")).build().ok()
+    let builder = ThreadPoolBuilder::new().thread_name(move |number| format!("{name}-{number}"));
+    builder.start_handler(|_| lower_priority()).build().ok()
+}
+
+/// Only Linux has a nice value for each thread.
+fn lower_priority() {
+    if cfg!(target_os = "linux")
+        && let Err(error) = rustix::process::nice(NICE)
+    {
+        tracing::debug!(%error, "bulk work runs at normal priority");
+    }
 }
 
 #[cfg(test)]
@@ -40,5 +70,14 @@ mod tests {
             let results = INGEST.map((0..count).collect(), |n| (n, std::thread::current().id() == caller));
             assert_eq!(results, (0..count).map(|n| (n, count < ITEMS_MIN)).collect::<Vec<_>>());
         }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn bulk_runs_at_a_lower_priority_and_urgent_work_does_not() {
+        let nice = || rustix::process::getpriority_process(None).unwrap();
+        let of_batch = |is_urgent| with_urgency(is_urgent, || PUBLISH.map(vec![0; ITEMS_MIN], |_: u8| nice()));
+        assert_eq!(of_batch(true), [nice(); ITEMS_MIN]);
+        assert_eq!(of_batch(false), [(nice() + NICE).min(19); ITEMS_MIN]);
     }
 }

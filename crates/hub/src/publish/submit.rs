@@ -21,7 +21,7 @@ use crate::publish::report::{hold_answer, outcome_answer, plan_answer, planned_a
 use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{PlanOut, PublishAnswer, PublishedObject};
 use crate::publish::{self, ApprovedPlan, Planned};
-use crate::review;
+use crate::{parallel, review};
 
 #[cfg(test)]
 mod tests;
@@ -285,7 +285,8 @@ pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishA
     if related::applies_to(request.format(service)) {
         related::note_self_marked(&service.store, &request.native)?;
     }
-    carry_out(service, request, Draft::of(service, request)?)
+    let is_urgent = matches!(&request.terms, Terms::Order(order) if order.urgent);
+    parallel::with_urgency(is_urgent, || carry_out(service, request, Draft::of(service, request)?))
 }
 
 fn carry_out(service: &Publisher, request: &Request, mut draft: Draft) -> Result<PublishAnswer, ServiceError> {
