@@ -57,33 +57,27 @@ struct Named {
 }
 
 impl Named {
-    /// Reads what the log's newer HEADS leaves say.
-    fn catch_up(&mut self, sync: &Replicator) -> Result<(), StoreError> {
+    /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
+    fn read_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
         let size = sync.store.log_size(&sync.log.id)?;
         let continues =
             self.by.size() <= size && sync.store.tree(&sync.log.id)?.frontier_at(self.by.size())? == self.by;
         if !continues {
             *self = Self::default();
         }
-        while self.by.size() < size {
-            let at = self.by.size().0;
-            let entries = sync.store.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
-            if entries.is_empty() {
-                return Ok(());
-            }
-            for entry in entries {
-                self.by.append(entry.leaf.hash());
-                let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Heads);
-                let share =
-                    opening.and_then(|opening| PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share).ok());
-                if let Some(PublicShare::Heads(share)) = share {
-                    share.heads.into_iter().for_each(|head| {
-                        self.table.advance(head);
-                    });
-                }
+        let at = self.by.size().0;
+        let entries = sync.store.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        for entry in &entries {
+            self.by.append(entry.leaf.hash());
+            let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Heads);
+            let share = opening.and_then(|opening| PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share).ok());
+            if let Some(PublicShare::Heads(share)) = share {
+                share.heads.into_iter().for_each(|head| {
+                    self.table.advance(head);
+                });
             }
         }
-        Ok(())
+        Ok(!entries.is_empty() && self.by.size() < size)
     }
 }
 
@@ -121,35 +115,39 @@ impl HeartbeatWriter {
                         beat = None;
                         // An idle second node writes only heartbeat leaves, so check for it here.
                         gate::ask_next(&self.sync).await;
-                        self.write_overdue(&mut overdue);
+                        self.write_overdue(&mut overdue).await;
                     }
                 }
             }
         }
     }
 
-    fn write_overdue(&self, overdue: &mut VecDeque<Due>) {
+    /// In steps, between which a stopping node cancels it: after an import, either leaf takes minutes of reading.
+    async fn write_overdue(&self, overdue: &mut VecDeque<Due>) {
         while let Some(due) = overdue.front().copied() {
-            let done = tokio::task::block_in_place(|| match due {
+            let more = tokio::task::block_in_place(|| match due {
                 Due::Heads => self.heads(),
-                Due::Slot { start } => self.slot(start),
+                Due::Slot { start } => self.slot_leaf(start),
             });
-            if let Err(error) = done {
-                return tracing::warn!(?due, %error, "a heartbeat leaf waits");
+            match more {
+                Ok(true) => tokio::task::yield_now().await,
+                Ok(false) => drop(overdue.pop_front()),
+                Err(error) => return tracing::warn!(?due, %error, "a heartbeat leaf waits"),
             }
-            overdue.pop_front();
         }
     }
 
-    /// Writes a HEADS leaf with the heads that moved since the last one.
-    fn heads(&self) -> Result<(), HeartbeatError> {
+    /// Writes a HEADS leaf with the heads that moved since the last one, or returns true if it has more to read first.
+    fn heads(&self) -> Result<bool, HeartbeatError> {
         // The binding depends on the previous HEADS leaf, which must be sequenced first.
         if self.sync.log.writer.status().heads_wait {
             return Err(HeartbeatError::FormerWaits);
         }
         let snapshot = self.sync.membership.snapshot();
         let mut named = self.named.lock();
-        named.catch_up(&self.sync)?;
+        if named.read_page(&self.sync)? {
+            return Ok(true);
+        }
         // The binding covers what logged HEADS leaves name, so the table advances only with the log.
         let mut table = named.table.clone();
         let mut heads = Vec::new();
@@ -171,40 +169,43 @@ impl HeartbeatWriter {
         let leaf = self.maker().public(&share, table.root())?;
         match self.append(leaf) {
             // It may still be written; another one right behind it would say nothing new.
-            Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(()),
-            done => done,
+            Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(false),
+            done => done.map(|()| false),
         }
     }
 
     /// Writes the slot leaf: everything that this hub has to state about others' leaves, padding, and the opening backup.
     /// What does not fit one backup takes a further leaf of the same slot.
     pub fn slot(&self, start: UnixSeconds) -> Result<(), HeartbeatError> {
-        loop {
-            let queued = fitting(self.sync.store.statements(SLOT_STATEMENTS_MAX)?);
-            let statements: Vec<Statement> = queued.iter().filter_map(|(_, bytes)| statement(bytes)).collect();
-            let seed = Blinding::new(random_bytes()?);
-            let slot = Slot::build(start, &seed, statements.clone())?;
-            let share = cresset_protocol::codec::encode(&slot.share(Suite::Hybrid2026));
-            // The auditor builds the slot again; each owner gets its own statements, with paths.
-            let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
-            let backup = opening_backup::next(&self.sync.log, &record.opening)?;
-            let header = &backup.header;
-            let (next_try, body) = (self.sync.log.now(), header.to_wire());
-            let delivery = |to: &HubId| Delivery { to: *to, index: None, body: body.clone(), attempts: 0, next_try };
-            let leaf = self.maker().private(record, Binding(header.digest().0));
-            self.append(NewLeaf {
-                statements: queued.into_iter().map(|(number, _)| number).collect(),
-                envelope: Some(backup.body.clone().into()),
-                deliveries: backup.keepers.iter().map(delivery).collect(),
-                ..leaf
-            })?;
-            opening_backup::done(&self.sync.log, &backup)?;
-            if !backup.more {
-                break;
-            }
-        }
-        self.sync.store.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
+        while self.slot_leaf(start)? {}
         Ok(())
+    }
+
+    /// Writes one leaf of a slot, and returns whether another one has to follow.
+    fn slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
+        let queued = fitting(self.sync.store.statements(SLOT_STATEMENTS_MAX)?);
+        let statements: Vec<Statement> = queued.iter().filter_map(|(_, bytes)| statement(bytes)).collect();
+        let seed = Blinding::new(random_bytes()?);
+        let slot = Slot::build(start, &seed, statements.clone())?;
+        let share = cresset_protocol::codec::encode(&slot.share(Suite::Hybrid2026));
+        // The auditor builds the slot again; each owner gets its own statements, with paths.
+        let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
+        let backup = opening_backup::next(&self.sync.log, &record.opening)?;
+        let header = &backup.header;
+        let (next_try, body) = (self.sync.log.now(), header.to_wire());
+        let delivery = |to: &HubId| Delivery { to: *to, index: None, body: body.clone(), attempts: 0, next_try };
+        let leaf = self.maker().private(record, Binding(header.digest().0));
+        self.append(NewLeaf {
+            statements: queued.into_iter().map(|(number, _)| number).collect(),
+            envelope: Some(backup.body.clone().into()),
+            deliveries: backup.keepers.iter().map(delivery).collect(),
+            ..leaf
+        })?;
+        opening_backup::done(&self.sync.log, &backup)?;
+        if !backup.more {
+            self.sync.store.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
+        }
+        Ok(backup.more)
     }
 
     fn maker(&self) -> LeafMaker<'_> {
@@ -265,4 +266,27 @@ pub enum HeartbeatError {
     /// The statements do not make a slot.
     #[error(transparent)]
     Slot(#[from] cresset_protocol::log::slot::SlotError),
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::startup::fixture::TestHub;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_long_log_is_read_in_steps_that_can_be_cancelled() {
+        let hub = TestHub::start(|_| ()).await;
+        let heartbeat = HeartbeatWriter::resume(hub.services.sync.clone());
+        let leaf =
+            |_| heartbeat.maker().private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()));
+        let answer = hub.services.log.writer.append_and_wait((0..ENTRIES_PER_READ).map(leaf).collect(), Lane::Urgent);
+        assert!(matches!(answer, AppendAnswer::Signed { .. }), "{answer:?}");
+
+        let mut overdue = VecDeque::from([Due::Heads]);
+        assert!(heartbeat.write_overdue(&mut overdue).now_or_never().is_none());
+        assert_eq!((heartbeat.named.lock().by.size().0, overdue.len()), (ENTRIES_PER_READ, 1));
+        assert!(!heartbeat.named.lock().read_page(&heartbeat.sync).unwrap());
+    }
 }
