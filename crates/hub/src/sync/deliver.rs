@@ -1,6 +1,6 @@
 //! Direct delivery: envelopes that may not be announced are sent to each named hub until it acknowledges them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,8 @@ use cresset_provenance::StoreError;
 use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
 use super::Replicator;
 use crate::ingest::{self, Arrival, Disposition, ENVELOPE_BYTES_MAX, Received};
@@ -29,8 +31,8 @@ const TELLING_MAX: Duration = Duration::from_secs(600);
 const DELIVERIES_PER_ROUND: usize = 64;
 /// Outbox rows read per hub and round.
 const OUTBOX_READ_MAX: usize = 4_096;
-/// How long a round waits for the slowest hub.
-const ROUND_MAX: Duration = Duration::from_secs(30);
+/// Milliseconds between the first tries of an urgent delivery, while its recipient does not have the leaf yet.
+const URGENT_PAUSES_MS: [u64; 4] = [50, 100, 200, 400];
 /// A permanently refused delivery stays visible, and is retried only when its recipient reconnects.
 const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 /// Longest pause between two tries, in seconds.
@@ -40,7 +42,9 @@ const BACKOFF_S_MAX: u64 = 300;
 pub async fn run(sync: Arc<Replicator>) {
     let start = Instant::now();
     let mut connected = BTreeSet::new();
-    loop {
+    let (mut senders, mut tasks) = (BTreeMap::new(), JoinSet::new());
+    // If a sender panics, the supervisor starts all of them again.
+    while tasks.try_join_next().is_none() {
         let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
         let snapshot = sync.membership.snapshot();
         // A restored disk may still queue what was withdrawn since.
@@ -59,11 +63,13 @@ pub async fn run(sync: Arc<Replicator>) {
         // The first to connect may be one that lost its rights while this hub was down.
         let hubs = hubs.into_iter().filter(|hub| nobody_tells || sync.membership.is_confirmed_beside(hub));
         // One task per hub, so that a stalled peer does not block the others.
-        let rounds: Vec<_> = hubs.map(|hub| tokio::spawn(round(sync.clone(), hub))).collect();
-        for round in rounds {
-            if tokio::time::timeout(ROUND_MAX, round).await.is_err() {
-                tracing::debug!("a hub takes its deliveries slowly");
-            }
+        for hub in hubs {
+            let wake = senders.entry(hub).or_insert_with(|| {
+                let wake = Arc::new(Notify::new());
+                tasks.spawn(send_due(sync.clone(), hub, wake.clone()));
+                wake
+            });
+            wake.notify_one();
         }
     }
 }
@@ -77,24 +83,50 @@ pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError>
     })
 }
 
-/// Sends one hub what is due.
-async fn round(sync: Arc<Replicator>, hub: HubId) {
-    let queued = tokio::task::block_in_place(|| sync.store.deliveries_to(&hub, OUTBOX_READ_MAX));
-    let queued = queued.unwrap_or_else(|error| {
-        tracing::error!(%error, "the outbox cannot be read");
-        Vec::new()
-    });
-    let due = queued.into_iter().filter(|(_, delivery)| delivery.next_try <= sync.log.now());
-    for (number, delivery) in due.take(DELIVERIES_PER_ROUND) {
-        send(&sync, number, delivery).await;
+/// Sends one hub what is due, whenever it is woken.
+async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
+    loop {
+        wake.notified().await;
+        let due = tokio::task::block_in_place(|| due(&sync, &hub)).unwrap_or_else(|error| {
+            tracing::error!(%error, "the outbox cannot be read");
+            Vec::new()
+        });
+        for (is_urgent, number, delivery) in due {
+            let pauses: &[u64] = if is_urgent && delivery.attempts == 0 { &URGENT_PAUSES_MS } else { &[] };
+            let mut pauses = pauses.iter();
+            while let Some(pause) = send(&sync, number, delivery.clone(), pauses.next().copied()).await {
+                tokio::time::sleep(Duration::from_millis(pause)).await;
+            }
+        }
     }
 }
 
-async fn send(sync: &Replicator, number: QueueNumber, queued: Queued) {
+/// The deliveries of one round, each with whether it is urgent. Those come first.
+pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumber, Queued)>, StoreError> {
+    let mut queued = sync.store.deliveries_to(hub, OUTBOX_READ_MAX)?;
+    queued.retain(|(_, delivery)| delivery.next_try <= sync.log.now());
+    if queued.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Leaves of an earlier generation may be misjudged, which changes only their order.
+    let size = sync.store.log_size(&sync.log.id)?;
+    let indexes = queued.iter().filter_map(|(_, delivery)| delivery.index).filter(|index| index.0 < size.0);
+    let indexes = Vec::from_iter(indexes.collect::<BTreeSet<_>>());
+    let entries = indexes.iter().zip(sync.store.entries_at(&sync.log.id, &indexes).unwrap_or_default());
+    let urgent: BTreeSet<_> =
+        entries.filter(|(_, entry)| entry.leaf.flags.urgent).map(|(index, _)| Some(*index)).collect();
+    let mut due = Vec::from_iter(queued.into_iter().map(|(number, it)| (urgent.contains(&it.index), number, it)));
+    due.sort_by_key(|(is_urgent, ..)| !*is_urgent);
+    due.truncate(DELIVERIES_PER_ROUND);
+    Ok(due)
+}
+
+/// One try. If the recipient is busy and there is a `pause`, it returns that instead of postponing the delivery.
+async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Option<u64>) -> Option<u64> {
     let to = queued.to;
     let snapshot = sync.membership.snapshot();
     if snapshot.stopped.is_some() || !snapshot.may_receive(&to) {
-        return;
+        return None;
     }
     let prepared = tokio::task::block_in_place(|| prepare(sync, &queued));
     let outcome = match prepared {
@@ -104,17 +136,21 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued) {
             if is_withdrawn(sync, &queued) && sync.store.finish_delivery(&to, number).is_ok() {
                 tracing::debug!(%to, "a delivery is dropped: what it held was destroyed");
             }
-            return;
+            return None;
         }
-        Err(error) => return tracing::error!(%to, %error, "a delivery cannot be prepared"),
+        Err(error) => {
+            tracing::error!(%to, %error, "a delivery cannot be prepared");
+            return None;
+        }
     };
     let done = match outcome {
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => true,
         Err(RequestError::Refused(refusal @ (Refusal::Invalid | Refusal::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was refused for good; it stays in the outbox for a person to see");
             let _ = sync.store.update_delivery(number, &Queued { next_try: NEVER, ..queued });
-            return;
+            return None;
         }
+        Err(RequestError::Refused(Refusal::Busy)) if pause.is_some() => return pause,
         Err(error) => {
             tracing::debug!(%to, %error, "a delivery waits");
             false
@@ -131,6 +167,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued) {
     if let Err(error) = stored {
         tracing::error!(%to, %error, "the outbox cannot be written");
     }
+    None
 }
 
 /// Leaf, header, newest note and proof of a queued delivery; `None` before the leaf is under a signed checkpoint.
