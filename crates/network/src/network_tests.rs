@@ -380,3 +380,19 @@ async fn a_lost_session_is_made_anew() {
     nodes[0].wait_up(false).await;
     assert!(handle.compare_heads(consortium.hubs[1].id, everything()).await.is_ok());
 }
+
+#[tokio::test]
+async fn other_calls_do_not_wait_for_bulk() {
+    let server = serve::Server::new(Arc::new(Echo::default()));
+    let gate = Arc::new(tokio::sync::RwLock::new(()));
+    let (closed, bulk) = (gate.write().await, server.for_bulk());
+    let blocked = (0..64).map(|_| {
+        let gate = gate.clone();
+        bulk.call(move |_| drop(gate.blocking_read()))
+    });
+    let mut blocked = std::pin::pin!(futures::future::join_all(blocked));
+    assert!(futures::FutureExt::now_or_never(blocked.as_mut()).is_none());
+    assert_eq!(tokio::time::timeout(PATIENCE, server.call(|_| 7)).await, Ok(Some(7)));
+    drop(closed);
+    assert!(blocked.await.iter().all(Option::is_some));
+}

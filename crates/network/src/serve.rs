@@ -11,7 +11,7 @@ use super::messages::{
 };
 use super::peers::Peer;
 
-/// Calls into [`Serve`] at once, over all peers.
+/// Calls into [`Serve`] at once, over all peers; as many again may read envelopes in bulk.
 const SERVE_CONCURRENT_MAX: usize = 8;
 
 /// The serving side of a hub. May block; must not panic. Rate limits are applied before any call.
@@ -63,11 +63,18 @@ pub struct EnvelopeBytes {
 pub(crate) struct Server {
     serve: Arc<dyn Serve>,
     places: Arc<Semaphore>,
+    bulk_places: Arc<Semaphore>,
 }
 
 impl Server {
     pub(crate) fn new(serve: Arc<dyn Serve>) -> Self {
-        Self { serve, places: Arc::new(Semaphore::new(SERVE_CONCURRENT_MAX)) }
+        let places = || Arc::new(Semaphore::new(SERVE_CONCURRENT_MAX));
+        Self { serve, places: places(), bulk_places: places() }
+    }
+
+    /// The same server for calls that no others shall wait for.
+    pub(crate) fn for_bulk(&self) -> Self {
+        Self { places: self.bulk_places.clone(), ..self.clone() }
     }
 
     /// Runs one call on a blocking thread, waiting for a free slot. `None` if it panicked.

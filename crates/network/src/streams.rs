@@ -25,6 +25,8 @@ use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, Serve, Server};
 use crate::rate_limit::{RateLimits, Resource};
 
+/// Larger requests for envelopes delay neither deliveries nor entries nor the request for an alert.
+const BULK_REQUEST_BYTES: u64 = 64 << 10;
 /// The longest life of a stream, so that a peer that drips bytes frees its slot.
 const STREAM_LIFETIME_MAX: Duration = Duration::from_secs(600);
 
@@ -144,6 +146,8 @@ async fn serve_envelopes(server: &Server, peer: Peer, stream: &mut Stream) -> Re
         return refuse(stream, Refusal::Invalid).await;
     }
     let mut ranges = request.ranges;
+    let bytes = ranges.iter().map(|range| range.length).fold(0, u64::saturating_add);
+    let server = if bytes > BULK_REQUEST_BYTES { server.for_bulk() } else { server.clone() };
     let mut buffered = BufWriter::with_capacity(frame::CHUNK_BYTES, stream);
     while !ranges.is_empty() {
         let answered = server.call(move |serve| answer_some(serve, &peer, ranges)).await;
