@@ -30,6 +30,8 @@ pub(crate) struct Reads {
     pub(crate) searches: Vec<Timing>,
     /// From starting the process until it has served a search.
     pub(crate) start_s: f64,
+    /// From SIGTERM, right after the last publish, to the end of the process.
+    pub(crate) stop_s: f64,
     /// The most resident memory from that start to the last search.
     pub(crate) peak_mib: u64,
 }
@@ -134,15 +136,16 @@ fn restart_and_search(
     client: &Client,
     held: usize,
 ) -> Result<Reads> {
+    let signalled = Instant::now();
     network.stop(hub)?;
-    let began = Instant::now();
+    let (stop_s, began) = (signalled.elapsed().as_secs_f64(), Instant::now());
     network.restart(hub)?;
     runtime.block_on(client.post(EVENTS, newer(0, held).to_string()))?;
     let start_s = began.elapsed().as_secs_f64();
     let searches = SEARCHES.iter().map(|search| runtime.block_on(time(client, search, held)));
     let searches = searches.collect::<Result<_>>()?;
     let peak_mib = network.pid(hub).and_then(figures::peak_mib).context("cannot read the hub's memory")?;
-    Ok(Reads { events: held, searches, start_s, peak_mib })
+    Ok(Reads { events: held, searches, start_s, stop_s, peak_mib })
 }
 
 async fn time(client: &Client, search: &Search, held: usize) -> Result<Timing> {

@@ -20,6 +20,8 @@ type Row = Vec<String>;
 
 /// What a page of the console may take.
 const PAGE_MS_MAX: f64 = 300.0;
+/// What an alert may take during an import, at p99.
+const ALERT_MS_MAX: f64 = 500.0;
 
 pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
@@ -75,8 +77,10 @@ fn alert_phases(measured: &Alerts) -> Vec<Row> {
         }
         rows
     };
-    [phase("idle".to_owned(), &measured.idle), phase(format!("{} events in bulk", measured.imported), &measured.bulk)]
-        .concat()
+    let [_, p99] = measured.bulk.webhook_ms;
+    let target = beside("an alert to nine hubs during an import, p99", p99, " ms", ALERT_MS_MAX, "at most");
+    let bulk = phase(format!("{} events in bulk", measured.imported), &measured.bulk);
+    [vec![target], phase("idle".to_owned(), &measured.idle), bulk].concat()
 }
 
 fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
@@ -89,6 +93,7 @@ fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
     let process = [
         beside("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, &at_small),
         beside("  start to first search", large.start_s, " s", small.start_s, &at_small),
+        beside("  stop after the import", large.stop_s, " s", small.stop_s, &at_small),
     ];
     let ratios = large.beside_one_value().map(|(search, one)| {
         beside(&format!("  {}, beside one value", search.name), search.median_ms, " ms", one.median_ms, "one value")
