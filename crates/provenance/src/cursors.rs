@@ -18,9 +18,6 @@ pub struct Cursors {
 
 impl Cursors {
     /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `private/` are encrypted.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?);
@@ -28,9 +25,6 @@ impl Cursors {
     }
 
     /// Deletes a progress mark. Not synced.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn remove_cursor(&self, name: &str) -> Result<()> {
         let mut batch = self.db.batch();
         batch.delete(Cf::Cursor, name);
@@ -38,17 +32,11 @@ impl Cursors {
     }
 
     /// A progress mark.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn cursor(&self, name: &str) -> Result<Option<Vec<u8>>> {
         self.keys.get_private(Cf::Cursor, name)
     }
 
     /// The names of the progress marks that begin with a prefix, without it.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn cursor_names(&self, prefix: &str) -> Result<Vec<String>> {
         let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), None);
         rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned()))
@@ -56,9 +44,6 @@ impl Cursors {
     }
 
     /// Up to `limit` progress marks that begin with a prefix, in the order of their names, starting at `from`. Names are without the prefix.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn cursors_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>> {
         let open = |(key, value): crate::db::Row| {
             let name = String::from_utf8_lossy(key.get(prefix.len()..).unwrap_or_default()).into_owned();
@@ -70,9 +55,6 @@ impl Cursors {
     }
 
     /// Sets progress marks, and removes those without a value, in one synced batch.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
         let mut batch = self.db.batch();
         for (name, value) in changes {

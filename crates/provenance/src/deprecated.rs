@@ -34,9 +34,6 @@ use crate::store::Store;
 
 impl Store {
     /// Records with one of their [`ObjectRecord::observables`] that starts with `prefix`, with the value found, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     #[deprecated(note = "values are encrypted, so this reads every record; use `Catalog::scan`")]
     pub fn search(&self, prefix: &str, limit: usize) -> Result<Vec<(String, ObjectRecord)>> {
         let mut found = Vec::new();
@@ -52,9 +49,6 @@ impl Store {
     }
 
     /// Replaces the values under which [`Store::search`] finds an object.
-    ///
-    /// # Errors
-    /// The database's.
     #[deprecated(note = "use `Catalog::set_catalog_entry`")]
     pub fn index_anew(&self, object: &ObjectRef, observables: &[String]) -> Result<()> {
         let _commit = self.db.lock_commit();

@@ -76,9 +76,6 @@ pub struct Envelopes {
 
 impl Envelopes {
     /// Lets go of the bytes of another hub's envelope that are no longer what its header names: the next copy that comes is kept.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -89,9 +86,6 @@ impl Envelopes {
     }
 
     /// Keeps an opening backup for the owner of a log, in the form in which it is given back: header and envelope.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn keep_backup(&self, log: &LogId, header: &HeaderDigest, bytes: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();
         if self.status(header)?.is_some() {
@@ -105,9 +99,6 @@ impl Envelopes {
     }
 
     /// An opening backup that this hub keeps, with the log that it belongs to.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn kept_backup(&self, header: &HeaderDigest) -> Result<Option<(LogId, Vec<u8>)>> {
         if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Kept) {
             return Ok(None);
@@ -133,17 +124,11 @@ impl Envelopes {
     }
 
     /// An envelope's whole bytes; [`Envelopes::envelope_reader`] reads them piece by piece.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn envelope(&self, header: &HeaderDigest) -> Result<Option<Vec<u8>>> {
         Ok(self.envelope_range(header, 0, u64::MAX)?.map(|(_, bytes)| bytes))
     }
 
     /// Reads an envelope's bytes from any place on.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn envelope_reader(&self, header: &HeaderDigest) -> Result<Option<BulkReader<'static>>> {
         Ok(match self.db.held(Cf::Envelope, header)? {
             Some(Held::Whole(bytes)) => Some(BulkReader::whole(bytes.into())),
@@ -154,9 +139,6 @@ impl Envelopes {
 
     /// An envelope's length and up to `length` of its bytes from `offset` on: fewer at its end, none behind it. Of a large one only the
     /// pieces are read that hold them.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn envelope_range(&self, header: &HeaderDigest, offset: u64, length: u64) -> Result<Option<(u64, Vec<u8>)>> {
         let Some(mut reader) = self.envelope_reader(header)? else { return Ok(None) };
         match reader.range(offset, length) {
@@ -168,26 +150,17 @@ impl Envelopes {
     }
 
     /// Whether an envelope's bytes can be read. Damage, or the erasure of the object that they are derived from, leaves only the status.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn holds_envelope(&self, header: &HeaderDigest) -> Result<bool> {
         Ok(self.db.holds(Cf::Envelope, header)? || self.derive(header)?.is_some())
     }
 
     /// Whether and why an envelope is held.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn status(&self, header: &HeaderDigest) -> Result<Option<EnvelopeStatus>> {
         let row = self.db.get_row::<StatusRow>(Cf::EnvelopeMeta, header)?;
         Ok(row.map(|StatusRow { holding, len, expires, .. }| EnvelopeStatus { holding, len, expires }))
     }
 
     /// Destroys an envelope for good, held or not yet seen: it is never fetched, stored or served again.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -198,9 +171,6 @@ impl Envelopes {
     }
 
     /// [`Envelopes::erase_envelope`] for many, in one write. Those that are erased already cost nothing.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
         let commit = self.db.lock_commit();
         let (mut batch, mut held, mut is_changed) = (self.db.batch(), Vec::<&HeaderDigest>::new(), false);

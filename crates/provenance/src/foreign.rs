@@ -44,9 +44,6 @@ pub enum Fate {
 
 impl Store {
     /// Counts what is held of others than `me`, whose logs are `own`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn foreign_holdings(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<ForeignHoldings> {
         let mut holdings = ForeignHoldings::default();
         for row in self.db.scan(Cf::Object, &[], None) {

@@ -61,9 +61,6 @@ impl Store {
     }
 
     /// The highest serial of a log's grants, those of destroyed keys included; 0 before the first.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn highest_grant_serial(&self, log: &LogId) -> Result<GrantSerial> {
         let destroyed = self.cursors.cursor(&serial_cursor(log))?.and_then(|bytes| bytes.try_into().ok());
         let held = self.keys.audiences(log)?.into_iter().map(|(_, info)| info.serial.0);
@@ -71,18 +68,12 @@ impl Store {
     }
 
     /// Whether this hub had an audience key and destroyed it when its time was over.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn has_audience_expired(&self, log: &LogId, audience: &AudienceId) -> Result<bool> {
         Ok(self.cursors.cursor(&expired_cursor(log, audience))?.is_some())
     }
 
     /// For the leaf at `index`, whose audience key has expired or was lost with `erase/`: puts the grant back into the inbox. It opens
     /// for as long as the hub has the encryption key of its time. Does nothing for a key that the hub never had.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn reopen_grant(
         &self,
         consortium: &ConsortiumId,

@@ -105,9 +105,6 @@ impl Keys {
     }
 
     /// Audiences of a log, with what is known of their keys.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn audiences(&self, log: &LogId) -> Result<Vec<(AudienceId, AudienceKeyInfo)>> {
         let rows = self.db.scan(Cf::AudienceKey, log.as_bytes(), None);
         rows.map(|row| {
@@ -120,9 +117,6 @@ impl Keys {
     }
 
     /// Marks a rotated key for destruction.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn retire_audience_key(&self, log: &LogId, audience: &AudienceId, destroy_after: UnixSeconds) -> Result<()> {
         let _commit = self.db.lock_commit();
         let key = context(log, audience);
@@ -134,9 +128,6 @@ impl Keys {
     }
 
     /// Destroys an audience key.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn destroy_audience_key(&self, log: &LogId, audience: &AudienceId) -> Result<()> {
         let key = context(log, audience);
         let mut batch = self.db.batch();

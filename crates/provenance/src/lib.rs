@@ -5,6 +5,9 @@
 //! opened objects live in `erase/`, outside the database; a large value is there as a whole or not at all; no title or
 //! value reaches the disk in the clear.
 //!
+//! Errors: every function that returns a [`StoreError`] can fail with a fault of the database. A section "Errors" appears where
+//! there is more to say.
+//!
 //! Deliberately absent: verification of what peers send (done by `cresset_protocol` before it gets here), policy,
 //! networking, parsing of CTI. No type of RocksDB or of the PostgreSQL client appears in the public interface.
 

@@ -91,9 +91,6 @@ impl Logs {
     }
 
     /// All known logs, by id.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn logs(&self) -> Result<Vec<LogRecord>> {
         load_records(&self.db)
     }

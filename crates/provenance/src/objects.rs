@@ -60,18 +60,12 @@ impl Objects {
     }
 
     /// All records of a uuid, by version, then origin log.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn object_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
         rows.map(|row| self.with_details(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Records in the order of storing, from a time on, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn objects_since(&self, from: UnixSeconds, limit: usize) -> Result<Vec<ObjectRecord>> {
         let start = Key::number(from.0);
         let rows = self.db.scan(Cf::ObjectByTime, &[], Some(start.as_ref())).take(limit);
@@ -79,9 +73,6 @@ impl Objects {
     }
 
     /// Counts stored versions, up to `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn object_count(&self, limit: usize) -> Result<u64> {
         self.db.scan(Cf::ObjectByTime, &[], None).take(limit).map(|row| row.map(|_| 1u64)).sum()
     }
@@ -102,9 +93,6 @@ impl Objects {
     }
 
     /// Changes an object's standing.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn set_status(&self, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let _commit = self.db.lock_commit();
         let key = self.logs.object_key(object)?;

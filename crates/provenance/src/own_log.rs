@@ -146,9 +146,6 @@ pub(crate) const CLOSED: u64 = 1 << 63;
 
 impl Store {
     /// What became of a publish.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn publish_state(&self, key: &PublishKey) -> Result<Option<PublishState>> {
         let state = self.db.get_row(Cf::PublishKey, key.0)?;
         // A repeated publish is acknowledged on the strength of this read.
@@ -159,9 +156,6 @@ impl Store {
     }
 
     /// Entries of one kind that are durable and have no index yet, oldest first.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn queued_entries(&self, kind: LeafKind) -> Result<Vec<Entry>> {
         let leaves = self.intakes()?.into_iter().flat_map(|(_, intake)| intake.leaves);
         Ok(leaves.map(|leaf| leaf.entry).filter(|entry| entry.leaf.kind == kind).collect())

@@ -15,18 +15,12 @@ pub struct Policies {
 
 impl Policies {
     /// The approvals of a plan as the caller encoded them, ascending by user.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<Vec<u8>>> {
         let rows = self.db.scan(Cf::Approval, plan.as_bytes(), None);
         rows.map(|row| row.map(|(_, approval)| approval.into_vec())).collect()
     }
 
     /// Keeps what one user said of a plan, and forgets the approvals that `is_over` names.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn put_approval(
         &self,
         plan: &PlanDigest,
@@ -46,9 +40,6 @@ impl Policies {
     }
 
     /// Keeps a policy bundle, also in the place of a damaged one.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn put_policy(&self, digest: &PolicyDigest, bundle: &[u8]) -> Result<()> {
         if self.policy(digest)?.as_deref() == Some(bundle) {
             return Ok(());
@@ -59,17 +50,11 @@ impl Policies {
     }
 
     /// A policy bundle.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn policy(&self, digest: &PolicyDigest) -> Result<Option<Vec<u8>>> {
         self.db.get(Cf::Policy, digest)
     }
 
     /// All policy bundles, by digest.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn policies(&self) -> Result<Vec<(PolicyDigest, Vec<u8>)>> {
         let rows = self.db.scan(Cf::Policy, &[], None);
         rows.map(|row| {
@@ -81,9 +66,6 @@ impl Policies {
     }
 
     /// Appends to the local access log. Not synced: it must not slow reading down.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn put_access(&self, entry: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -93,9 +75,6 @@ impl Policies {
     }
 
     /// Entries of the local access log from a number on, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn accesses(&self, from: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>> {
         let start = Key::number(from);
         let rows = self.db.scan(Cf::Access, &[], Some(start.as_ref())).take(limit);

@@ -99,9 +99,6 @@ impl Queues {
 
     /// Inbox entries that are due, in the order of their logs, at most `limit` of each: what one log cannot get does not
     /// hold up another's.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn due_inbox(&self, now: UnixSeconds, limit: usize) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>> {
         let mut out = Vec::new();
         for log in self.logs.logs()? {
@@ -114,9 +111,6 @@ impl Queues {
     }
 
     /// Queues a delivery.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn put_delivery(&self, delivery: &Delivery) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -127,25 +121,16 @@ impl Queues {
     }
 
     /// Deliveries to one hub, oldest first, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn deliveries_to(&self, hub: &HubId, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
         self.numbered(Cf::Outbox, hub.as_bytes(), limit)
     }
 
     /// All deliveries, by hub, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn deliveries(&self, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
         self.numbered(Cf::Outbox, &[], limit)
     }
 
     /// Notes an attempt.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn update_delivery(&self, number: QueueNumber, delivery: &Delivery) -> Result<()> {
         let mut batch = self.db.batch();
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number.0), delivery);
@@ -153,9 +138,6 @@ impl Queues {
     }
 
     /// Drops an acknowledged delivery.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn finish_delivery(&self, hub: &HubId, number: QueueNumber) -> Result<()> {
         let mut batch = self.db.batch();
         batch.delete(Cf::Outbox, outbox_key(hub, number.0));
@@ -163,17 +145,11 @@ impl Queues {
     }
 
     /// Statements that wait for a slot leaf, oldest first, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn statements(&self, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         statements::oldest(&self.db, limit)
     }
 
     /// Drops statements that a slot leaf has taken. Normally part of that leaf's batch ([`crate::NewLeaf::statements`]).
-    ///
-    /// # Errors
-    /// The database's.
     pub fn remove_statements(&self, numbers: &[QueueNumber]) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();

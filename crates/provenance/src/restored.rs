@@ -94,9 +94,6 @@ impl Store {
     }
 
     /// Numbers of the publishes of closed generations that are to be made again, oldest first.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn closed_publishes(&self) -> Result<Vec<QueueNumber>> {
         let start = Key::number(CLOSED);
         let rows = self.db.scan(Cf::Intake, &[], Some(start.as_ref()));
@@ -119,9 +116,6 @@ impl Store {
     }
 
     /// Drops a closed publish that was made again.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn finish_closed_publish(&self, number: QueueNumber) -> Result<()> {
         let mut batch = self.db.batch();
         if let Some(row) = self.db.get_row::<Intake>(Cf::Intake, Key::number(number.0))? {
@@ -240,9 +234,6 @@ impl Store {
     /// before and behind it. Grants stay: other publishes may use their keys. Returns how many were taken.
     ///
     /// No writer may run.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn take_back_publishes(&self, mut stands: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
         let queued = self.intakes()?;
         let _commit = self.db.lock_commit();

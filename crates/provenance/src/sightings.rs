@@ -80,9 +80,6 @@ pub struct Sightings {
 impl Sightings {
     /// Adds sightings, and gives the names of those that are new. One that is known stays as it is. Each of them is due until
     /// [`Sightings::settle_sightings`].
-    ///
-    /// # Errors
-    /// The database's.
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -124,18 +121,12 @@ impl Sightings {
     }
 
     /// What was seen of an event.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn sightings(&self, event: &ObjectUuid) -> Result<Vec<Vec<u8>>> {
         let rows = self.db.scan(Cf::Sighting, Row::Sighting.key(event.as_bytes()).as_ref(), None);
         rows.map(|row| row.map(|(_, sighting)| sighting.into_vec())).collect()
     }
 
     /// One sighting.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn sighting(&self, name: &SightingName) -> Result<Option<Vec<u8>>> {
         match self.db.get(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))? {
             Some(place) => self.db.get(Cf::Sighting, Row::Sighting.key(&place)),
@@ -144,9 +135,6 @@ impl Sightings {
     }
 
     /// Names of sightings in the order of their UUIDs, from one on, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn sightings_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<SightingName>> {
         let start = Row::Place.key(from.as_bytes());
         let rows = self.db.scan(Cf::Sighting, &[Row::Place as u8], Some(start.as_ref())).take(limit);
@@ -154,9 +142,6 @@ impl Sightings {
     }
 
     /// Sightings that other hubs are still to hear of, by event, at most `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn sightings_due(&self, limit: usize) -> Result<Vec<SightingName>> {
         let rows = self.db.scan(Cf::Sighting, &[Row::Due as u8], None).take(limit);
         let name = |key: &[u8]| name_of(key.get(1..)?);
@@ -164,9 +149,6 @@ impl Sightings {
     }
 
     /// Notes that other hubs have heard of sightings, or never will.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn settle_sightings(&self, names: &[SightingName]) -> Result<()> {
         let mut batch = self.db.batch();
         names.iter().for_each(|name| batch.delete(Cf::Sighting, Row::due(name)));
@@ -174,9 +156,6 @@ impl Sightings {
     }
 
     /// Forgets a sighting.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn remove_sighting(&self, name: &SightingName) -> Result<()> {
         let _commit = self.db.lock_commit();
         let place = self.db.get(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))?;
@@ -188,9 +167,6 @@ impl Sightings {
     }
 
     /// [`Sightings::remove_sighting`], and rewrites the table files that have it.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn purge_sighting(&self, name: &SightingName) -> Result<()> {
         self.remove_sighting(name)?;
         self.db.compact(Cf::Sighting, Row::Sighting.key(name.event.as_bytes()).as_ref());
@@ -198,9 +174,6 @@ impl Sightings {
     }
 
     /// Forgets the sightings of an event, and returns whether it had any. [`Keys::purge_deleted_rows`](crate::keys::Keys::purge_deleted_rows) takes them off the disk.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
         let (commit, prefix) = (self.db.lock_commit(), Row::Sighting.key(event.as_bytes()));
         let (mut batch, mut found) = (self.db.batch(), false);
@@ -218,9 +191,6 @@ impl Sightings {
     }
 
     /// Forgets every sighting.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn remove_sightings(&self) -> Result<()> {
         let mut batch = self.db.batch();
         batch.delete_from(Cf::Sighting, &[], &[]);
@@ -231,9 +201,6 @@ impl Sightings {
     }
 
     /// The events that have sightings, in order.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
         let (mut events, mut from) = (Vec::new(), Some(0_u128));
         while let Some(start) = from.map(|from| Row::Sighting.key(&from.to_be_bytes()))

@@ -111,9 +111,6 @@ impl Store {
     }
 
     /// Whom the directory belongs to, if it is bound.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn identity(&self) -> Result<Option<Identity>> {
         self.db.get_row(Cf::Meta, Key::bytes(IDENTITY_KEY))
     }
@@ -166,9 +163,6 @@ impl Store {
     }
 
     /// A consistent copy for an auditor, by hard links on the same file system.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn snapshot_to(&self, path: &Path) -> Result<()> {
         self.db.snapshot_to(path)
     }

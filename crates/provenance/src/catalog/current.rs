@@ -42,9 +42,6 @@ impl Current {
 
 impl Catalog {
     /// The current version of an object. Like all records from the catalog, it has no title: see [`Catalog::details`].
-    ///
-    /// # Errors
-    /// The database's.
     pub fn current(&self, uuid: &ObjectUuid) -> Result<Current> {
         let mut newest: Option<ObjectRecord> = None;
         for row in self.db.scan_back(Cf::Object, uuid.as_bytes(), None) {
@@ -61,9 +58,6 @@ impl Catalog {
     }
 
     /// [`Catalog::current`] for each of several objects; in two round trips to PostgreSQL, unless they have many versions.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn currents(&self, uuids: &[ObjectUuid]) -> Result<Vec<Current>> {
         let rows = self.db.scan_each(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
         let mut records = self.decode_records(rows.iter().flatten())?.into_iter();
@@ -109,9 +103,6 @@ impl Catalog {
     }
 
     /// One record for each version that counts, oldest first. The last one decides [`Catalog::current`].
-    ///
-    /// # Errors
-    /// The database's.
     pub fn version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let mut records = self.object_records(uuid)?;
         records.retain(counts);
@@ -122,9 +113,6 @@ impl Catalog {
     }
 
     /// Every record of an object, by version and log. Cheaper than [`Objects::object_versions`](crate::objects::Objects::object_versions), which decrypts the titles.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn object_records(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
         rows.map(|row| self.as_it_counts(decode_row(Cf::Object, &row?.1)?)).collect()

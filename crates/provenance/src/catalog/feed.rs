@@ -138,17 +138,11 @@ fn entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<Entry>> {
 
 impl Catalog {
     /// Up to `limit` changes after a position, oldest first.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn changes(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
         self.page(entries_from(&self.db, after.0.saturating_add(1)), after, limit, Cursor)
     }
 
     /// The withdrawals and erasures among the next `limit` changes. The records of the others are not read.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn removals(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
         let mut entries = entries_from(&self.db, after.0.saturating_add(1));
         let mut page = entries.by_ref().take(limit).collect::<Result<Vec<_>>>()?;
@@ -160,9 +154,6 @@ impl Catalog {
     }
 
     /// Up to `limit` changes before a position, newest first.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn changes_before(&self, before: Cursor, limit: usize) -> Result<Page<Change>> {
         let row = self.db.scan(Cf::Change, &[], Some(Key::number(before.0).as_ref())).next().transpose()?;
         let rows = self.db.scan_back(Cf::Change, &[], row.as_ref().map(|(key, _)| &**key));
@@ -203,17 +194,11 @@ impl Catalog {
     }
 
     /// The position after the newest change.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn changes_head(&self) -> Result<Cursor> {
         Ok(Cursor(head(&self.db)?.number))
     }
 
     /// The last position that precedes every version stored at or after a time.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn cursor_at(&self, time: UnixSeconds) -> Result<Cursor> {
         let (mut low, mut high) = (0, head(&self.db)?.number);
         while low < high {

@@ -177,9 +177,6 @@ fn keys_of(term: Term) -> KeyRange {
 impl Catalog {
     /// For each group of terms, the objects of which some version may have one of them. Unindexed objects are in every set.
     /// `None` for a group that matches too much to hold in memory; [`Catalog::scan`] has no such limit.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn candidates(&self, groups: &[Vec<Term>]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>> {
         let mut users: BTreeMap<Term, Vec<usize>> =
             BTreeMap::from([(Term::WILDCARDS, Vec::from_iter(0..groups.len()))]);
@@ -212,9 +209,6 @@ impl Catalog {
     }
 
     /// As [`Catalog::candidates`] for single terms, but `None` for each that more than `limit` objects have. It reads no more than that.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn few_candidates(&self, terms: &[Term], limit: usize) -> Result<Vec<Option<Vec<ObjectUuid>>>> {
         let wildcards = self.read(Cf::Index, keys_of(Term::WILDCARDS), limit + 1)?.uuids;
         let mut found = Vec::with_capacity(terms.len());
@@ -228,9 +222,6 @@ impl Catalog {
     }
 
     /// The single terms within a range that any object has. It costs one seek for each, however many objects have it.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn terms_within(&self, range: Term) -> Result<Vec<Term>> {
         let (mut found, mut keys) = (Vec::new(), keys_of(range));
         while let Some((key, _)) = self.db.ranges(Cf::Index, std::slice::from_ref(&keys), 1)?.concat().pop() {
@@ -243,9 +234,6 @@ impl Catalog {
     }
 
     /// Up to `limit` objects that have an unindexed version, from a uuid on.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn unindexed(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>> {
         let range = (posting(UNINDEXED, from.as_bytes()).to_vec(), range_end(&UNINDEXED.to_be_bytes()));
         Ok(self.read(Cf::Index, range, limit)?.uuids)

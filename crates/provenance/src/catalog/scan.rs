@@ -84,9 +84,6 @@ pub struct Scan<'a> {
 
 impl Catalog {
     /// Runs a query. The cost of a page depends on the page and on the rarest condition, not on the size of the store.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn scan(&self, query: Query) -> Result<Scan<'_>> {
         let mut groups = query.terms.iter().map(|terms| Group::of_terms(self, terms)).collect::<Result<Vec<_>>>()?;
         if query.stored != ANY_TIME {

@@ -18,9 +18,6 @@ const ATTEMPTS_MAX: u32 = 64;
 impl Cursors {
     /// Gives each UUID the first of its candidate ids that no other UUID has, and returns those that did not get their first
     /// candidate. Repeating the call returns the same and writes nothing.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn claim_numbers(
         &self,
         uuids: &[ObjectUuid],
@@ -43,9 +40,6 @@ impl Cursors {
     }
 
     /// The UUID that has an id.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn number_owner(&self, number: u32) -> Result<Option<ObjectUuid>> {
         self.db.get(Cf::Cursor, key(number))?.map(owner).transpose()
     }

@@ -108,9 +108,6 @@ impl Envelopes {
 
     /// Drops foreign envelopes whose retention has ended, and the oldest of the others until they take no more than
     /// `bytes_max`. Stops at `limit`, or at the end of a batch of derived ones. Returns how many. They may come back.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
         // Own ones take room in the family too: only when all together take more is it worth counting.
         let mut surplus = if self.bytes() > bytes_max { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };

@@ -27,9 +27,6 @@ fn context(cf: Cf, key: &[u8]) -> Vec<u8> {
 impl Keys {
     /// Takes deleted and replaced private rows out of the table files, and everything deleted out of the write-ahead log. Their key
     /// outlives them, so deleting alone does not make them unreadable.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn purge_deleted_rows(&self) -> Result<()> {
         self.db.flush()?;
         PRIVATE_ROWS.iter().for_each(|(family, prefix)| self.db.compact(*family, prefix));

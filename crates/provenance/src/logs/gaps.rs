@@ -13,9 +13,6 @@ use crate::schema::{Cf, Key, LocalLog, last_number};
 
 impl Logs {
     /// Bundles that damage took and that are to be fetched again: the log, and the leaves of each.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn gaps(&self) -> Result<Vec<(LogId, Range<u64>)>> {
         let mut gaps = Vec::new();
         for row in self.db.scan(Cf::Gap, &[], None) {

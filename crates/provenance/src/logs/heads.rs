@@ -10,9 +10,6 @@ use crate::logs::Logs;
 
 impl Logs {
     /// The newest head of every log, own and mirrored, whose leaves are all held. A frozen log ends where its histories part.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn heads(&self) -> Result<HeadsTable> {
         let mut table = HeadsTable::new();
         for record in self.logs()? {

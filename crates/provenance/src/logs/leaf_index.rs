@@ -50,9 +50,6 @@ impl Logs {
     }
 
     /// Which leaf an envelope header belongs to.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn locate_header(&self, header: &HeaderDigest) -> Result<Option<(LogId, LeafIndex)>> {
         for row in self.db.scan(Cf::LeafByHeader, prefix(header.as_bytes()), None) {
             let (key, _) = row?;

@@ -67,9 +67,6 @@ impl Logs {
 
     /// Keeps fork evidence with the size up to which the log counts; of several pieces the first with the lowest size, so
     /// that nobody fills this disk with forks. The log may be one that is not mirrored yet.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn put_evidence(&self, log: &LogId, size: TreeSize, evidence: &[u8]) -> Result<()> {
         if self.frozen_at(log)?.is_some_and(|frozen| frozen <= size) {
             return Ok(());
@@ -84,17 +81,11 @@ impl Logs {
     }
 
     /// Whether a leaf stands behind the fork of its log: it is in one history only, and does not count.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn is_behind_fork(&self, log: &LogId, index: LeafIndex) -> Result<bool> {
         Ok(self.frozen_at(log)?.is_some_and(|frozen| index.0 >= frozen.0))
     }
 
     /// Up to which size a log counts that signed two histories, `TREE_SIZE_MAX` if that is unknown; `None` for all others.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn frozen_at(&self, log: &LogId) -> Result<Option<TreeSize>> {
         let lowest = self.db.scan(Cf::Evidence, log.as_bytes(), None).next().transpose()?;
         Ok(lowest.and_then(|(key, _)| last_number(&key)).map(TreeSize))
@@ -108,9 +99,6 @@ impl Logs {
     }
 
     /// Evidence against all logs, by log id and size.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn all_evidence(&self) -> Result<Vec<(LogId, TreeSize, Vec<u8>)>> {
         let rows = self.db.scan(Cf::Evidence, &[], None);
         rows.map(|row| {
@@ -122,9 +110,6 @@ impl Logs {
     }
 
     /// Evidence against a log, by size.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn evidence(&self, log: &LogId) -> Result<Vec<(TreeSize, Vec<u8>)>> {
         let rows = self.db.scan(Cf::Evidence, log.as_bytes(), None);
         rows.map(|row| row.map(|(key, value)| (TreeSize(last_number(&key).unwrap_or_default()), value.into_vec())))

@@ -170,9 +170,6 @@ impl<'a> LogTree<'a> {
     }
 
     /// The hashes of a tile, full or not, as the static layout serves it.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn tile(&self, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
         Ok(self.expanded(level, number)?.map(|tile| tile.levels.first().cloned().unwrap_or_default()))
     }

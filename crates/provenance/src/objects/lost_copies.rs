@@ -9,9 +9,6 @@ use crate::schema::Cf;
 
 impl Objects {
     /// Whether damage took an object's payload or its data key. One that was destroyed on purpose is not missed.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn has_lost_payload(&self, record: &ObjectRecord) -> Result<bool> {
         if record.data_key.is_none() {
             return Ok(false);

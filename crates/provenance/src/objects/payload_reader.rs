@@ -144,9 +144,6 @@ impl Objects {
 
     /// Opens the payloads of many versions with three reads in all. `admit` gets the position and details of each and says whether to open
     /// it; it should take only short ones. What is erased, damaged or in pieces is left out, for [`Self::read_payload`] to handle.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn open_many<T>(
         &self,
         records: &[&ObjectRecord],

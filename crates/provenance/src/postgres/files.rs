@@ -19,17 +19,11 @@ pub struct Files(pub(super) Tables);
 
 impl Files {
     /// The content of a file.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, PostgresError> {
         self.0.get(FILES, name.as_bytes())
     }
 
     /// Every file whose name starts with `prefix`, with its content, sorted by name.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn list(&self, prefix: &str) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
         let rows = Pages::forward(&self.0, FILES, prefix.as_bytes(), None);
         rows.map(|row| row.map(|(name, content)| (String::from_utf8_lossy(&name).into_owned(), content))).collect()

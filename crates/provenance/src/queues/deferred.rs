@@ -36,17 +36,11 @@ impl Queues {
     }
 
     /// Counts deferred leaves, up to `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn deferred_count(&self, limit: usize) -> Result<u64> {
         self.db.scan(Cf::Cursor, PREFIX, None).take(limit).map(|row| row.map(|_| 1u64)).sum()
     }
 
     /// Removes up to `limit` marks, and puts their leaves back into the inbox unless a sender delivers them again. Gives how many.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn resume_deferred(&self, limit: usize) -> Result<usize> {
         let (mut batch, mut count) = (self.db.batch(), 0);
         for row in self.db.scan(Cf::Cursor, PREFIX, None).take(limit) {

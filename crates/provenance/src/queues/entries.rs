@@ -84,9 +84,6 @@ impl Queues {
     }
 
     /// Puts down an entry without a document.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn enqueue_note(&self, queue: Queue, entry: &[u8]) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -97,9 +94,6 @@ impl Queues {
     }
 
     /// What lies in a queue, oldest first, at most `limit`. Entries that were encrypted under a lost key are left out.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn list(&self, queue: Queue, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         let open = |(key, value): Row| {
             let number = QueueNumber(last_number(&key).unwrap_or_default());
@@ -110,18 +104,12 @@ impl Queues {
     }
 
     /// How much lies in a queue, counted up to `limit`.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn count(&self, queue: Queue, limit: usize) -> Result<usize> {
         let rows = self.db.scan(queue.family(), &[], None);
         rows.take(limit).try_fold(0, |count, row| row.map(|_| count + 1))
     }
 
     /// One entry.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn entry(&self, queue: Queue, number: QueueNumber) -> Result<Option<Vec<u8>>> {
         self.keys.get_private(queue.family(), Key::number(number.0))
     }
@@ -133,9 +121,6 @@ impl Queues {
     }
 
     /// Replaces an entry; its document stays.
-    ///
-    /// # Errors
-    /// The database's.
     pub fn replace_entry(&self, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
         let mut batch = self.db.batch();
         self.put_entry(&mut batch, queue, number, entry)?;
