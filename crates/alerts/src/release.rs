@@ -58,7 +58,7 @@ impl Alerts {
         floor: Option<&Marking>,
         order: PublishOrder,
     ) -> Result<Release, ServiceError> {
-        let document = serde_json::to_vec(document).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let document = serde_json::to_vec(document).map_err(ServiceError::internal)?;
         let planned = self.publisher.plan_above(&document, floor, &order)?;
         // Alerts have no review queue, so the author gets an error and can correct the text.
         let mut warnings = planned.parsed.warnings.iter().filter(|_| planned.plan.releases_nothing());

@@ -66,7 +66,7 @@ impl Consents {
         let by = GateWord { uid, reason: format!("digest {successor}"), at: self.log.now().0 };
         let order = format!("agree to roster version {version} without the old quorum");
         let record = serde_json::to_vec(&OrderRecord { order, by });
-        let record = record.map_err(|error| ServiceError::internal(error.to_string()))?;
+        let record = record.map_err(ServiceError::internal)?;
         self.log.store.put_access(&record)?;
         if answer.until.is_some() {
             return Ok(answer);
@@ -97,7 +97,7 @@ fn check(control: &Consents, digest: &str, body: &[u8]) -> Result<(RosterVersion
         )));
     }
     let body_of = control.log.membership.check_unsigned(body, control.log.now());
-    let version = body_of.map_err(|error| ServiceError::integrity(error.to_string()))?.version;
+    let version = body_of.map_err(ServiceError::integrity)?.version;
     let successor = roster_digest(body);
     if successor.to_string() != digest {
         return Err(ServiceError::integrity(format!("the version has digest {successor}, not the one given")).hint(
@@ -128,7 +128,7 @@ fn agree(control: &Consents, successor: RosterDigest) -> Result<LeafIndex, Servi
     });
     let maker =
         LeafMaker { consortium: &control.log.consortium, log: &control.log.id, time: control.log.now(), urgent: false };
-    let leaf = maker.public(&share, Binding([0; 32])).map_err(|error| ServiceError::internal(error.to_string()))?;
+    let leaf = maker.public(&share, Binding([0; 32])).map_err(ServiceError::internal)?;
     let key = PublishKey(domain::LOG.digest(&[b"consent", control.log.id.as_bytes(), successor.as_bytes()]));
     match control.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
         AppendAnswer::Signed { first, .. } | AppendAnswer::Repeated { first: Some(first) } => Ok(first),

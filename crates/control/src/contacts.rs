@@ -84,7 +84,7 @@ impl Contacts {
             ContactsOrder::Erase => Vec::new(),
         };
         let card = ContactCard { confirmed: self.log.now(), contacts };
-        card.check().map_err(|error| ServiceError::usage(error.to_string()))?;
+        card.check().map_err(ServiceError::usage)?;
         contacts::state(&self.sync, &card.to_bytes())?;
         self.contacts()
     }
@@ -105,7 +105,7 @@ impl Contacts {
         let (consortium, from) = (self.log.consortium, self.log.me);
         let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, to);
         let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
-        let sealed = sealed.map_err(|error| ServiceError::internal(error.to_string()))?;
+        let sealed = sealed.map_err(ServiceError::internal)?;
         let copy = DirectoryCopy { consortium, from, to: to.to_owned(), sealed };
         Ok(CopyAnswer { to: copy.to.clone(), hubs: directory.cards.len(), file: HEXLOWER.encode(&copy.to_bytes()) })
     }
@@ -132,5 +132,5 @@ impl Contacts {
 const STATE: &str = "`cresset contacts state FILE`";
 
 fn parse_card(held: &StoredContacts) -> Result<ContactCard, ServiceError> {
-    ContactCard::from_bytes(&held.card).map_err(|error| ServiceError::integrity(error.to_string()))
+    ContactCard::from_bytes(&held.card).map_err(ServiceError::integrity)
 }

@@ -98,7 +98,7 @@ impl Submissions {
         let units = object.units.iter().enumerate();
         let units =
             units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(format.schema(), &unit) });
-        let native = String::from_utf8(native).map_err(|error| ServiceError::integrity(error.to_string()))?;
+        let native = String::from_utf8(native).map_err(ServiceError::integrity)?;
         Ok(ContributionAnswer { summary, units: units.collect(), native, replaces })
     }
 

@@ -39,7 +39,7 @@ fn convert(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, Se
         "misp" => event(&catalog.formats, view, record.stored),
         _ => return Err(ServiceError::usage("objects convert to `stix` and `misp` only")),
     };
-    let converted = converted.map_err(|error| ServiceError::internal(error.to_string()))?;
+    let converted = converted.map_err(ServiceError::internal)?;
     let (native, losses) = converted.ok_or_else(|| ServiceError::usage("the object has no indicator to convert"))?;
     Ok(Conversion { native, losses: losses.into_iter().map(|loss| loss.what).collect() })
 }

@@ -41,7 +41,7 @@ impl Uploads {
 /// Reads and parses a JSON body.
 pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, Refusal> {
     let body = read(body, bytes_max).await?;
-    Ok(serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?)
+    Ok(serde_json::from_slice(&body).map_err(ServiceError::usage)?)
 }
 
 pub(super) fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {

@@ -70,7 +70,7 @@ impl Leave {
         let order = Order { uid, at: self.log.now(), reason };
         self.orders.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
         let leaving = LeavingOrder { order, holds };
-        self.log.data_dir.set_leaving(&leaving).map_err(|error| ServiceError::internal(error.to_string()))?;
+        self.log.data_dir.set_leaving(&leaving).map_err(ServiceError::internal)?;
         self.log.leaving.begin(leaving);
         self.leaving().await
     }

@@ -188,10 +188,9 @@ impl Logs {
             ServiceError::not_found("a signed head over that leaf")
                 .hint("`cresset log` shows how far the log is signed")
         })?;
-        let path = prove_inclusion(&tree, index, head.head.size)
-            .map_err(|error| ServiceError::integrity(error.to_string()))?;
+        let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity)?;
         let proof = ProofFile { leaf: store.entry(&log, index)?.leaf, index, path, note: head.note };
-        proof.verify().map_err(|error| ServiceError::integrity(error.to_string()))?;
+        proof.verify().map_err(ServiceError::integrity)?;
         Ok(ProofAnswer { proof: proof.to_text() })
     }
 

@@ -61,8 +61,8 @@ impl Objects {
         let record = record.await.unwrap_or_else(|_| self.newest(&uuid, version))?;
         let view =
             stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        let native = self.catalog.formats.rebuild(&view).map_err(|error| ServiceError::internal(error.to_string()))?;
-        let native = serde_json::from_slice(&native).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let native = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
+        let native = serde_json::from_slice(&native).map_err(ServiceError::internal)?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
         Ok(ObjectAnswer {
             summary: self.summary(&record),

@@ -79,7 +79,7 @@ impl Orders {
 
     fn change_brake<T>(&self, change: impl FnOnce(&mut Restrictions) -> T) -> Result<T, ServiceError> {
         let changed = self.log.membership.order(self.log.now(), change);
-        changed.map_err(|error| ServiceError::internal(error.to_string()))
+        changed.map_err(ServiceError::internal)
     }
 
     /// What people ordered here, oldest first.

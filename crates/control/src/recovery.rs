@@ -64,7 +64,7 @@ impl Recovery {
             Consent::First { until } => GateAnswer { open: false, words: vec![second], until: Some(until.0) },
             Consent::Both { first } => GateAnswer { open: true, words: vec![wire(&first), second], until: None },
         };
-        let record = serde_json::to_vec(&answer).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
         self.log.store.put_access(&record)?;
         if answer.open {
             tracing::warn!(words = ?answer.words, "two operators open the gate: the log is signed from here on");
@@ -82,7 +82,7 @@ impl Recovery {
             GenerationReason::Planned => EndReason::Planned,
         };
         let next = succession::request(&self.lifecycle, &*self.lifecycle.keys, reason).await;
-        let next = next.map_err(|error| ServiceError::internal(error.to_string()))?;
+        let next = next.map_err(ServiceError::internal)?;
         Ok(GenerationAnswer {
             origin: next.manifest.value().origin.to_string(),
             log_id: LogManifest::log_id(&next.manifest).to_string(),

@@ -49,10 +49,7 @@ impl Renewal {
             at_once: order.at_once,
         };
         let control = self.clone();
-        let made = blocking(move || {
-            make(&control.lifecycle, &order).map_err(|error| ServiceError::internal(error.to_string()))
-        })
-        .await?;
+        let made = blocking(move || make(&control.lifecycle, &order).map_err(ServiceError::internal)).await?;
         Ok(RenewalAnswer {
             log_keys: made.log_keys,
             tls_key: made.tls_key,
@@ -68,8 +65,7 @@ impl Renewal {
     pub(crate) async fn take_in_revocations(&self, list: Vec<u8>) -> Result<RevocationAnswer, ServiceError> {
         let control = self.clone();
         let work = move || {
-            revocation::take_in(&control.log.membership, &list, control.log.now())
-                .map_err(|error| ServiceError::integrity(error.to_string()))
+            revocation::take_in(&control.log.membership, &list, control.log.now()).map_err(ServiceError::integrity)
         };
         let taken = blocking(work).await?;
         Ok(RevocationAnswer {

@@ -43,12 +43,12 @@ impl Rosters {
         let mut policy = None;
         if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
             let accepted = membership.accept_suspensions(&[suspension], now);
-            accepted.map_err(|error| ServiceError::integrity(error.to_string()))?;
+            accepted.map_err(ServiceError::integrity)?;
         } else if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
             policy = Some(self.policies.import_policy(bundle).await?);
         } else {
-            let file = RosterFile::from_bytes(&bytes).map_err(|error| ServiceError::integrity(error.to_string()))?;
-            membership.accept(&file.rosters, now).map_err(|error| ServiceError::integrity(error.to_string()))?;
+            let file = RosterFile::from_bytes(&bytes).map_err(ServiceError::integrity)?;
+            membership.accept(&file.rosters, now).map_err(ServiceError::integrity)?;
         }
         let snapshot = membership.snapshot();
         let suspended = snapshot.barred.iter().filter_map(|(id, bar)| match (snapshot.roster.hub(id)?, bar) {

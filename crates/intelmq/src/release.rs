@@ -138,7 +138,7 @@ impl Releaser {
     /// Whether the hub stopped between publishing a batch and removing it.
     fn is_delivered(&self, seal: &Seal) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
-        let held = publisher.held().map_err(|error| ServiceError::internal(error.to_string()))?;
+        let held = publisher.held().map_err(ServiceError::internal)?;
         let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));
         Ok(seal.is_delivered || is_held || !publisher.known_versions(&seal.uuid)?.is_empty())
     }

@@ -193,7 +193,7 @@ impl Spool {
             read_events(&[b"[", text.as_slice(), b"]"].concat(), |_, event| {
                 kept.extend(event.map(|event| event.json).ok().filter(|json| !needle.is_in_document(json.as_bytes())));
             })
-            .map_err(|error| ServiceError::integrity(error.to_string()))?;
+            .map_err(ServiceError::integrity)?;
             let (_exclusive, mut index) = (self.adding.write(), self.index.lock());
             *index = None;
             if !kept.is_empty() {

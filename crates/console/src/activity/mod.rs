@@ -128,6 +128,6 @@ impl Activity {
     ) -> Result<T, ServiceError> {
         let (sources, alive) = (self.sources.clone(), Arc::downgrade(&self.alive));
         let read = move || work(&sources.access.reader(viewer.principal.clone(), Surface::Misp, alive), &sources);
-        tokio::task::spawn_blocking(read).await.map_err(|error| ServiceError::internal(error.to_string()))?
+        tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
     }
 }

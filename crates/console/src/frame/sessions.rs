@@ -50,7 +50,7 @@ pub(crate) struct Secret([u8; 32]);
 
 impl Secret {
     pub(crate) fn generate() -> Result<Self, ServiceError> {
-        cresset_crypto::random_bytes().map(Self).map_err(|error| ServiceError::internal(error.to_string()))
+        cresset_crypto::random_bytes().map(Self).map_err(ServiceError::internal)
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {

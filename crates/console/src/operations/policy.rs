@@ -70,7 +70,7 @@ impl PolicyReader {
     /// What the hub with this domain would get of an indicator under each TLP.
     pub(crate) fn preview(&self, domain: &str) -> Result<Vec<Preview>, ServiceError> {
         let snapshot = self.publisher.membership.snapshot();
-        let hub = snapshot.roster.find(domain).map_err(|error| ServiceError::usage(error.to_string()))?.id;
+        let hub = snapshot.roster.find(domain).map_err(ServiceError::usage)?.id;
         let mut named = PublishOrder::default();
         named.addressing.to.insert(hub);
         let preview = |tlp| {

@@ -116,7 +116,7 @@ impl Export {
             openings: OpeningSelection::Private,
             backups: if has_auditor && is_whole { BackupSelection::Kept } else { BackupSelection::LeftOut },
             rosters: rosters.iter().map(|(version, signed)| (*version, codec::encode(signed))).collect(),
-            suspensions: log.data_dir.past_suspensions().map_err(|error| ServiceError::internal(error.to_string()))?,
+            suspensions: log.data_dir.past_suspensions().map_err(ServiceError::internal)?,
             created: log.now(),
         })
     }

@@ -59,7 +59,7 @@ impl Reviews {
         after.iter().try_for_each(|answers| answers.save(&self.log.store, &own.uuid))?;
         if request.document {
             self.record_case(uid, reason, &said(&request), &case);
-            let document = String::from_utf8(native).map_err(|error| ServiceError::internal(error.to_string()))?;
+            let document = String::from_utf8(native).map_err(ServiceError::internal)?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
         let terms = Terms::Order(with_overrides(format, order, own, (&native, version), options, &request, uid)?);

@@ -53,7 +53,7 @@ impl Reviews {
                 }
             }
         };
-        let native = serde_json::from_slice(&native).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let native = serde_json::from_slice(&native).map_err(ServiceError::internal)?;
         Ok(CaseAnswer { summary: self.case_summary(number, &case), units, native, advice })
     }
 
@@ -121,7 +121,7 @@ impl Reviews {
             ServiceError::not_found_text(format!("nothing waits for review under {id}"))
                 .hint("`cresset review list` shows what does")
         })?;
-        Ok((number, Case::from_bytes(&entry).map_err(|error| ServiceError::integrity(error.to_string()))?))
+        Ok((number, Case::from_bytes(&entry).map_err(ServiceError::integrity)?))
     }
 
     pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {

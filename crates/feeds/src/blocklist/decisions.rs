@@ -88,7 +88,7 @@ impl DecisionStore {
         let mut decisions = Arc::unwrap_or_clone(self.read()?);
         change(&mut decisions);
         decisions.revision += 1;
-        let stored = serde_json::to_vec(&decisions).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let stored = serde_json::to_vec(&decisions).map_err(ServiceError::internal)?;
         Ok(self.values.apply([(KEY.to_owned(), Some(stored))])?)
     }
 }

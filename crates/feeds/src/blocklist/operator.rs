@@ -75,7 +75,7 @@ impl BlockLists {
     /// Carries out an order, durably. Returns the source's domain, and the number of values that the order listed or rejected.
     pub fn order(&self, source: &str, order: GrowthOrder) -> Result<(String, usize), ServiceError> {
         let (membership, now, request) = (self.context.hub.membership(), self.now(), Arc::new(()));
-        let hub = membership.roster.find(source).map_err(|error| ServiceError::usage(error.to_string()))?;
+        let hub = membership.roster.find(source).map_err(ServiceError::usage)?;
         let read = |view: &View| {
             let parts: Vec<&Part> = view.parts.values().filter(|part| part.origin == hub.id).collect();
             let waiting = parts.iter().filter(|part| matches!(part.standing, Standing::Waiting(_)));

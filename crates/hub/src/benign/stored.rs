@@ -93,7 +93,7 @@ impl Stored {
             return Err(ServiceError::usage(format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20))
                 .hint("remove one with `cresset benign remove NAME`"));
         }
-        let json = serde_json::to_vec(&self.entries).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let json = serde_json::to_vec(&self.entries).map_err(ServiceError::internal)?;
         self.revision = Some(NATIVE.digest(&[json.as_slice()]).to_vec());
         rows.extend(file.map(|(sha256, json)| (format!("{LIST}{sha256}"), Some(json))));
         rows.extend([(ENTRIES.to_owned(), Some(json)), (REVISION.to_owned(), self.revision.clone())]);

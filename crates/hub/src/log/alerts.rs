@@ -25,7 +25,7 @@ impl LocalLog {
         for share in steps.iter().map(AlertShare::to_bytes) {
             let key = PublishKey(domain::LOG.digest(&[b"alert step", &share]));
             if self.store.publish_state(&key)?.is_none() {
-                let leaf = leaf(share).map_err(|error| ServiceError::internal(error.to_string()))?;
+                let leaf = leaf(share).map_err(ServiceError::internal)?;
                 let (leaves, sender) = (vec![NewLeaf { publish_key: Some(key), ..leaf }], sender.clone());
                 // The receiver may be gone.
                 appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });

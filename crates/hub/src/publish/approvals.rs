@@ -58,7 +58,7 @@ impl Publisher {
 
     /// Decodes a plan file, if this hub made it and it has not expired.
     pub fn read_plan(&self, file: &[u8]) -> Result<PlanFile, ServiceError> {
-        let plan = PlanFile::from_bytes(file).map_err(|error| ServiceError::integrity(error.to_string()))?;
+        let plan = PlanFile::from_bytes(file).map_err(ServiceError::integrity)?;
         if plan.hub != self.me {
             return Err(ServiceError::usage("that plan was made by another hub"));
         }

@@ -127,7 +127,7 @@ fn rebuild(format: &dyn Format, object: CtiObject, edited: &Edited) -> Result<(V
         let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if edited.elements.contains(uuid));
         !edited.removed.contains(&number) && !field.path.iter().any(is_gone)
     });
-    Ok((format.rebuild(&view).map_err(|error| ServiceError::usage(error.to_string()))?, floors))
+    Ok((format.rebuild(&view).map_err(ServiceError::usage)?, floors))
 }
 
 impl Floors {

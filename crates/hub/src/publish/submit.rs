@@ -190,7 +190,7 @@ impl Publisher {
         let snapshot = self.membership.snapshot();
         let mut addressing = Addressing { only: query.only, ..Addressing::default() };
         for text in words(&query.to) {
-            let hub = snapshot.roster.find(text).map_err(|error| ServiceError::usage(error.to_string()))?;
+            let hub = snapshot.roster.find(text).map_err(ServiceError::usage)?;
             addressing.to.insert(hub.id);
         }
         for text in words(&query.group) {
@@ -255,7 +255,7 @@ async fn blocking<T: Send + 'static>(
 
 fn write_down(service: &Publisher, plans: &[Planned], order: &PublishOrder) -> Result<PlanOut, ServiceError> {
     let file = publish::write_down(service, plans, order)?;
-    let bytes = file.to_bytes().map_err(|error| ServiceError::usage(error.to_string()))?;
+    let bytes = file.to_bytes().map_err(ServiceError::usage)?;
     Ok(PlanOut { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
 }
 
@@ -348,7 +348,7 @@ fn at_once(
             .map_err(publish::PublishError::from)?;
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         // An earlier version that is still on hold must find the stricter one in the store when its time comes.
-        let holds = hold::list(service).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let holds = hold::list(service).map_err(ServiceError::internal)?;
         let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
         for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
             let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);

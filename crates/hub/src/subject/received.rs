@@ -57,7 +57,7 @@ impl Subjects {
         let Some(view) = catalog.open_if_readable(object)?.filter(has_value) else { return Ok(None) };
         let rest = self.redacted(&record, &view, needle)?;
         if is_ordered || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
-            self.ledger.add(*object).map_err(|error| ServiceError::internal(error.to_string()))?;
+            self.ledger.add(*object).map_err(ServiceError::internal)?;
         }
         let Some(rest) = rest else { return Ok(Some(Outcome::Whole(self.destroy_copy(&record)?))) };
         *is_unfinished = true;

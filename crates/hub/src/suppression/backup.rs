@@ -14,7 +14,7 @@ use crate::state::data_dir::DataDirError;
 pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceError> {
     let rows = store.cursors_from(ENTRY, "", usize::MAX)?;
     let entries = rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()).collect();
-    add(&Journal::new(directory), entries).map_err(|error| ServiceError::internal(error.to_string()))
+    add(&Journal::new(directory), entries).map_err(ServiceError::internal)
 }
 
 /// Adds the list in a backup directory to the copy beside the fence, which the hub reads at its next start. If it is damaged, the entries

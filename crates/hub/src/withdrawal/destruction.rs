@@ -139,7 +139,7 @@ impl Withdrawals {
             erased,
         });
         let leaf = self.maker(false).public(&share, Binding(target.leaf.0));
-        let leaf = leaf.map_err(|error| ServiceError::internal(error.to_string()))?;
+        let leaf = leaf.map_err(ServiceError::internal)?;
         Ok(NewLeaf { publish_key: Some(PublishKey(domain::LOG.digest(&[b"erase", &target.leaf.0]))), ..leaf })
     }
 

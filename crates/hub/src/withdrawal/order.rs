@@ -121,8 +121,7 @@ impl Withdrawals {
             target_log: (target.log != self.log.id).then_some(target.log),
             reason: WithdrawCode(order.class),
         };
-        let record = record(share.to_bytes(), order.reason.clone().into_bytes())
-            .map_err(|error| ServiceError::internal(error.to_string()))?;
+        let record = record(share.to_bytes(), order.reason.clone().into_bytes()).map_err(ServiceError::internal)?;
         let leaf = if view.is_direct {
             let opening = self.store.opening(&target.log, target.index)?.ok_or_else(|| {
                 ServiceError::not_found("the record of its release").hint("`cresset recover` brings lost records back")

@@ -312,7 +312,7 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
     };
     let version = ObjectVersion(current.0.saturating_add(VERSION_STEP));
     let native = graph::restated(&view, &stored.graph, version, cause);
-    let mut native = native.map_err(|error| ServiceError::integrity(error.to_string()))?;
+    let mut native = native.map_err(ServiceError::integrity)?;
     drop(view);
     let order = next_order(service, uuid, (current, version))?;
     let planned = plan(service, &native, &order)?.pop().ok_or_else(|| ServiceError::integrity("it has no plan"))?;
@@ -324,7 +324,7 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
     // A restriction must not wait, and must not take along what has to.
     let is_partial = change == Change::Mixed && (has_hold_window || is_kept);
     if is_partial {
-        native = graph::as_tightening(&native).map_err(|error| ServiceError::integrity(error.to_string()))?;
+        native = graph::as_tightening(&native).map_err(ServiceError::integrity)?;
     }
     let native = Arc::new(native);
     let release = |order: PublishOrder, hold_s| {
