@@ -18,7 +18,7 @@ use crate::json::{self, Kind, Value};
 pub(super) const OBJECTS: &str = "objects";
 const HEADER: &str = "x_cresset";
 const CONTENT: &str = "stix";
-const LABELLED: &str = "labelled";
+pub(super) const LABELLED: &str = "labelled";
 const ANSWERS: &str = "answers";
 
 /// How the objects of a document are packed. Its name is the type of the container.
@@ -103,7 +103,7 @@ impl<'v, 'a> Document<'v, 'a> {
     /// that an older version never replaces a newer one. The hub numbers all others by their content.
     pub(super) fn version(&self) -> Option<u64> {
         let stated = self.header.and_then(|header| header.get("version")?.raw.parse().ok());
-        stated.or_else(|| self.modified().filter(|_| self.bundle().is_none() && self.ids().len() == 1))
+        stated.or_else(|| (self.bundle().is_none() && self.ids().len() == 1).then(|| self.modified())?)
     }
 
     /// Its header as it would be written again.
@@ -170,6 +170,18 @@ impl<'v, 'a> Document<'v, 'a> {
             }
         }
     }
+}
+
+/// The header of one document. The content behind a header that [`Header::write`] wrote is not read, and may be invalid.
+pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
+    let written = || {
+        let rest = document.strip_prefix(format!("{{\"{HEADER}\":").as_bytes())?;
+        let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<serde::de::IgnoredAny>();
+        values.next()?.ok()?;
+        let (header, content) = rest.split_at_checked(values.byte_offset())?;
+        json::parse_large(header).ok().filter(|_| content.starts_with(format!(",\"{CONTENT}\":").as_bytes()))
+    };
+    written().or_else(|| Document::of(&json::parse_large(document).ok()?).ok()?.header.cloned())
 }
 
 /// What the intake keeps beside a document.
@@ -248,4 +260,18 @@ pub(super) fn strings<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
 /// A string as a JSON token.
 pub(super) fn token(text: &str) -> String {
     serde_json::Value::from(text).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_is_found_however_it_is_spelled() {
+        let version = |document: &str| header_of(document.as_bytes())?.get("version")?.raw.parse::<u8>().ok();
+        assert_eq!(version(r#"{"x_cresset":{"version":7},"stix":not read"#), Some(7));
+        assert_eq!(version(r#"{ "stix": {"type":"tool"}, "x_cresset": {"version":7} }"#), Some(7));
+        // A custom property of an object.
+        assert_eq!(version(r#"{"x_cresset":{"version":7},"type":"tool"}"#), None);
+    }
 }

@@ -75,11 +75,11 @@ pub(super) fn read(
     native: &[u8],
     without: &[ObjectUuid],
 ) -> Result<Vec<Parsed>, PublishError> {
-    let documents = graph::documents(native).map_err(PublishError::Parse)?;
     let alone = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
+    let has_several = alone.len() > 1;
+    let documents = if has_several { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
     let mut lookup = Lookup::new(service)?;
     without.iter().for_each(|uuid| lookup.ignore(*uuid));
-    let has_several = documents.len() > 1;
     let add = |lookup: &mut Lookup<'_>, document: &[u8], Parsed { object, .. }: &Parsed| {
         let graph = Graph::of(&object.units).with_label_of(document);
         lookup.add_unstored(object.uuid, Arc::new(Content { graph, units: object.units.clone() }))

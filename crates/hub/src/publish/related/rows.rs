@@ -37,6 +37,9 @@ pub(super) fn self_marked(
 
 /// Writes that row for the documents of a request that need it.
 pub(in crate::publish) fn note_self_marked(store: &Store, native: &[u8]) -> Result<(), StoreError> {
+    if !graph::may_have_label(native) {
+        return Ok(());
+    }
     // A document that does not parse is refused when it is planned.
     for (uuid, version, positions) in graph::documents(native).into_iter().flatten().filter_map(graph::self_marked) {
         let row: Vec<u8> = positions.into_iter().flat_map(u32::to_be_bytes).collect();

@@ -13,10 +13,10 @@ use super::{Class, Graph, Node};
 use crate::format::{ParseError, Parsed, Warning};
 use crate::json;
 use crate::stix::definition::id_of_colour;
-use crate::stix::document::OBJECTS;
-use crate::stix::lattice::strictest;
+use crate::stix::document::{OBJECTS, header_of};
+use crate::stix::lattice::{restriction, strictest};
 use crate::stix::units::REFERENCE;
-use crate::stix::{StixFormat, Stored, StoredObject};
+use crate::stix::{StixFormat, Stored, StoredObject, references, skipped};
 
 /// How far a stored object counts for a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -218,6 +218,13 @@ impl<'g> Context<'g> {
                 let floors = stated(unit).filter_map(|field| self.parts.get(&(id, digest_of(field))));
                 unit.marking = floors.fold(unit.marking.clone(), |all, floor| strictest(&all, floor));
             });
+        }
+        // Without a restriction or an object outside the document, its units suffice.
+        if self.stored.objects.is_empty()
+            && parsed.object.units.markings().all(|marking| restriction(marking).is_none())
+            && header_of(document).is_none_or(|header| header.get(skipped::MEMBER).is_none())
+        {
+            return references::restrict(&mut parsed.object.units);
         }
         StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
     }

@@ -21,11 +21,11 @@ pub use floors::keep_markings;
 pub use link::{Class, Link, Relation, Variant};
 pub use node::Node;
 pub use restate::{
-    Identity, as_tightening, documents, identities, is_tightening, renamed, renumbered, restated, restated_for,
-    self_marked, uuid_and_version,
+    Identity, as_tightening, documents, identities, is_tightening, may_have_label, renamed, renumbered, restated,
+    restated_for, self_marked, uuid_and_version,
 };
 
-use super::document::OBJECTS;
+use super::document::{LABELLED, OBJECTS, header_of, strings};
 use super::lattice::with_fixed_deadline;
 
 /// The STIX objects of one document.
@@ -87,8 +87,8 @@ impl Graph {
     /// The same for a document that is not stored yet, whose header says so.
     #[must_use]
     pub fn with_label_of(mut self, document: &[u8]) -> Self {
-        let labelled = super::publisher_labelled(document);
-        self.nodes.iter_mut().for_each(|node| node.has_publisher_label = labelled.contains(&node.id));
+        let labelled = BTreeSet::from_iter(header_of(document).iter().flat_map(|header| strings(header, LABELLED)));
+        self.nodes.iter_mut().for_each(|node| node.has_publisher_label = labelled.contains(node.id.as_str()));
         self
     }
 

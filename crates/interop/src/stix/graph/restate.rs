@@ -8,7 +8,7 @@ use cresset_protocol::object::view::VerifiedView;
 use super::Graph;
 use crate::format::{Format, ParseError, RebuildError};
 use crate::json;
-use crate::stix::document::{Document, Header, strings, token};
+use crate::stix::document::{Document, Header, LABELLED, header_of, strings, token};
 use crate::stix::intake::NO_SECRET;
 use crate::stix::validate::{split_id, text};
 use crate::stix::{StixFormat, colour_of};
@@ -87,8 +87,7 @@ pub fn restated(
 
 /// The cause that [`restated`] wrote into a document.
 pub fn restated_for(document: &[u8]) -> Option<ObjectUuid> {
-    let value = json::parse_large(document).ok()?;
-    ObjectUuid::parse_hyphenated(&Document::of(&value).ok()?.header_member(RESTATED)?.text()?).ok()
+    ObjectUuid::parse_hyphenated(&text(&header_of(document)?, RESTATED)?).ok()
 }
 
 /// A [`restated`] document that only restricts: nothing in it becomes wider than in the stored version.
@@ -103,18 +102,20 @@ pub fn as_tightening(document: &[u8]) -> Result<Vec<u8>, ParseError> {
 
 /// Whether [`as_tightening`] made a document, as this version.
 pub fn is_tightening(document: &[u8], version: ObjectVersion) -> bool {
-    let stated = || {
-        let value = json::parse_large(document).ok()?;
-        Document::of(&value).ok()?.header_member(TIGHTENING)?.raw.parse::<u64>().ok()
-    };
-    stated() == Some(version.0)
+    header_of(document).and_then(|header| header.get(TIGHTENING)?.raw.parse::<u64>().ok()) == Some(version.0)
 }
 
 /// The UUID and version of a normalised document.
 pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> {
-    let value = json::parse_large(document).ok()?;
-    let document = Document::of(&value).ok()?;
-    Some((document.uuid(NO_SECRET), ObjectVersion(document.version()?)))
+    let stated = header_of(document).and_then(|header| {
+        let uuid = ObjectUuid::parse_hyphenated(&text(&header, "uuid")?).ok()?;
+        Some((uuid, ObjectVersion(header.get("version")?.raw.parse().ok()?)))
+    });
+    stated.or_else(|| {
+        let value = json::parse_large(document).ok()?;
+        let document = Document::of(&value).ok()?;
+        Some((document.uuid(NO_SECRET), ObjectVersion(document.version()?)))
+    })
 }
 
 /// A normalised document with another version. If it `is_restated`, it keeps the restrictions of the stored one, as with [`restated`].
@@ -136,6 +137,11 @@ fn with_header(document: &[u8], change: impl FnOnce(&mut Header)) -> Result<Vec<
     change(&mut header);
     header.write(&mut out, document.content.raw);
     Ok(out)
+}
+
+/// Whether any document of a normalised sequence may have a publisher's label. Nothing is parsed.
+pub fn may_have_label(native: &[u8]) -> bool {
+    std::str::from_utf8(native).is_ok_and(|text| text.contains(&token(LABELLED)))
 }
 
 /// For a document with a publisher's label: its UUID and version, and the positions of the objects whose own last marking is the same.
