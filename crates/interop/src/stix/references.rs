@@ -13,13 +13,13 @@ use jiff::Timestamp;
 
 use super::lattice::{strictest, unrestricted};
 use super::units::REFERENCE;
+use super::validate::UUID_CHARS;
 use crate::fields::text;
 use crate::format::ParseError;
 use crate::json::{is_derived, keys};
 
 /// Times that a restriction is passed along a reference, on average. Real documents have a few distinct markings.
 const PASSES_MAX: usize = 64;
-const UUID_CHARS: usize = 36;
 
 /// The end of an id: the last letters of its type, and its UUID. In prose nothing shows where the type begins.
 pub(super) type Id = ([u8; 3], ObjectUuid);

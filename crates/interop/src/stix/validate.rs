@@ -12,6 +12,8 @@ use crate::labelling::printable;
 
 /// Longest type name (STIX 2.1 section 11.2.1).
 const TYPE_BYTES_MAX: usize = 250;
+/// Length of the UUID that ends an id.
+pub(super) const UUID_CHARS: usize = 36;
 
 /// Domain and relationship objects, with what they require beside `created` and `modified`.
 const DOMAIN_TYPES: [(&str, &[&str]); 22] = [
@@ -172,9 +174,9 @@ pub(super) fn count_values(object: &Value<'_>) -> Result<usize, Invalid> {
 
 fn check_times(object: &Value<'_>) -> Result<(), Invalid> {
     let checked = |key| object.get(key).map(|_| time(object, key).ok_or(Invalid::Timestamp(key))).transpose();
-    for key in TIMES {
-        // Custom types may use these names for something else.
-        if text(object, "type").is_some_and(|type_name| look_up(&DOMAIN_TYPES, &type_name).is_some()) {
+    // Custom types may use these names for something else.
+    if text(object, "type").is_some_and(|type_name| is_domain_object(&type_name)) {
+        for key in TIMES {
             checked(key)?;
         }
     }
@@ -219,8 +221,8 @@ fn is_type_name(name: &str) -> bool {
 
 /// The type and the UUID of an id.
 pub(super) fn split_id(id: &str) -> Option<(&str, ObjectUuid)> {
-    let (type_name, uuid) = id.rsplit_once("--")?;
-    Some((type_name, ObjectUuid::parse_hyphenated(uuid).ok()?))
+    let (start, uuid) = id.split_at_checked(id.len().checked_sub(UUID_CHARS)?)?;
+    Some((start.strip_suffix("--")?, ObjectUuid::parse_hyphenated(uuid).ok()?))
 }
 
 /// A property that is a string.

@@ -1,11 +1,12 @@
 //! One version of a STIX object, as its units show it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::sync::LazyLock;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use jiff::Timestamp;
 
@@ -15,7 +16,7 @@ use crate::json::{is_derived, keys};
 use crate::stix::definition::id_of_colour;
 use crate::stix::references::each_id;
 use crate::stix::units::REFERENCE;
-use crate::stix::validate::{is_observable, split_id};
+use crate::stix::validate::{UUID_CHARS, is_observable, split_id};
 use crate::stix::{colour_of, is_well_known};
 
 const DEFINITION: &str = "marking-definition--";
@@ -87,16 +88,17 @@ impl Node {
         self.units.push(number);
         self.has_values |= is_value(unit);
         if let Some((id, uuid)) = property(unit, "id").and_then(|id| Some((id.clone(), split_id(&id)?.1))) {
-            (self.id, self.uuid, self.marking) = (id, uuid, unit.marking.clone());
+            (self.id, self.uuid, self.marking) = (id.into_owned(), uuid, unit.marking.clone());
             self.read_properties(unit);
         }
         if unit.type_name != REFERENCE && stated(unit).next().is_some() {
             self.strictest = self.strictest.merge(&unit.marking);
         }
+        let is_2_1 = self.is_shared() || field(unit, "spec_version").is_some();
         for field in stated(unit) {
             // A sum, because the order of fields depends on how the object is cut.
             self.digest = self.digest.wrapping_add(digest_of(field));
-            self.add_ids(field, unit);
+            self.add_ids(field, unit, is_2_1);
         }
     }
 
@@ -114,25 +116,25 @@ impl Node {
         });
     }
 
-    fn add_ids(&mut self, field: &Attribute, unit: &Unit) {
+    fn add_ids(&mut self, field: &Attribute, unit: &Unit, is_2_1: bool) {
         let key = keys(field).nth(1).unwrap_or_default();
-        if let Some(id) = text(field).filter(|text| text.starts_with(DEFINITION) && key != "id") {
+        let long_text = (field.value.len() > DEFINITION.len()).then(|| text(field)).flatten();
+        if let Some(id) = long_text.filter(|text| text.starts_with(DEFINITION) && key != "id") {
             if key == "object_marking_refs" {
                 // A label is in TLP 1 only in STIX 2.0.
-                let is_2_1 = self.is_shared() || self::field(unit, "spec_version").is_some();
                 let is_label = |tlp: &Tlp| [true, is_2_1].iter().any(|is_2_1| id_of_colour(*tlp, *is_2_1) == id);
                 self.has_colour |= colour_of(&id).is_some();
                 self.last_colour = colour_of(&id).filter(is_label);
             }
             return self.definitions.extend(split_id(&id).filter(|_| !is_well_known(&id)).map(|(_, uuid)| uuid));
         }
-        let governs = match self.type_name() {
-            "note" | "opinion" => false,
-            "report" | "grouping" if key == "created_by_ref" => true,
-            type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
-        };
         each_id(field, &mut |(_, id)| {
             if id != self.uuid {
+                let governs = match self.type_name() {
+                    "note" | "opinion" => false,
+                    "report" | "grouping" if key == "created_by_ref" => true,
+                    type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
+                };
                 self.names.entry(id).or_insert_with(|| unit.marking.clone());
                 self.governs.extend(governs.then_some(id));
                 self.creator = self.creator.or((key == "created_by_ref").then_some(id));
@@ -200,7 +202,7 @@ impl Node {
     }
 
     pub(super) fn type_name(&self) -> &str {
-        self.id.rsplit_once("--").map_or("", |(type_name, _)| type_name)
+        self.id.get(..self.id.len().saturating_sub("--".len() + UUID_CHARS)).unwrap_or_default()
     }
 }
 
@@ -208,7 +210,9 @@ static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 /// Of the keys and the value of a field. Ordinals are left out, because they change with markings.
 pub(super) fn digest_of(field: &Attribute) -> u64 {
-    HASHER.hash_one((Vec::from_iter(keys(field)), &field.value))
+    let mut hasher = HASHER.build_hasher();
+    keys(field).chain([field.value.as_str()]).for_each(|text| text.hash(&mut hasher));
+    hasher.finish()
 }
 
 /// The fields of a unit that are in the text of its object.
@@ -222,9 +226,11 @@ pub(super) fn is_value(unit: &Unit) -> bool {
 }
 
 fn field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
-    stated(unit).find(|field| field.path.len() == 3 && keys(field).nth(1) == Some(key))
+    unit.attributes
+        .iter()
+        .find(|field| matches!(field.path.as_slice(), [_, _, PathStep::Key(last)] if last == key && !is_derived(field)))
 }
 
-fn property(unit: &Unit, key: &str) -> Option<String> {
-    text(field(unit, key)?).map(Into::into)
+fn property<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
+    text(field(unit, key)?)
 }
