@@ -6,6 +6,7 @@
 //! A JSON format [`cut`]s its documents into units by a rule of its own, and [`rebuild`]s them from any subset of those.
 
 mod document;
+mod in_order;
 mod marks;
 mod parser;
 mod rebuild;

@@ -9,6 +9,7 @@ use cresset_protocol::object::units::Units;
 
 use crate::error::{Loss, RebuildError};
 use crate::json::document::DocumentBuilder;
+use crate::json::in_order;
 use crate::json::units::is_derived;
 
 /// What is shown of one member of an array.
@@ -55,11 +56,20 @@ pub fn each_member(
     let mut open = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
         let Some(step) = member_of(&unit, &list)? else { continue };
+        let (depth, is_last) = (list.len() + 1, last_units.get(step) == Some(&number));
+        // Most members are one unit.
+        if is_last
+            && !open.contains_key(step)
+            && !unit.attributes.iter().any(is_derived)
+            && let Some(json) = in_order::text_of(&unit.attributes, depth)
+        {
+            visit(Member { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })?;
+            continue;
+        }
         let (mut document, mut member) = open.remove(step).unwrap_or_else(|| {
             let (step, marking) = (step.clone(), unit.marking.clone());
             (DocumentBuilder::default(), Member { step, json: String::new(), marking, generalised: Vec::new() })
         });
-        let depth = list.len() + 1;
         for field in stated(&unit) {
             document.insert(field.path.get(depth..).unwrap_or_default(), &field.value)?;
         }
@@ -67,7 +77,7 @@ pub fn each_member(
         for (path, form, field) in generalised(&unit) {
             member.generalised.push((path.get(depth..).unwrap_or_default().to_vec(), form, field.value.clone()));
         }
-        if last_units.get(step) == Some(&number) {
+        if is_last {
             let json = document.finish().and_then(|bytes| String::from_utf8(bytes).ok());
             visit(Member { json: json.unwrap_or_else(|| "{}".to_owned()), ..member })?;
         } else {
