@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
 
 use super::{Graph, Node};
-use crate::stix::lattice::with_fixed_deadline;
+use crate::stix::lattice::{with, with_fixed_deadline};
 
 /// What the index knows of a marking. Ordered so that a mix of markings has the greatest of their classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -235,6 +235,31 @@ impl Node {
         let is_new_victim =
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
         let follows = self.names.contains_key(&other.uuid) && other.follows_others();
-        is_named || is_new_victim || (follows && (differs(&self.marking, &other.marking) || is_open(&other.marking)))
+        // Only a container passes its terms of use on. Otherwise each relationship to ATT&CK would reach its other end's documents.
+        let terms = || Handling { licences: self.marking.licences.clone(), ..Handling::new(Tlp::Clear) };
+        let theirs =
+            || if self.governs.contains(&other.uuid) { other.marking.clone() } else { with(&other.marking, terms()) };
+        is_named || is_new_victim || (follows && (is_open(&other.marking) || differs(&self.marking, &theirs())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terms_of_use_reach_members_and_a_colour_reaches_all_that_is_named() {
+        let mut named = Node::new(Marking::new(Tlp::Green));
+        named.uuid = ObjectUuid([1; 16]);
+        let namer = |tlp, is_container: bool| {
+            let terms = Handling { licences: ["Copyright Ferry Labs".to_owned()].into(), ..Handling::new(tlp) };
+            let mut node = Node::new(Marking::stated(terms).unwrap());
+            node.names.insert(named.uuid, node.marking.clone());
+            node.governs.extend(is_container.then_some(named.uuid));
+            node
+        };
+        assert!(!namer(Tlp::Green, false).may_change(&named));
+        assert!(namer(Tlp::Green, true).may_change(&named));
+        assert!(namer(Tlp::Amber, false).may_change(&named));
     }
 }
