@@ -84,10 +84,7 @@ fn amend(
         let version = match stated {
             Some(stated) if is_overridden => version_with(service, &uuid, stated, &wanted)?,
             Some(stated) => stated,
-            None => {
-                let content = [&secret[..], &event.digest.unwrap_or_default(), &codec::encode(&wanted)];
-                version_of_content(service, &uuid, domain::NATIVE.digest(&content))?
-            }
+            None => version_of_content(service, &uuid, &secret, event.digest.unwrap_or_default(), &wanted)?,
         };
         let stated_version = stated.filter(|stated| *stated != version);
         let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
@@ -96,6 +93,14 @@ fn amend(
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
     Ok((format.amend(normalised.document, &edits)?, amendments))
+}
+
+/// [`take_in`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
+pub fn take_in_validated(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
+    let secret = secret(service)?;
+    cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
+        version_of_content(service, &uuid, &secret, digest, &Overrides::default()).map(|version| version.0)
+    })
 }
 
 /// [`take_in`] for a connector, which sets versions itself.
@@ -144,7 +149,14 @@ fn version_with(
 
 /// The version of an event without a timestamp is the time at which its content was first seen. It is remembered, so that the same
 /// file again is the same publish, and so that a plan still fits its file later.
-fn version_of_content(service: &Publisher, uuid: &ObjectUuid, digest: [u8; 32]) -> Result<ObjectVersion, PublishError> {
+fn version_of_content(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    secret: &[u8; 32],
+    content: [u8; 32],
+    wanted: &Overrides,
+) -> Result<ObjectVersion, PublishError> {
+    let digest = domain::NATIVE.digest(&[&secret[..], &content[..], &codec::encode(wanted)[..]]);
     let remembered = numbered(service, uuid)?.map(|(version, of)| (version, of == digest));
     let newest = own_versions(&service.catalog, uuid)?.pop().map(|record| record.object.version.0);
     // A withdrawn version never goes out again, so content that an operator has allowed again needs another.

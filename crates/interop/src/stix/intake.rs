@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use super::definition::{definition_of, id_of_colour};
@@ -35,6 +36,21 @@ pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<Normalised, In
         Ok(())
     })?;
     if normalised.document.is_empty() { Err(IntakeError::new("the file is empty", HINT)) } else { Ok(normalised) }
+}
+
+/// Normalises a bundle with a new UUID whose objects have all passed [`validate`](super::validate()), without parsing it. `version`
+/// numbers it by the digest that its summary would have.
+///
+/// # Errors
+/// That of `version`.
+pub fn normalise_validated<E>(
+    uuid: ObjectUuid,
+    bundle: &str,
+    version: impl FnOnce([u8; 32]) -> Result<u64, E>,
+) -> Result<Vec<u8>, E> {
+    let mut document = Vec::with_capacity(bundle.len() + 128);
+    Header::new(uuid, Some(version(NATIVE.digest(&[bundle.as_bytes(), b""]))?)).write(&mut document, bundle);
+    Ok(document)
 }
 
 pub(super) fn summarise(file: &[u8]) -> Result<Vec<Summary>, IntakeError> {

@@ -44,6 +44,7 @@ pub use crate::stix::event::{
 #[cfg(test)]
 pub(crate) use crate::stix::format::tests as fixtures;
 pub use crate::stix::format::{STIX_MEDIA_TYPE, StixFormat};
+pub use crate::stix::intake::normalise_validated;
 use crate::stix::meanings::Definitions;
 use crate::stix::object_markings::ObjectMarkings;
 pub use crate::stix::pattern::PatternLimit;

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::context::with_context;
 use super::envelope::{Detail, Envelope, Posted};
-use super::{Draft, Owner, Release, Writer};
+use super::{Draft, Intake, Owner, Release, Writer};
 use crate::read::Session;
 use crate::time::Micros;
 
@@ -127,7 +127,8 @@ impl Writer {
             return Ok(Receipt { known, ..Receipt::default() });
         }
         let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != Novelty::Known).collect();
-        let draft = self.draft_of(&by.organisation.uuid, &with_context(objects, &is_new), label)?;
+        let intake = if label.is_some() { Intake::Full(label) } else { Intake::Numbering };
+        let draft = self.draft_of(&by.organisation.uuid, &with_context(objects, &is_new), intake)?;
         let owner = Owner { organisation: by.organisation.uuid, account: by.id };
         let kept =
             self.store(by, owner, &draft, if by.publishes { Release::AfterHold } else { Release::AfterReview })?;

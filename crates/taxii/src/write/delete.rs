@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use super::envelope::Envelope;
 use super::pending::Queue;
-use super::{Draft, Owner, Release, Writer};
+use super::{Draft, Intake, Owner, Release, Writer};
 use crate::read::{Document, Filter, Object, uuid_of};
 
 /// A document of the caller's organisation, as far as the caller sees it.
@@ -171,7 +171,7 @@ impl Writer {
         if kept.is_empty() {
             return Ok(None);
         }
-        let draft = self.draft_of(&own.owner.organisation, &kept, None)?;
+        let draft = self.draft_of(&own.owner.organisation, &kept, Intake::Full(None))?;
         // A relationship is as strict as its ends, and a marking needs its definition.
         let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
         self.claim(own.owner.organisation, &draft)?;

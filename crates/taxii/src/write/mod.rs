@@ -19,7 +19,7 @@ use cresset_gateway::submissions::{NewSubmission, SubmissionQueue};
 use cresset_hub::access::AccountId;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
-use cresset_hub::publish::intake::{Options, take_in};
+use cresset_hub::publish::intake::{Options, take_in, take_in_validated};
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::submit::{Request, Terms};
 use cresset_hub::publish::{Claim, Publisher};
@@ -63,6 +63,17 @@ struct Draft {
     native: Arc<Vec<u8>>,
     order: PublishOrder,
     objects: usize,
+}
+
+/// What a bundle needs of the hub's intake.
+#[derive(Clone, Copy)]
+enum Intake {
+    /// Validation, a version, and this label for objects that state no TLP.
+    Full(Option<Tlp>),
+    /// Its objects are validated, so only a version.
+    Numbering,
+    /// It is also never stored.
+    None,
 }
 
 /// How a document is released.
@@ -117,21 +128,26 @@ impl Writer {
         Ok(self.owner(document)?.or_else(minted).filter(|owner| owner.organisation == organisation))
     }
 
-    /// [`Self::draft_of`] for a bundle that is only examined.
+    /// [`Self::draft_of`] for validated objects that are only examined.
     fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<Draft, ServiceError> {
-        self.draft_of(&ObjectUuid([0; 16]), objects, label)
+        self.draft_of(&ObjectUuid([0; 16]), objects, label.map_or(Intake::None, |label| Intake::Full(Some(label))))
     }
 
-    /// A bundle of objects with a random id: one that is derived from its content would let recipients of a part guess the rest. `label`
-    /// is for objects that state no TLP.
-    fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], label: Option<Tlp>) -> Result<Draft, ServiceError> {
+    /// A bundle of objects with a random id: one that is derived from its content would let recipients of a part guess the rest.
+    fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], intake: Intake) -> Result<Draft, ServiceError> {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
-        let (format, options) = (self.publisher.format(Some(STIX_MEDIA_TYPE)), Options { label, ..Options::default() });
-        let (native, amendments) = take_in(&self.publisher, format, bundle.into_bytes(), options, None)?;
+        let (uuid, format) = (ObjectUuid(id.into_bytes()), self.publisher.format(Some(STIX_MEDIA_TYPE)));
+        let (native, amendments) = match intake {
+            Intake::Full(label) => {
+                take_in(&self.publisher, format, bundle.into_bytes(), Options { label, ..Options::default() }, None)?
+            }
+            Intake::Numbering => (take_in_validated(&self.publisher, uuid, &bundle)?, Default::default()),
+            Intake::None => (bundle.into_bytes(), Default::default()),
+        };
         let order =
             PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), amendments, ..PublishOrder::default() };
-        Ok(Draft { uuid: ObjectUuid(id.into_bytes()), native: Arc::new(native), order, objects: objects.len() })
+        Ok(Draft { uuid, native: Arc::new(native), order, objects: objects.len() })
     }
 
     fn parse(&self, draft: &Draft) -> Result<CtiObject, ServiceError> {
