@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::Library;
-use super::document::{Document, uuid_of};
+use super::document::{Document, term_of, uuid_of};
 use super::filter::Versions;
 use super::timeline::Slot;
 
@@ -77,7 +77,7 @@ impl<'a> Session<'a> {
 
     /// For each id, the visible documents that may have it; none if there are more than [`HOLDERS_MAX`].
     pub(crate) fn holders_each<'i>(&mut self, ids: impl Iterator<Item = &'i str>) -> Result<Vec<Holders>, StoreError> {
-        let terms: Vec<Term> = ids.map(|id| Term::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))).collect();
+        let terms: Vec<Term> = ids.map(term_of).collect();
         let mut all = Vec::with_capacity(terms.len());
         for documents in self.library.access.candidates_each(&terms)? {
             all.push(self.visible(documents.filter(|found| found.len() <= HOLDERS_MAX).into_iter().flatten())?);

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use cresset_hub::access::Memo;
+use cresset_hub::access::{Memo, Term};
 use cresset_interop::Formats;
 use cresset_interop::convert::{StixObject, to_stix};
 use cresset_protocol::ids::ObjectUuid;
@@ -34,6 +34,11 @@ impl Object {
 /// The UUID in a STIX id.
 pub(crate) fn uuid_of(id: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()
+}
+
+/// What the index finds the documents with a STIX id by.
+pub(crate) fn term_of(id: &str) -> Term {
+    Term::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))
 }
 
 /// The objects of a view. The hub caches them until the document is withdrawn.

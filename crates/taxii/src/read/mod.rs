@@ -20,7 +20,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 pub(crate) use collection::Collection;
 pub(crate) use copies::Session;
-pub(crate) use document::{Document, Object, uuid_of};
+pub(crate) use document::{Document, Object, term_of, uuid_of};
 pub(crate) use filter::{Filter, Versions};
 pub(crate) use page::{Found, Page};
 use timeline::Timeline;

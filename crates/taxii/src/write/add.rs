@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::context::with_context;
 use super::envelope::{Detail, Envelope, Posted};
 use super::{Draft, Intake, Owner, Release, Writer};
-use crate::read::Session;
+use crate::read::{Session, term_of};
 use crate::time::Micros;
 
 /// Documents that are searched for an equal copy of an object, newest first.
@@ -58,6 +58,7 @@ impl Writer {
         let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
         let requested = Micros::now().to_string();
         let (mut valid, mut failures) = envelope.validate(&requested);
+        self.note_new_ids(&mut valid)?;
         self.refuse_withdrawn(&reader, (&mut valid, &mut failures), label)?;
         let needs_review = self.refuse_foreign(by, &reader, (&mut valid, &mut failures), label)?;
         let by = &Account { publishes: by.publishes && !needs_review, ..by.clone() };
@@ -74,6 +75,15 @@ impl Writer {
             attempt => attempt?,
         };
         Ok(Receipt { requested, failures, ..receipt })
+    }
+
+    /// Most ids are new, and then need no further lookup for copies or owners.
+    fn note_new_ids(&self, objects: &mut [Posted<'_>]) -> Result<(), StoreError> {
+        let terms = Vec::from_iter(objects.iter().map(|object| term_of(&object.detail.id)));
+        for (object, documents) in objects.iter_mut().zip(self.library.access.candidates_each(&terms)?) {
+            object.may_be_stored = documents.is_none_or(|documents| !documents.is_empty());
+        }
+        Ok(())
     }
 
     /// Tries each object alone: only the format's parser finds some faults, and it stops at the first.
@@ -100,7 +110,7 @@ impl Writer {
         for (object, cause) in objects.iter().zip(self.suppressed(objects)?) {
             let Some(cause) = cause else { continue };
             causes.insert(object.json, cause);
-            suspects.push(Posted { detail: object.detail.clone(), json: object.json });
+            suspects.push(object.clone());
         }
         if suspects.is_empty() {
             return Ok(());
@@ -180,9 +190,11 @@ impl Writer {
         is_labelled: bool,
     ) -> Result<Vec<Novelty>, StoreError> {
         let mut session = Session::new(&self.library, reader)?;
-        let holders = session.holders_each(objects.iter().map(|object| object.detail.id.as_str()))?;
+        let stored = objects.iter().filter(|object| object.may_be_stored);
+        let mut found = session.holders_each(stored.map(|object| object.detail.id.as_str()))?.into_iter();
         let mut all = Vec::with_capacity(objects.len());
-        for (object, holders) in objects.iter().zip(holders) {
+        for object in objects {
+            let holders = if object.may_be_stored { found.next().unwrap_or_default() } else { Vec::new() };
             let mut novelty = Novelty::New;
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open(holder)? else { continue };

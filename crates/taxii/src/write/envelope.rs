@@ -33,9 +33,12 @@ impl Detail {
 }
 
 /// An object as it was sent.
+#[derive(Clone)]
 pub(super) struct Posted<'e> {
     pub(super) detail: Detail,
     pub(super) json: &'e str,
+    /// `false` once the index has shown that no document has its id.
+    pub(super) may_be_stored: bool,
 }
 
 /// A TAXII envelope, or a bundle, which some clients send in its place.
@@ -69,7 +72,7 @@ impl<'e> Envelope<'e> {
             let detail = Detail { id: text("id").unwrap_or_default(), version, message: None };
             let checked = parsed.as_ref().map_err(ToString::to_string);
             match checked.and_then(|object| stix::validate(object).map_err(|invalid| invalid.to_string())) {
-                Ok(()) => valid.push(Posted { detail, json: raw.get() }),
+                Ok(()) => valid.push(Posted { detail, json: raw.get(), may_be_stored: true }),
                 Err(cause) => failures.push(detail.saying(&format!("objects[{position}]: {cause}"))),
             }
         }

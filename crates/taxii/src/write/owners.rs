@@ -29,7 +29,8 @@ impl Writer {
         (objects, failures): (&mut Vec<Posted<'e>>, &mut Vec<Detail>),
         label: Option<Tlp>,
     ) -> Result<bool, ServiceError> {
-        let unknown = self.unknown(reader, objects, label.is_some())?;
+        let stored = Vec::from_iter(objects.iter().filter(|object| object.may_be_stored).cloned());
+        let unknown = self.unknown(reader, &stored, label.is_some())?;
         let replaced =
             self.publisher.catalog.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
         let mut session = Session::new(&self.library, reader)?;

@@ -1,6 +1,6 @@
 //! Finds and opens the STIX documents that have some links.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -66,6 +66,8 @@ pub(super) struct Lookup<'s> {
     unstored: HashMap<Link, BTreeSet<ObjectUuid>>,
     /// The same by variant.
     unstored_variants: HashMap<Link, BTreeMap<Variant, BTreeSet<ObjectUuid>>>,
+    /// A document, and ids to which no other stored one has a link.
+    unlinked: (Option<ObjectUuid>, HashSet<ObjectUuid>),
 }
 
 /// What to do with a document that has a link.
@@ -78,7 +80,8 @@ pub(super) enum Visit {
 impl<'s> Lookup<'s> {
     pub(super) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
         service.catalog.link_earlier_documents(service.log.now())?;
-        Ok(Self { service, holders: HashMap::new(), unstored: HashMap::new(), unstored_variants: HashMap::new() })
+        let (holders, unstored, unstored_variants, unlinked) = Default::default();
+        Ok(Self { service, holders, unstored, unstored_variants, unlinked })
     }
 
     /// Treats a stored document as absent.
@@ -128,8 +131,12 @@ impl<'s> Lookup<'s> {
         mut visit: impl FnMut(Link, &Rc<Holder>) -> Visit,
     ) -> Result<(), StoreError> {
         let catalog = &self.service.catalog;
+        if self.unlinked.0.replace(*except) != Some(*except) {
+            self.unlinked.1.clear();
+        }
         let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
         ids.dedup();
+        ids.retain(|id| !self.unlinked.1.contains(id));
         let mut indexed = BTreeSet::new();
         for (id, documents) in ids.iter().zip(catalog.linked_to_each(&ids)?) {
             let mut is_indexed = documents.is_none();
@@ -137,18 +144,19 @@ impl<'s> Lookup<'s> {
                 is_indexed |= self.holder(document)?.is_some();
             }
             indexed.extend(is_indexed.then_some(*id));
+            self.unlinked.1.extend((!is_indexed).then_some(*id));
         }
         let wanted = Vec::from_iter(links.iter().copied().filter(|link| indexed.contains(&link.id)));
         let mut stored: HashMap<_, _> = wanted.iter().copied().zip(catalog.linked_by_each(&wanted)?).collect();
-        for link in links {
-            let (few, many) = match stored.remove(link) {
-                Some(None) => (None, Some(catalog.linked_by(*link)?)),
+        for link in if self.unstored.is_empty() { wanted } else { Vec::from_iter(links.iter().copied()) } {
+            let (few, many) = match stored.remove(&link) {
+                Some(None) => (None, Some(catalog.linked_by(link)?)),
                 few => (few.flatten(), None),
             };
-            let unstored = Vec::from_iter(self.unstored.get(link).into_iter().flatten().copied().take(UNSTORED_MAX));
+            let unstored = Vec::from_iter(self.unstored.get(&link).into_iter().flatten().copied().take(UNSTORED_MAX));
             let many = many.into_iter().flatten().map(|record| record.map(|record| record.object.uuid));
             let documents = unstored.into_iter().chain(few.into_iter().flatten()).map(Ok).chain(many);
-            self.visit_each(documents, except, |holder| visit(*link, holder))?;
+            self.visit_each(documents, except, |holder| visit(link, holder))?;
         }
         Ok(())
     }
