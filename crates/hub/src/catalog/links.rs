@@ -3,7 +3,7 @@
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{Graph, Link};
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectRoot, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::{CatalogEntry, Term};
@@ -21,6 +21,8 @@ const FEW: usize = 16;
 
 /// Caches that time.
 pub(super) type LinkedSince = Mutex<Option<UnixSeconds>>;
+/// The graph of the own document that was indexed last, with the root that commits to its units. It holds no values.
+pub(super) type NewestGraph = Mutex<Option<(ObjectRoot, Graph)>>;
 
 impl Catalog {
     pub(super) fn add_links(
@@ -36,8 +38,16 @@ impl Catalog {
                 entry.add(hasher.link(link));
                 graph.variants(link).iter().for_each(|variant| entry.add(hasher.link_variant(link, Some(variant))));
             }
+            if record.origin == self.me {
+                *self.newest_graph.lock() = Some((record.object_root, graph));
+            }
         }
         Ok(())
+    }
+
+    /// The graph of an own document that has just been stored, so that it need not be opened to find its dependents.
+    pub(crate) fn take_graph(&self, record: &ObjectRecord) -> Option<Graph> {
+        self.newest_graph.lock().take_if(|(root, _)| *root == record.object_root).map(|(_, graph)| graph)
     }
 
     /// For each id, the documents that may have any link to it; `None` if there are more than a few.

@@ -8,13 +8,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_interop::stix::graph::{self, Change, Link, Node};
+use cresset_interop::stix::graph::{self, Change, Graph, Link, Node};
 use cresset_policy::{Addressing, Overrides};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
 
-use super::lookup::{Age, Content, Holder, Lookup, Visit, open};
+use super::lookup::{Age, Content, Holder, Lookup, Visit, open, with_label};
 use crate::catalog::ownership::Owner;
 use crate::catalog::{self, ChangeKind, Cursor, Follower};
 use crate::error::{ErrorKind, ServiceError};
@@ -208,11 +208,15 @@ fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option
 /// The live own documents whose markings or values a stored version may change.
 fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let (uuid, mut lookup) = (record.object.uuid, Lookup::new(service)?);
-    let Some(new) = open(service, record)? else { return Ok(BTreeSet::new()) };
+    let indexed = service.catalog.take_graph(record).map(|graph| with_label(service, record, graph)).transpose()?;
+    let opened = if indexed.is_none() { open(service, record)? } else { None };
+    let Some(new) = indexed.as_ref().or(opened.as_ref().map(|content| &content.graph)) else {
+        return Ok(BTreeSet::new());
+    };
     let (owner, since) = lookup.standing(&uuid)?;
-    let known = known_objects(&mut lookup, record, &new, (owner, since))?;
+    let known = known_objects(&mut lookup, record, new, (owner, since))?;
     let mut sources = BTreeMap::<Link, Vec<&Node>>::new();
-    for (node, known) in new.graph.nodes().zip(&known).filter(|(_, known)| !known.is_copy) {
+    for (node, known) in new.nodes().zip(&known).filter(|(_, known)| !known.is_copy) {
         for link in node.dependents(known.has_same_marking == Some(true)) {
             sources.entry(link).or_default().push(node);
         }
@@ -259,13 +263,13 @@ struct Known {
 fn known_objects(
     lookup: &mut Lookup<'_>,
     record: &ObjectRecord,
-    new: &Content,
+    new: &Graph,
     (owner, since): (Owner, Age),
 ) -> Result<Vec<Known>, StoreError> {
     let (service, uuid) = (lookup.service, record.object.uuid);
     let mut by_id = HashMap::<ObjectUuid, Vec<(usize, &Node)>>::new();
-    new.graph.nodes().enumerate().for_each(|(at, node)| by_id.entry(node.uuid).or_default().push((at, node)));
-    let mut known = vec![Known::default(); new.graph.nodes().count()];
+    new.nodes().enumerate().for_each(|(at, node)| by_id.entry(node.uuid).or_default().push((at, node)));
+    let mut known = vec![Known::default(); new.nodes().count()];
     let mut compare = |old: &Content, id: &ObjectUuid| {
         for (at, node) in by_id.get(id).into_iter().flatten() {
             let Some(known) = known.get_mut(*at) else { continue };

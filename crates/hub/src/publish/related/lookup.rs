@@ -219,13 +219,19 @@ pub(super) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<
         return Ok(Some(content));
     }
     let Some(view) = service.catalog.open_if_readable(&object)? else { return Ok(None) };
-    let mut graph = Graph::of(view.units());
-    if record.origin == service.me {
-        let audit = service.store.audit_part(&object.log, object.index)?;
-        let label = audit.and_then(|audit| Overrides::of_record(&audit.audit)?.label);
-        graph = graph.with_label(label, &rows::self_marked(&service.store, &object.uuid, object.version)?);
-    }
+    let graph = with_label(service, record, Graph::of(view.units()))?;
     let content = Arc::new(Content { graph, units: view.units().clone() });
     cache.insert(object, content.clone());
     Ok(Some(content))
+}
+
+/// Notes in the graph of a stored version which objects have the publisher's label.
+pub(super) fn with_label(service: &Publisher, record: &ObjectRecord, graph: Graph) -> Result<Graph, StoreError> {
+    if record.origin != service.me {
+        return Ok(graph);
+    }
+    let object = record.object;
+    let audit = service.store.audit_part(&object.log, object.index)?;
+    let label = audit.and_then(|audit| Overrides::of_record(&audit.audit)?.label);
+    Ok(graph.with_label(label, &rows::self_marked(&service.store, &object.uuid, object.version)?))
 }
