@@ -127,12 +127,14 @@ impl<'a> Session<'a> {
         let (mut has_older, mut has_newer) = (false, false);
         for other in compared {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open(other)? };
-            for (position, copy) in opened.iter().flat_map(|opened| opened.with_id(&object.id)) {
-                if copy.time == object.time && other.slot.added(position) > added {
+            if let Some(opened) = &opened {
+                let last_copy = opened.with_version(&object.id, object.time).next_back();
+                if last_copy.is_some_and(|(position, _)| other.slot.added(position) > added) {
                     return Ok(false);
                 }
-                has_older |= copy.time < object.time;
-                has_newer |= copy.time > object.time;
+                has_older |= opened.with_id(&object.id).next().is_some_and(|(_, oldest)| oldest.time < object.time);
+                has_newer |=
+                    opened.with_id(&object.id).next_back().is_some_and(|(_, newest)| newest.time > object.time);
             }
             if !versions.select(version, has_older, has_newer) {
                 return Ok(false);

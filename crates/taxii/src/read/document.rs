@@ -1,5 +1,6 @@
 //! What a reader sees of a document, as STIX objects.
 
+use std::cmp::Ordering;
 use std::collections::HashSet;
 
 use cresset_hub::access::{Memo, Term};
@@ -44,7 +45,7 @@ pub(crate) fn term_of(id: &str) -> Term {
 /// The objects of a view. The hub caches them until the document is withdrawn.
 pub(crate) struct Document {
     pub(crate) objects: Vec<Object>,
-    /// Their positions, sorted by id.
+    /// Their positions, sorted by id, version and position.
     by_id: Vec<usize>,
     bytes: usize,
 }
@@ -67,17 +68,36 @@ impl Document {
         };
         let objects: Vec<Object> = converted.into_iter().map(object).collect();
         let mut by_id: Vec<usize> = (0..objects.len()).collect();
-        by_id.sort_by_key(|position| objects.get(*position).map(|object| &object.id));
+        by_id.sort_by_key(|position| objects.get(*position).map(|object| (&object.id, object.time)));
         let text = |one: &Object| one.id.len() + one.json.len() + one.version.as_deref().map_or(0, str::len);
         let bytes = objects.iter().map(|one| size_of::<Object>() + size_of::<usize>() + text(one)).sum();
         Some(Self { objects, by_id, bytes })
     }
 
-    /// The versions of an object, with their positions.
-    pub(crate) fn with_id<'d>(&'d self, id: &'d str) -> impl Iterator<Item = (usize, &'d Object)> {
-        let at = |position: &usize| self.objects.get(*position).map(|object| (*position, object));
-        let start = self.by_id.partition_point(|position| at(position).is_some_and(|(_, object)| *object.id < *id));
-        self.by_id.iter().skip(start).filter_map(at).take_while(move |(_, object)| *object.id == *id)
+    /// The versions of an object with their positions, oldest first.
+    pub(crate) fn with_id<'d>(&'d self, id: &'d str) -> impl DoubleEndedIterator<Item = (usize, &'d Object)> {
+        self.at(self.range(|object| str::cmp(&object.id, id)))
+    }
+
+    /// The copies of one version, in document order.
+    pub(crate) fn with_version<'d>(
+        &'d self,
+        id: &'d str,
+        time: Option<Timestamp>,
+    ) -> impl DoubleEndedIterator<Item = (usize, &'d Object)> {
+        self.at(self.range(|object| (&*object.id, object.time).cmp(&(id, time))))
+    }
+
+    /// The positions of the objects that compare as equal.
+    fn range(&self, compare: impl Fn(&Object) -> Ordering) -> &[usize] {
+        let end = |order: Ordering| {
+            self.by_id.partition_point(|at| self.objects.get(*at).is_some_and(|object| compare(object) <= order))
+        };
+        self.by_id.get(end(Ordering::Less)..end(Ordering::Equal)).unwrap_or_default()
+    }
+
+    fn at<'d>(&'d self, positions: &'d [usize]) -> impl DoubleEndedIterator<Item = (usize, &'d Object)> {
+        positions.iter().filter_map(|position| Some((*position, self.objects.get(*position)?)))
     }
 }
 

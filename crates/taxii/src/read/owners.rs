@@ -88,12 +88,14 @@ impl Session<'_> {
     }
 
     fn has_copy(&mut self, holders: &[Rc<Holder>], object: &Object) -> Result<bool, StoreError> {
-        let is_same = |copy: &Object| {
-            copy.time == object.time
-                && (copy.json == object.json || content_hash(&copy.json) == content_hash(&object.json))
+        let is_same = |(_, copy): (usize, &Object)| {
+            copy.json == object.json || content_hash(&copy.json) == content_hash(&object.json)
         };
         for holder in holders.iter().take(COMPARED_MAX) {
-            if self.open(holder)?.is_some_and(|document| document.with_id(&object.id).any(|(_, copy)| is_same(copy))) {
+            if self
+                .open(holder)?
+                .is_some_and(|document| document.with_version(&object.id, object.time).take(COMPARED_MAX).any(is_same))
+            {
                 return Ok(true);
             }
         }

@@ -21,6 +21,8 @@ use crate::time::Micros;
 
 /// Documents that are searched for an equal copy of an object, newest first.
 const COMPARED_MAX: usize = 4;
+/// Copies of one version in one document that are compared with it.
+const COPIES_MAX: usize = 16;
 
 /// What became of an envelope.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -198,13 +200,16 @@ impl Writer {
             let mut novelty = Novelty::New;
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open(holder)? else { continue };
-                for (_, copy) in document.with_id(&object.detail.id) {
-                    let is_labelled = is_labelled || copy.marking.tlp_is_default;
-                    let is_known = novelty == Novelty::Known || is_same(object.json, &copy.json, is_labelled);
-                    novelty = if is_known { Novelty::Known } else { Novelty::Changed };
-                }
-                if novelty == Novelty::Known {
+                let Detail { id, version, .. } = &object.detail;
+                // An observable has no version, whatever it states.
+                let copies = document.with_version(id, version.parse().ok()).chain(document.with_version(id, None));
+                let mut copies = copies.take(COPIES_MAX).map(|(_, copy)| copy);
+                if copies.any(|copy| is_same(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default)) {
+                    novelty = Novelty::Known;
                     break;
+                }
+                if document.with_id(id).next().is_some() {
+                    novelty = Novelty::Changed;
                 }
             }
             all.push(novelty);
