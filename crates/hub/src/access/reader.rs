@@ -222,6 +222,11 @@ impl Reader<'_> {
         self.derive_granted(handle, &grant, || Ok(Some(whole)), make)
     }
 
+    /// Whether [`Self::derive`] would find its value in the cache.
+    pub fn is_memoised<T: Memo>(&self, grant: &Grant) -> bool {
+        grant.profile.memo::<T>(&grant.verdict).is_some()
+    }
+
     /// Computes a value once for all grants that show the same of a version, as long as it is cached.
     pub fn memoise<T: Memo>(&self, grant: &Grant, make: impl FnOnce() -> T) -> Arc<T> {
         grant.profile.memo(&grant.verdict).unwrap_or_else(|| {

@@ -1,12 +1,14 @@
 //! One STIX id can be in many documents: as several versions, or as the same one again.
 
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_hub::access::{Memo, ObjectHandle, Query, Reader, Term};
 use cresset_hub::catalog::ownership::{Owner, Seniority};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::Library;
@@ -21,6 +23,8 @@ pub(super) const HOLDERS_MAX: usize = 256;
 pub(super) const COMPARED_MAX: usize = 16;
 /// Documents that one request keeps, whatever the hub's cache does.
 const OPEN_BYTES_MAX: usize = 32 << 20;
+/// Documents that are worth a thread, and of which two fit in memory.
+const READ_AHEAD_UNITS: RangeInclusive<u64> = 200..=25_000;
 
 /// A document that the reader sees.
 pub(crate) struct Holder {
@@ -73,6 +77,33 @@ impl<'a> Session<'a> {
             self.open.insert(holder.slot.document, document.clone());
         }
         Ok(document)
+    }
+
+    /// Opens a large document and, on a second thread, the one after it, which this page or the next needs.
+    pub(super) fn read_ahead(&mut self, holder: &Holder, next: Slot) -> Result<(), StoreError> {
+        let next = if self.is_worth_a_thread(holder)? { self.holder(next)? } else { None };
+        let Some(next) = next else { return Ok(()) };
+        if !self.is_worth_a_thread(&next)? {
+            return Ok(());
+        }
+        let (reader, library, handle) = (self.reader, self.library, &next.handle);
+        // A failure shows when a page reaches that document.
+        let ahead = move || drop(reader.derive(handle, |shown| Document::of(&library.formats, shown.view())));
+        std::thread::scope(|scope| {
+            if let Err(error) = std::thread::Builder::new().spawn_scoped(scope, ahead) {
+                tracing::debug!(%error, "cannot read ahead");
+            }
+            self.open(holder).map(drop)
+        })
+    }
+
+    /// Never for TLP:RED: the access log must show only what was served.
+    fn is_worth_a_thread(&self, holder: &Holder) -> Result<bool, StoreError> {
+        if !READ_AHEAD_UNITS.contains(&holder.handle.units) {
+            return Ok(false);
+        }
+        let grant = self.reader.visibility(&holder.handle)?.grant();
+        Ok(grant.is_some_and(|grant| grant.strictest_tlp() != Tlp::Red && !self.reader.is_memoised::<Document>(&grant)))
     }
 
     /// For each id, the visible documents that may have it; none if there are more than [`HOLDERS_MAX`].

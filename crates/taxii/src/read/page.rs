@@ -22,6 +22,8 @@ const PAGE_BYTES_MAX: usize = 16 << 20;
 const PAGE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The least number of ids that are looked up together.
 const LOOKUPS_MIN: usize = 16;
+/// A client that asks for shorter pages may not want the next one.
+const READ_AHEAD_LIMIT_MIN: usize = 100;
 
 /// An object in a page.
 pub(crate) struct Found<'p> {
@@ -99,9 +101,12 @@ impl Session<'_> {
             let slots = self.library.timeline.after(after)?;
             let Some(last) = slots.last().filter(|_| !self.reader.is_cancelled()) else { return Ok(()) };
             after = last.last;
-            for slot in slots {
-                let Some(holder) = self.holder(slot)? else { continue };
+            for (number, slot) in slots.iter().enumerate() {
+                let Some(holder) = self.holder(*slot)? else { continue };
                 if self.may_have_types(&holder, search.filter)? {
+                    if let Some(next) = slots.get(number + 1).filter(|_| search.filter.limit >= READ_AHEAD_LIMIT_MIN) {
+                        self.read_ahead(&holder, *next)?;
+                    }
                     self.add_document(&holder, search)?;
                 }
                 if search.page.next.is_some() {

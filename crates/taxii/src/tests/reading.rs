@@ -61,6 +61,20 @@ async fn a_page_does_not_read_what_was_added_earlier() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_large_document_is_opened_together_with_the_next() {
+    let bench = Bench::start().await;
+    for numbers in [0..120, 120..240] {
+        bench.add(&green(numbers)).await;
+    }
+    let catalog = &bench.hub.hub.services.catalog;
+    let before = settled_counters(catalog).await.objects_opened;
+    assert_eq!(bench.indicators(&bench.reader, "limit=100").await, ids(0..100));
+    assert_eq!(catalog.counters().objects_opened - before, 2);
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids(0..240));
+    assert_eq!(catalog.counters().objects_opened - before, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn filters_select_ids_types_and_versions() {
     let bench = Bench::start().await;
     let key = &bench.reader;
