@@ -32,6 +32,8 @@ const DONE_MAX: usize = 100_000;
 const COMPARED_MAX: usize = 2;
 /// Documents that are examined for having an object that a new one names. Their copies pass a change on to the others.
 const NAMED_COPIES_MAX: usize = 16;
+/// Versions of one id in a document that are compared with others in pairs. Marking a document again is linear, and settles the rest.
+const PAIRED_MAX: usize = 64;
 /// Changes that are searched for concurrent requests.
 const CONCURRENT_MAX: usize = 256;
 /// Documents that a response names.
@@ -237,7 +239,8 @@ fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<Obj
         let Some(old) = lookup.open(&holder)? else { continue };
         let may_change = |link: &Link| {
             let nodes = sources.get(link).map_or(&[][..], Vec::as_slice);
-            old.graph.linked(*link).any(|other| nodes.iter().any(|node| node.may_change(other)))
+            (nodes.len() > PAIRED_MAX && old.graph.linked(*link).nth(PAIRED_MAX).is_some())
+                || old.graph.linked(*link).any(|other| nodes.iter().any(|node| node.may_change(other)))
         };
         affected.extend(links.iter().any(may_change).then_some(holder.uuid));
     }
@@ -273,6 +276,10 @@ fn known_objects(
     let mut compare = |old: &Content, id: &ObjectUuid| {
         for (at, node) in by_id.get(id).into_iter().flatten() {
             let Some(known) = known.get_mut(*at) else { continue };
+            if old.graph.versions(id).nth(PAIRED_MAX).is_some() {
+                known.has_same_marking = Some(false);
+                continue;
+            }
             for copy in old.graph.versions(id) {
                 known.is_copy |= node.is_copy_of(copy);
                 known.has_same_marking = Some(known.has_same_marking != Some(false) && node.has_marking_of(copy));
