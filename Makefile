@@ -107,10 +107,11 @@ docs: setup ## API documentation, warnings are errors
 deny: setup ## bans, licences, sources, advisories
 	@./.ci/deny
 
-bench: optimised ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects
+bench: optimised ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects, TAXII="--held 100000" shortens
 	@./.ci/setup mosquitto mosquitto-clients
+	@[ -n "$(LOAD)" ] || ./.ci/bench-taxii --install
 	@$(WITH_OPTIMISED) ./.ci/bench $(LOAD)
-	@[ -n "$(LOAD)" ] || $(WITH_OPTIMISED) ./.ci/bench-taxii
+	@[ -n "$(LOAD)" ] || $(WITH_OPTIMISED) ./.ci/bench-taxii $(TAXII)
 
 bench-postgres: optimised ## a hub on PostgreSQL beside an embedded one; LOAD="--events 100000" sets the size
 	@$(WITH_OPTIMISED) ./.ci/bench-postgres $(LOAD)
