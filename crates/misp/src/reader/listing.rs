@@ -146,7 +146,7 @@ impl<'a> EventReader<'a> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
         let is_listed = |handle: &ObjectHandle| !drafted.contains(&handle.object.uuid) && accept(handle);
         let handles = self.scan(query).filter(|handle| handle.as_ref().map_or(true, is_listed));
-        self.read_ahead(handles, expected, &mut |handle, content| {
+        self.read_ahead(handles, expected, |handle, content| {
             visit(&Listed { reader: self, handle, draft: None, content: Cell::new(content) })
         })
     }

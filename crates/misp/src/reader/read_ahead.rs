@@ -28,7 +28,7 @@ impl EventReader<'_> {
         &self,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
         expected: usize,
-        visit: &mut dyn FnMut(&ObjectHandle, Option<EventView>) -> Result<ControlFlow<()>, ContributionError>,
+        mut visit: impl FnMut(&ObjectHandle, Option<EventView>) -> Result<ControlFlow<()>, ContributionError>,
     ) -> Result<(), ContributionError> {
         let (mut handles, mut taken, mut end) = (handles.fuse(), 0_usize, expected.max(1));
         // Empty at the end of the handles, and while others are pending that may be enough.
