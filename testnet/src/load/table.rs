@@ -105,6 +105,7 @@ fn postgres(Comparison { embedded, postgres }: &Comparison) -> Vec<Row> {
     let mut rows =
         vec![beside("PostgreSQL: bulk publish", postgres.published_per_s, "/s", embedded.published_per_s, "embedded")];
     if let (Some(postgres), Some(embedded)) = (&postgres.reads, &embedded.reads) {
+        rows.push(beside("  stop after the import", postgres.stop_s, " s", embedded.stop_s, "embedded"));
         rows.extend(postgres.searches.iter().zip(&embedded.searches).map(|(one, other)| {
             beside(
                 &format!("  {}, of {} events", one.name, postgres.events),
