@@ -37,9 +37,17 @@ struct Target {
 pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
     register_gauges(&mut registry, figures);
-    let received = Counter::<u64>::default();
-    received.inc_by(figures.received);
-    registry.register("objects_received", "Objects taken in from other hubs since the start", received);
+    for (name, help, value) in [
+        ("objects_received", "Objects taken in from other hubs since the start", figures.received),
+        ("store_written_rows", "Rows put into the database or deleted since the start", figures.store.rows_written),
+        ("store_written_bytes", "Bytes committed to the database since the start", figures.store.bytes_written),
+        ("store_reads", "Lookups and scans of the database since the start", figures.store.reads),
+        ("json_parsed_bytes", "Bytes of JSON documents parsed since the start", figures.json_parsed_bytes),
+    ] {
+        let counter = Counter::<u64>::default();
+        counter.inc_by(value);
+        registry.register(name, help, counter);
+    }
 
     let sign = Gauge::<f64, std::sync::atomic::AtomicU64>::default();
     sign.set(f64::from(u32::try_from(figures.sign_us).unwrap_or(u32::MAX)) / 1_000_000.0);
@@ -119,6 +127,7 @@ fn register_gauges(registry: &mut Registry, figures: &Figures) {
     gauge("peers_connected", "Other hubs with a session", connected as u64);
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
     gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
+    gauge("store_envelope_bytes", "Disk space of envelopes, opening backups and large values", figures.envelope_bytes);
     gauge("review_received", "Objects of other hubs that wait for a person", figures.review.received);
     gauge("review_own", "Own objects with units that wait for an answer", figures.review.own);
     gauge("review_overdue", "Things that wait longer for a person than they should", figures.review.overdue);
@@ -223,6 +232,9 @@ mod tests {
             envelopes_missing: 4,
             deferred: 3,
             received: 6,
+            store: Default::default(),
+            envelope_bytes: 4_096,
+            json_parsed_bytes: 1_087,
             not_taken: [("fork", 2), ("policy", 0)].into(),
             review: Waiting { received: 1, own: 2, overdue: 1, oldest: Some(UnixSeconds(1_790_000_000)) },
             holds: 1,
@@ -256,6 +268,9 @@ mod tests {
             "cresset_blocklist_values_waiting 12000",
             "cresset_checkpoint_sign_seconds 0.0023",
             "cresset_objects_received_total 6",
+            "cresset_store_written_rows_total 0",
+            "cresset_store_envelope_bytes 4096",
+            "cresset_json_parsed_bytes_total 1087",
             "cresset_objects_deferred 3",
             "cresset_peers_connected 1",
             "cresset_peer_mirrored_leaves{peer=\"ee.hub.example\"} 7",

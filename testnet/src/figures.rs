@@ -20,6 +20,11 @@ pub(crate) fn objects_received(site: &HubSite) -> Result<Option<u64>> {
     Ok(value(&scrape(site)?, "cresset_objects_received_total").map(|count| count as u64))
 }
 
+/// The value of a metric that every hub has.
+pub(crate) fn metric(site: &HubSite, name: &str) -> Result<f64> {
+    value(&scrape(site)?, name).with_context(|| format!("the hub has no metric `{name}`"))
+}
+
 /// Resident memory of a process in MiB.
 pub(crate) fn resident_mib(pid: u32) -> Option<u64> {
     memory_mib(pid, "VmRSS:")

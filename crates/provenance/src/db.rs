@@ -1,6 +1,7 @@
 //! Sorted rows in column families, in RocksDB or PostgreSQL. Nothing above this module depends on which.
 
 mod batch;
+mod counts;
 mod damaged;
 mod embedded;
 mod held;
@@ -22,6 +23,8 @@ use crate::postgres::Databases;
 use crate::schema::{Cf, Key};
 
 pub(crate) use batch::{Batch, Position};
+use counts::Counters;
+pub use counts::StoreCounts;
 pub(crate) use damaged::{Hole, Mended, mend};
 use embedded::{Rocks, classify};
 pub(crate) use held::{Held, owner};
@@ -41,6 +44,7 @@ pub(crate) struct Db {
     backend: Backend,
     path: PathBuf,
     troubles: Troubles,
+    pub(crate) counters: Counters,
     /// Serialises read-modify-write commits; the back end orders the batches themselves.
     commit: Mutex<()>,
     /// Held by whoever writes rows into files of their own.
@@ -82,6 +86,7 @@ impl Db {
             backend,
             path,
             troubles,
+            counters: Counters::default(),
             commit: Mutex::default(),
             apart: Mutex::default(),
             change_listener: OnceLock::new(),
@@ -115,6 +120,7 @@ impl Db {
     }
 
     pub(crate) fn get(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
+        self.counters.read(1);
         match &self.backend {
             Backend::Embedded(rocks) => rocks.get(cf, key.as_ref()).map_err(|e| self.read_fault(&e)),
             Backend::Postgres(databases) => Ok(databases.main.get(cf.name(), key.as_ref())?),
@@ -124,11 +130,13 @@ impl Db {
     /// Shows a value to `read` without copying it: for a small part of a long row.
     pub(crate) fn read<T>(&self, cf: Cf, key: impl AsRef<[u8]>, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
         let Backend::Embedded(rocks) = &self.backend else { return Ok(self.get(cf, key)?.map(|value| read(&value))) };
+        self.counters.read(1);
         Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.read_fault(&e))?.map(|value| read(&value)))
     }
 
     /// The values of several keys, from one snapshot and in one call or round trip.
     pub(crate) fn get_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<Option<Vec<u8>>>> {
+        self.counters.read(keys.len());
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
         match &self.backend {
             _ if keys.is_empty() => Ok(Vec::new()),
@@ -145,6 +153,7 @@ impl Db {
     }
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
+        self.counters.read(1);
         match &self.backend {
             Backend::Embedded(rocks) => {
                 Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.read_fault(&e))?.is_some())

@@ -64,7 +64,7 @@ extern crate self as cresset_provenance;
 #[path = "../tests/support/backend.rs"]
 mod test_backend;
 
-pub use db::{DiskTrouble, Prefetch};
+pub use db::{DiskTrouble, Prefetch, StoreCounts};
 pub use error::StoreError;
 pub use large::{Bulk, NewPayload};
 pub use log_writer::{AppendAnswer, LogWriter, NewLeaf, WriterEvent};

@@ -10,7 +10,7 @@ use cresset_token::keystore::{KeyName, KeyStore};
 
 use crate::catalog::Catalog;
 use crate::cursors::Cursors;
-use crate::db::{Db, DiskTrouble};
+use crate::db::{Db, DiskTrouble, StoreCounts};
 use crate::envelopes::Envelopes;
 use crate::erasure::DataKeys;
 use crate::error::{Result, StoreError};
@@ -155,6 +155,11 @@ impl Store {
         let families =
             [Cf::Bundle, Cf::Tail, Cf::Tile, Cf::Edge, Cf::LeafByHash, Cf::LeafByHeader, Cf::Checkpoint, Cf::Head];
         families.into_iter().map(|cf| self.db.bytes(cf)).sum()
+    }
+
+    /// What the database has done since it was opened.
+    pub fn counts(&self) -> StoreCounts {
+        self.db.counters.get()
     }
 
     /// Directory of the database.

@@ -132,16 +132,23 @@ fn console(measured: &Pages) -> Vec<Row> {
 fn transfer(measured: &Transfer) -> Vec<Row> {
     let what = format!("{} events, stored at two hubs", measured.events);
     let event = measured.bytes_per_event as f64;
-    vec![
-        match measured.mosquitto_per_s {
-            Some(peer) => beside(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
-            None => alone(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
-        },
-        alone("  processor time, publisher", measured.cpu_us[0], " us", "per event"),
-        alone("  processor time, recipient", measured.cpu_us[1], " us", "per event"),
-        beside("  disk, publisher", measured.disk_bytes[0], " B", event, "the event"),
-        beside("  disk, recipient", measured.disk_bytes[1], " B", event, "the event"),
-    ]
+    let mut rows = vec![match measured.mosquitto_per_s {
+        Some(peer) => beside(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
+        None => alone(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
+    }];
+    for (side, hub) in ["publisher", "recipient"].into_iter().enumerate() {
+        let bytes = |what: &str, bytes: [f64; 2]| beside(what, bytes[side], " B", event, "the event");
+        rows.extend([
+            alone(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
+            alone("    rows written", measured.rows_written[side], "", "per event"),
+            alone("    lookups and scans", measured.reads[side], "", "per event"),
+            bytes("    bytes written", measured.bytes_written),
+            bytes("    JSON parsed", measured.parsed_bytes),
+            bytes(&format!("  disk, {hub}"), measured.disk_bytes),
+            bytes("    of that, envelopes and opening backups", measured.envelope_bytes),
+        ]);
+    }
+    rows
 }
 
 fn throughput(measured: &Throughput, limits: &Limits) -> [Row; 2] {

@@ -9,10 +9,19 @@ use tokio::runtime::Runtime;
 
 use super::events::{self, KILOBYTE_ATTRIBUTES};
 use super::mosquitto;
+use crate::eventually::eventually;
 use crate::network::Network;
 use crate::{disk, figures};
 
 const DEADLINE: Duration = Duration::from_secs(300);
+/// Metrics whose growth is reported.
+const COUNTERS: [&str; 4] = [
+    "cresset_store_written_rows_total",
+    "cresset_store_written_bytes_total",
+    "cresset_store_reads_total",
+    "cresset_json_parsed_bytes_total",
+];
+const ENVELOPE_BYTES: &str = "cresset_store_envelope_bytes";
 
 /// Pairs hold the figure of the publisher, then that of a recipient.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -27,6 +36,16 @@ pub(crate) struct Transfer {
     pub(crate) cpu_us: [f64; 2],
     /// Growth of the data directory, in bytes for each event.
     pub(crate) disk_bytes: [f64; 2],
+    /// The part of it in envelopes and opening backups. A recipient keeps only backups, which come with the slot every ten minutes.
+    pub(crate) envelope_bytes: [f64; 2],
+    /// Rows put or deleted for each event.
+    pub(crate) rows_written: [f64; 2],
+    /// Bytes committed for each event.
+    pub(crate) bytes_written: [f64; 2],
+    /// Lookups and scans for each event.
+    pub(crate) reads: [f64; 2],
+    /// Bytes of JSON parsed for each event.
+    pub(crate) parsed_bytes: [f64; 2],
 }
 
 /// The hubs must not have received anything since their start.
@@ -40,7 +59,8 @@ pub(super) fn measure(
     let messages: Vec<String> = (0..count).map(|n| events::event(n, KILOBYTE_ATTRIBUTES, None)).collect();
     let mosquitto_per_s = mosquitto::measure(directory, &messages)?;
     let pair = [publisher, recipient];
-    let disk_before = sizes(network, pair)?;
+    let (disk_before, envelopes_before) = sizes(network, pair)?;
+    let counters_before = counters(network, pair)?;
     let cpu_before = cpu_seconds(network, pair)?;
 
     let began = Instant::now();
@@ -54,14 +74,32 @@ pub(super) fn measure(
 
     let per_event = |before: [f64; 2], after: [f64; 2]| [0, 1].map(|n| (after[n] - before[n]) / count as f64);
     let cpu_us = per_event(cpu_before, cpu_seconds(network, pair)?).map(|seconds| seconds * 1e6);
+    let counted = counters(network, pair)?;
+    let [rows_written, bytes_written, reads, parsed_bytes] =
+        std::array::from_fn(|n| per_event(counters_before[n], counted[n]));
+    let (disk, envelopes) = sizes(network, pair)?;
     Ok(Transfer {
         events: count,
         bytes_per_event: messages.iter().map(String::len).sum::<usize>() / count.max(1),
         stored_per_s,
         mosquitto_per_s,
         cpu_us,
-        disk_bytes: per_event(disk_before, sizes(network, pair)?),
+        disk_bytes: per_event(disk_before, disk),
+        envelope_bytes: per_event(envelopes_before, envelopes),
+        rows_written,
+        bytes_written,
+        reads,
+        parsed_bytes,
     })
+}
+
+fn counters(network: &Network<'_>, hubs: [usize; 2]) -> Result<[[f64; 2]; 4]> {
+    let mut values = [[0.0; 2]; 4];
+    for (name, value) in COUNTERS.into_iter().zip(&mut values) {
+        let of = |n| figures::metric(network.hub(n).site, name);
+        *value = [of(hubs[0])?, of(hubs[1])?];
+    }
+    Ok(values)
 }
 
 fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
@@ -69,17 +107,19 @@ fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
     Ok([of(hubs[0])?, of(hubs[1])?])
 }
 
-/// Sizes of data directories after a restart, which moves the write-ahead log into tables. That log has a fixed maximum, so it is
-/// no part of the cost of an event.
-fn sizes(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
-    let mut sizes = [0.0; 2];
-    for (n, size) in hubs.into_iter().zip(&mut sizes) {
+/// Sizes of data directories, and of the envelopes in them, after a restart, which moves the write-ahead log into tables. That log
+/// has a fixed maximum, so it is no part of the cost of an event.
+fn sizes(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<([f64; 2], [f64; 2])> {
+    let (mut sizes, mut envelopes) = ([0.0; 2], [0.0; 2]);
+    for (side, n) in hubs.into_iter().enumerate() {
         network.stop(n)?;
         network.restart(n)?;
+        let site = network.hub(n).site;
+        envelopes[side] = eventually("the metrics", DEADLINE, || figures::metric(site, ENVELOPE_BYTES).map(Some))?;
         network.stop(n)?;
-        *size = disk::size(&network.hub(n).site.data())? as f64;
+        sizes[side] = disk::size(&site.data())? as f64;
         network.restart(n)?;
     }
     network.wait_until_connected()?;
-    Ok(sizes)
+    Ok((sizes, envelopes))
 }

@@ -40,6 +40,12 @@ pub struct Figures {
     pub deferred: u64,
     /// Objects taken in from other hubs since the start.
     pub received: u64,
+    /// What the database has done since the start.
+    pub store: cresset_provenance::StoreCounts,
+    /// Bytes on disk of envelopes, opening backups and large values.
+    pub envelope_bytes: u64,
+    /// Bytes of JSON documents parsed since the start.
+    pub json_parsed_bytes: u64,
     /// Objects of others that were not taken as they came, by code.
     pub not_taken: std::collections::BTreeMap<&'static str, u64>,
     /// What waits for a person.
@@ -109,6 +115,9 @@ impl Status {
             envelopes_missing: replication.envelopes_missing,
             deferred: self.deferred(),
             received: self.ingest.received.load(Ordering::Relaxed),
+            store: self.log.store.counts(),
+            envelope_bytes: self.log.store.envelopes.bytes(),
+            json_parsed_bytes: cresset_interop::json::bytes_parsed(),
             not_taken: self.ingest.not_taken.by_code(),
             review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
             holds: self.log.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),

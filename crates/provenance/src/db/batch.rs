@@ -17,6 +17,7 @@ use crate::schema::{Cf, range_end};
 pub(crate) struct Batch<'a> {
     db: &'a Db,
     writes: Pending<'a>,
+    rows: usize,
     /// Pieces that get a row with it.
     named: Vec<Arc<Loose>>,
     deletes_pieces: bool,
@@ -50,6 +51,7 @@ impl Db {
                 Backend::Embedded(rocks) => Pending::Embedded(rocks, WriteBatch::default()),
                 Backend::Postgres(databases) => Pending::Postgres(&databases.main, Writes::default()),
             },
+            rows: 0,
             named: Vec::new(),
             deletes_pieces: false,
             last_change: None,
@@ -70,6 +72,7 @@ impl<'a> Batch<'a> {
     }
 
     pub(crate) fn put(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.rows += 1;
         match &mut self.writes {
             Pending::Embedded(rocks, writes) => writes.put_cf(rocks.family(cf), key, value),
             Pending::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), Some(value.as_ref())),
@@ -81,6 +84,7 @@ impl<'a> Batch<'a> {
     }
 
     pub(crate) fn delete(&mut self, cf: Cf, key: impl AsRef<[u8]>) {
+        self.rows += 1;
         match &mut self.writes {
             Pending::Embedded(rocks, writes) => writes.delete_cf(rocks.family(cf), key),
             Pending::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), None),
@@ -105,6 +109,7 @@ impl<'a> Batch<'a> {
     /// Deletes every row whose key starts with `prefix`, from `from` (itself with the prefix) on.
     pub(crate) fn delete_from(&mut self, cf: Cf, prefix: &[u8], from: &[u8]) {
         let end = range_end(prefix);
+        self.rows += 1;
         match &mut self.writes {
             Pending::Embedded(rocks, writes) => writes.delete_range_cf(rocks.family(cf), from, &end),
             Pending::Postgres(_, writes) => writes.delete_range(cf.name(), from, &end),
@@ -129,6 +134,7 @@ impl<'a> Batch<'a> {
     }
 
     fn write(self, commit: Commit) -> Result<()> {
+        let (rows, bytes) = (self.rows, self.bytes());
         let Self { db, writes, named, deletes_pieces, last_change, .. } = self;
         let name_pieces = || named.iter().for_each(|pieces| pieces.is_being_named());
         let written = match writes {
@@ -143,6 +149,9 @@ impl<'a> Batch<'a> {
             }
         };
         db.troubles.wrote(&written);
+        if written.is_ok() {
+            db.counters.wrote(rows, bytes);
+        }
         if written.is_ok() && last_change.is_some() {
             db.notify_change();
         }

@@ -84,11 +84,13 @@ mod tests {
         let of_schema_6 = next_numbers(&mut batch, "statement", 1).unwrap();
         batch.put(Cf::Statement, Key::number(of_schema_6), 0u64.to_be_bytes());
         batch.commit().unwrap();
+        let before = store.counts().rows_written;
         for numbers in [1..1_500u64, 1_500..1_503] {
             let statements = numbers.map(|number| number.to_be_bytes().to_vec()).collect();
             store.update(Update { statements, ..Update::default() }).unwrap();
         }
-        assert_eq!(store.db.scan(Cf::Statement, &[], None).count(), 4);
+        // Three runs, and the counter twice.
+        assert_eq!(store.counts().rows_written - before, 5);
         let queued = |limit| {
             let queued = store.queues.statements(limit).unwrap();
             assert!(queued.iter().all(|(number, statement)| *statement == number.0.to_be_bytes()));
