@@ -1,12 +1,17 @@
+use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use cresset_protocol::ids::UnixSeconds;
 
 use super::*;
-use crate::catalog::ChangeKind;
 use crate::catalog::tests::{attach_keys, entry, feed, find, leaks, open, reception, record, uuid};
+use crate::catalog::{ChangeKind, Cursor};
 use crate::db::StoreOptions;
 use crate::record::{ObjectStatus, Queue};
+
+const CHILD_DIR: &str = "CRESSET_MIGRATION_KILL_TEST_DIR";
 
 fn set_schema(store: &Store, version: u32) {
     let mut batch = store.db.batch();
@@ -105,4 +110,55 @@ fn a_newer_schema_is_refused() {
     assert!(
         matches!(newer, Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION }) if found == SCHEMA_VERSION + 1)
     );
+}
+
+/// Not a test of its own: what the child of [`a_killed_migration_resumes`] runs.
+#[test]
+fn child() {
+    let Ok(dir) = std::env::var(CHILD_DIR) else { return };
+    println!("\nbegins");
+    open(Path::new(&dir));
+}
+
+/// On either back end. Each child lives twice as long as the one before, so the kills fall into different steps.
+#[test]
+fn a_killed_migration_resumes() {
+    const OBJECTS: u64 = 2_000;
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.receive((1..=OBJECTS).map(|n| reception(record(n, 1), None)).collect()).unwrap();
+    let mut batch = store.db.batch();
+    for n in 1..=OBJECTS {
+        let with_title = store.objects.object(&record(n, 1).object).unwrap().unwrap();
+        batch.put_row(Cf::Object, store.logs.object_key(&with_title.object).unwrap(), &with_title);
+    }
+    [Cf::Summary, Cf::Index, Cf::Change].into_iter().for_each(|cf| batch.delete_from(cf, &[], &[]));
+    batch.commit().unwrap();
+    set_schema(&store, 5);
+    drop(store);
+
+    for round in 0..8 {
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["migration::tests::child", "--exact", "--nocapture"])
+            .env(CHILD_DIR, dir.path())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert!(lines.by_ref().map_while(Result::ok).any(|line| line == "begins"), "the child did not start");
+        std::thread::sleep(Duration::from_millis(10 << round));
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    let store = open(dir.path());
+    assert_eq!(schema_version(&store.db).unwrap(), SCHEMA_VERSION);
+    assert_eq!(leaks(&store, dir.path()), [""; 0]);
+    assert_eq!(find(&store, &[&["a"]]), Vec::from_iter(1..=OBJECTS));
+    assert_eq!(store.catalog.changes(Cursor::START, 2 * OBJECTS as usize).unwrap().items.len() as u64, OBJECTS);
+    for expected in (1..=OBJECTS).map(|n| record(n, 1)) {
+        assert_eq!(store.objects.object(&expected.object).unwrap().unwrap().title, expected.title);
+        assert_eq!(*store.objects.payload(&expected.object).unwrap().unwrap(), b"canary-payload");
+    }
 }
