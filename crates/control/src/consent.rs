@@ -67,14 +67,14 @@ impl Consents {
         let order = format!("agree to roster version {version} without the old quorum");
         let record = serde_json::to_vec(&OrderRecord { order, by });
         let record = record.map_err(ServiceError::internal)?;
-        self.log.store.put_access(&record)?;
+        self.log.store.policies.put_access(&record)?;
         if answer.until.is_some() {
             return Ok(answer);
         }
         let control = self.clone();
         let index = blocking(move || agree(&control, successor)).await?;
         let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.log.store.entry(&self.log.id, index)?.opening;
+        let opening = self.log.store.logs.entry(&self.log.id, index)?.opening;
         let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
         let consent = Consent { log: self.log.id, opening, proof };
         let before = self.log.membership.snapshot().roster.clone();

@@ -94,7 +94,7 @@ pub const DISK_FAIL_BYTES: u64 = 1 << 30;
 impl Disk {
     /// The disk in words, with what to do.
     pub fn disk(&self) -> DiskState {
-        let gaps = self.log.store.gaps().map_or(0, |gaps| gaps.len());
+        let gaps = self.log.store.logs.gaps().map_or(0, |gaps| gaps.len());
         DiskState::Faulty(match self.log.store.trouble() {
             Some(DiskTrouble::Full) => {
                 "full: nothing is logged until there is room again; what is stored is served".to_owned()

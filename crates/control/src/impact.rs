@@ -60,7 +60,7 @@ impl ImpactReports {
         let read = move || {
             let mut impact = Impact::default();
             logs.iter().try_for_each(|log| impact.read(&control, log, &id, since))?;
-            Ok((impact, control.log.store.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
+            Ok((impact, control.log.store.queues.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
         };
         let (impact, waiting) = blocking(read).await?;
         let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
@@ -90,7 +90,7 @@ impl Impact {
         hub: &HubId,
         since: UnixSeconds,
     ) -> Result<(), StoreError> {
-        let size = match control.log.store.log_size(&log.id) {
+        let size = match control.log.store.logs.log_size(&log.id) {
             Err(StoreError::UnknownLog { .. }) => {
                 self.unreadable += 1;
                 return Ok(());
@@ -99,15 +99,15 @@ impl Impact {
         };
         for from in (0..size).step_by(ENTRIES_PER_READ) {
             let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
-            for (index, entry) in (from..).map(LeafIndex).zip(control.log.store.entries(&log.id, from..to)?) {
+            for (index, entry) in (from..).map(LeafIndex).zip(control.log.store.logs.entries(&log.id, from..to)?) {
                 if entry.leaf.kind != LeafKind::Private || entry.leaf.time < since {
                     continue;
                 }
-                let opening = control.log.store.opening(&log.id, index)?;
+                let opening = control.log.store.logs.opening(&log.id, index)?;
                 if opening.as_ref().is_some_and(|one| RecordKind::of_share(&one.share) != Some(RecordKind::Release)) {
                     continue;
                 }
-                let audit = control.log.store.audit_part(&log.id, index)?.filter(|_| opening.is_some());
+                let audit = control.log.store.logs.audit_part(&log.id, index)?.filter(|_| opening.is_some());
                 match audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()) {
                     Some(table) => self.count(&table, hub, entry.leaf.time, &log.origin, index),
                     None => self.unreadable += 1,

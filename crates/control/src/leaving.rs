@@ -97,7 +97,7 @@ impl Leave {
         let checked = holds.into_iter().map(|hold| {
             let object = ObjectUuid::parse_hyphenated(&hold.object)
                 .map_err(|_| ServiceError::usage(format!("`{}` is not a UUID", hold.object)))?;
-            let versions = self.log.store.object_versions(&object)?;
+            let versions = self.log.store.objects.object_versions(&object)?;
             if !versions.iter().any(|record| record.origin != self.log.me && record.data_key.is_some()) {
                 return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
             }
@@ -127,7 +127,7 @@ impl Leave {
             contacts: self.log.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,
             audience_keys: held.audience_keys,
             encryption_keys: self.log.membership.encryption_keys().len() as u64,
-            deliveries: self.log.store.deliveries(COUNTED_MAX)?.len() as u64,
+            deliveries: self.log.store.queues.deliveries(COUNTED_MAX)?.len() as u64,
             trouble: self.log.leaving.trouble(),
             closed: closed.map(|index| self.closed(index)).transpose()?,
         })
@@ -135,7 +135,7 @@ impl Leave {
 
     fn closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
         let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.log.store.entry(&self.log.id, index)?.opening;
+        let opening = self.log.store.logs.entry(&self.log.id, index)?.opening;
         let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
         let departure = Departure { log: self.log.id, opening, proof };
         Ok(ClosedLog {

@@ -67,14 +67,14 @@ async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<
 impl Logs {
     /// Up to `limit` leaves of a log from an index, or its last ones.
     pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogAnswer, ServiceError> {
-        let record = self.log.store.log(log)?;
-        let frontier = self.log.store.frontier(log)?;
+        let record = self.log.store.logs.log(log)?;
+        let frontier = self.log.store.logs.frontier(log)?;
         let size = frontier.size().0;
         let limit = limit.min(LOG_LEAVES_MAX);
         let from = from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
         let to = from.saturating_add(limit).min(size);
         let mut leaves = Vec::new();
-        for (index, entry) in (from..).zip(self.log.store.entries(log, from..to)?) {
+        for (index, entry) in (from..).zip(self.log.store.logs.entries(log, from..to)?) {
             leaves.push(LeafAnswer {
                 index,
                 kind: entry.leaf.kind.name().to_owned(),
@@ -84,7 +84,7 @@ impl Logs {
                 summary: self.leaf_summary(log, LeafIndex(index), entry.leaf.kind),
             });
         }
-        let note = self.log.store.head(log)?.map(|head| head.note);
+        let note = self.log.store.logs.head(log)?.map(|head| head.note);
         Ok(LogAnswer {
             origin: record.origin,
             log_id: log.to_string(),
@@ -99,7 +99,7 @@ impl Logs {
     pub fn evidence(&self) -> Result<EvidenceAnswer, ServiceError> {
         let directory = self.log.membership.snapshot().directory.clone();
         let mut evidence = Vec::new();
-        for (log, _, bytes) in self.log.store.all_evidence()? {
+        for (log, _, bytes) in self.log.store.logs.all_evidence()? {
             let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
             let size = |note: &str| SignedCheckpoint::claims(note).map_or(0, |(checkpoint, _)| checkpoint.size.0);
             evidence.push(EvidenceItem {
@@ -114,13 +114,13 @@ impl Logs {
     }
 
     pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
-        let head = self.log.store.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
+        let head = self.log.store.logs.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
         LeafPosition {
             state: if head.is_some() { LeafState::Signed } else { LeafState::Pending },
-            origin: self.log.store.log(log).map(|log| log.origin).unwrap_or_default(),
+            origin: self.log.store.logs.log(log).map(|log| log.origin).unwrap_or_default(),
             index: Some(index.0),
             size: head.map(|head| head.head.size.0),
-            leaf_hash: self.log.store.entry(log, index).ok().map(|entry| entry.leaf.hash().to_string()),
+            leaf_hash: self.log.store.logs.entry(log, index).ok().map(|entry| entry.leaf.hash().to_string()),
         }
     }
 
@@ -133,17 +133,17 @@ impl Logs {
     }
 
     pub(super) fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {
-        let Some(head) = self.log.store.head(log)?.filter(|head| head.head.size.0 > index.0) else {
+        let Some(head) = self.log.store.logs.head(log)?.filter(|head| head.head.size.0 > index.0) else {
             return Ok(false);
         };
-        let leaf = self.log.store.entry(log, index)?.leaf.hash();
-        let tree = self.log.store.tree(log)?;
+        let leaf = self.log.store.logs.entry(log, index)?.leaf.hash();
+        let tree = self.log.store.logs.tree(log)?;
         let proof = prove_inclusion(&tree, index, head.head.size);
         Ok(proof.is_ok_and(|proof| verify_inclusion(&leaf, index, head.head.size, &proof, &head.head.root).is_ok()))
     }
 
     fn leaf_summary(&self, log: &LogId, index: LeafIndex, kind: LeafKind) -> Option<String> {
-        let opening = self.log.store.opening(log, index).ok().flatten()?;
+        let opening = self.log.store.logs.opening(log, index).ok().flatten()?;
         let record = cresset_protocol::log::kinds::RecordKind::of_share(&opening.share)?;
         Some(match kind {
             LeafKind::Private => format!("{record:?}"),
@@ -171,7 +171,7 @@ impl Logs {
         let export = blocking(move || Ok(control.log.store.write_tiles(&log, &directory)?)).await?;
         Ok(TilesAnswer {
             directory: request.directory,
-            origin: self.log.store.log(&log)?.origin,
+            origin: self.log.store.logs.log(&log)?.origin,
             size: export.size.0,
             written: export.written,
             kept: export.kept,
@@ -182,14 +182,14 @@ impl Logs {
     pub fn proof(&self, query: ProofQuery) -> Result<ProofAnswer, ServiceError> {
         let log = self.log_or_own(query.origin.as_deref())?;
         let (store, index) = (&self.log.store, LeafIndex(query.index));
-        let tree = store.tree(&log)?;
-        let head = store.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
+        let tree = store.logs.tree(&log)?;
+        let head = store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
         let head = head.ok_or_else(|| {
             ServiceError::not_found("a signed head over that leaf")
                 .hint("`cresset log` shows how far the log is signed")
         })?;
         let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity)?;
-        let proof = ProofFile { leaf: store.entry(&log, index)?.leaf, index, path, note: head.note };
+        let proof = ProofFile { leaf: store.logs.entry(&log, index)?.leaf, index, path, note: head.note };
         proof.verify().map_err(ServiceError::integrity)?;
         Ok(ProofAnswer { proof: proof.to_text() })
     }

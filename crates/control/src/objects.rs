@@ -87,7 +87,7 @@ impl Objects {
         ObjectSummary {
             uuid: record.object.uuid.hyphenated(),
             version: record.object.version.0,
-            origin: self.log.store.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
+            origin: self.log.store.logs.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
             country: owner.map(|hub| hub.country.to_string()).unwrap_or_default(),
             units: usize::try_from(record.units).unwrap_or(usize::MAX),
             tlp: marking.map(|marking| marking.tlp.to_string()).unwrap_or_default(),

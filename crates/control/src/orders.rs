@@ -86,7 +86,7 @@ impl Orders {
     pub fn orders(&self) -> Result<OrdersAnswer, ServiceError> {
         let (mut orders, mut next) = (VecDeque::new(), 0);
         loop {
-            let entries = self.log.store.accesses(next, ORDERS_MAX)?;
+            let entries = self.log.store.policies.accesses(next, ORDERS_MAX)?;
             let Some((last, _)) = entries.last() else { break };
             next = last + 1;
             orders.extend(entries.iter().filter_map(|(_, entry)| order(entry)));
@@ -107,7 +107,7 @@ impl Orders {
     pub(super) fn record(&self, record: OrderRecord) {
         tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "an operator's order");
         let entry = serde_json::to_vec(&record).unwrap_or_default();
-        if let Err(error) = self.log.store.put_access(&entry) {
+        if let Err(error) = self.log.store.policies.put_access(&entry) {
             tracing::error!(%error, "the order is in force, and the access log does not have it");
         }
     }

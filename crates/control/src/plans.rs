@@ -119,7 +119,7 @@ impl Plans {
         self.check_fit(native, &approved)?;
         if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
             let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
-            self.log.store.put_approval(&digest, user, &codec::encode(approval), is_over)?;
+            self.log.store.policies.put_approval(&digest, user, &codec::encode(approval), is_over)?;
             let by = GateWord { uid: user, reason, at: at.0 };
             self.orders.record(OrderRecord { order: format!("approve plan {digest}"), by });
         }

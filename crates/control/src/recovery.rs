@@ -65,7 +65,7 @@ impl Recovery {
             Consent::Both { first } => GateAnswer { open: true, words: vec![wire(&first), second], until: None },
         };
         let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
-        self.log.store.put_access(&record)?;
+        self.log.store.policies.put_access(&record)?;
         if answer.open {
             tracing::warn!(words = ?answer.words, "two operators open the gate: the log is signed from here on");
             self.log.writer.override_gate();
@@ -88,7 +88,7 @@ impl Recovery {
             log_id: LogManifest::log_id(&next.manifest).to_string(),
             continues: next.before.origin.to_string(),
             size: next.before.size.0,
-            dropped: self.log.store.log_size(&self.log.id)?.0.saturating_sub(next.before.size.0),
+            dropped: self.log.store.logs.log_size(&self.log.id)?.0.saturating_sub(next.before.size.0),
             request: HEXLOWER.encode(&next.request),
         })
     }

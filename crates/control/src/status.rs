@@ -28,8 +28,8 @@ use cresset_misp::contributions::Contributions;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::CustodyDemand;
-use cresset_provenance::desk::Desk;
 use cresset_provenance::postgres::Lease;
+use cresset_provenance::queues::Queue;
 use tokio::sync::watch;
 
 use crate::blocklist::GrowthWatch;
@@ -96,8 +96,8 @@ impl Status {
                 None => Session::Away,
             };
             let log = hub.current_log().map(|log| log.id);
-            let mirrored = log.and_then(|log| self.log.store.log_size(&log).ok()).map_or(0, |size| size.0);
-            let head = log.and_then(|log| self.log.store.head(&log).ok().flatten());
+            let mirrored = log.and_then(|log| self.log.store.logs.log_size(&log).ok()).map_or(0, |size| size.0);
+            let head = log.and_then(|log| self.log.store.logs.head(&log).ok().flatten());
             let head_time = head.as_ref().map(|head| head.timestamp);
             let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
             peers.push(PeerAnswer {
@@ -135,20 +135,20 @@ impl Status {
             wire_version: self.wire_versions(),
             deferred: self.deferred(),
             origin: self.log.origin.to_string(),
-            size: self.log.store.log_size(&self.log.id)?.0,
+            size: self.log.store.logs.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
             gate: cresset_hub::log::status::signing(&self.log),
             backed_up: opening_backup::backed_up(&self.log)?.0,
             peers,
-            objects: self.log.store.object_count(COUNTED_MAX)?,
+            objects: self.log.store.objects.object_count(COUNTED_MAX)?,
             unreadable_objects: self.disk.unreadable().objects,
             unreadable_documents: self.disk.unreadable().documents,
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
-            outbox: self.log.store.deliveries(COUNTED_MAX)?.len() as u64,
+            outbox: self.log.store.queues.deliveries(COUNTED_MAX)?.len() as u64,
             review: waiting.received + waiting.own,
             review_overdue: waiting.overdue,
-            holds: self.log.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
+            holds: self.log.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64,
             contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
             not_taken: self.reviews.not_taken(),
             pq: self.lifecycle.keys.pq_custody().into(),

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::desk::{Desk, NewEntry};
-use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
 use cresset_provenance::{Prefetch, Store, StoreError};
 use zeroize::Zeroizing;
 
@@ -22,7 +21,7 @@ pub struct KeyValues {
 /// Numbered entries, each with an optional document that is encrypted under a key of its own.
 pub struct DocumentQueue {
     store: Arc<Store>,
-    queue: Desk,
+    queue: Queue,
     /// Begins each stored entry of a named queue; empty for the MISP contributions.
     prefix: Vec<u8>,
 }
@@ -46,7 +45,7 @@ impl Storage {
 
     /// The queue of what accounts draft and submit.
     pub fn contributions(&self) -> DocumentQueue {
-        DocumentQueue { store: self.0.clone(), queue: Desk::Contribution, prefix: Vec::new() }
+        DocumentQueue { store: self.0.clone(), queue: Queue::Contribution, prefix: Vec::new() }
     }
 
     /// A queue of a gateway's own. No two entries have the same number, whichever queue they are in.
@@ -56,7 +55,7 @@ impl Storage {
 
     /// Takes deleted and replaced entries and encrypted values off the disk. It is slow: call it once after an erasure.
     pub fn purge(&self) -> Result<(), StoreError> {
-        self.0.purge_deleted_rows()
+        self.0.keys.purge_deleted_rows()
     }
 
     /// The hub's numeric ids.
@@ -78,7 +77,7 @@ impl KeyValues {
 
     /// Reads a value.
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        self.store.cursor(&format!("{}{name}", self.prefix))
+        self.store.cursors.cursor(&format!("{}{name}", self.prefix))
     }
 
     /// A hint that these values are about to be read.
@@ -88,22 +87,24 @@ impl KeyValues {
 
     /// The names that begin with `prefix`, without it.
     pub fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
-        self.store.cursor_names(&format!("{}{prefix}", self.prefix))
+        self.store.cursors.cursor_names(&format!("{}{prefix}", self.prefix))
     }
 
     /// Up to `limit` values whose names begin with `prefix`, in order, starting at the name `from`. Names are without the prefix.
     pub fn range(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
-        self.store.cursors_from(&format!("{}{prefix}", self.prefix), from, limit)
+        self.store.cursors.cursors_from(&format!("{}{prefix}", self.prefix), from, limit)
     }
 
     /// Writes values, and removes the names without one: durably, and all or none.
     pub fn apply(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<(), StoreError> {
-        self.store.change_cursors(changes.into_iter().map(|(name, value)| (format!("{}{name}", self.prefix), value)))
+        self.store
+            .cursors
+            .change_cursors(changes.into_iter().map(|(name, value)| (format!("{}{name}", self.prefix), value)))
     }
 
     /// Writes a value.
     pub fn set(&self, name: &str, value: &[u8]) -> Result<(), StoreError> {
-        self.store.set_cursor(&format!("{}{name}", self.prefix), value)
+        self.store.cursors.set_cursor(&format!("{}{name}", self.prefix), value)
     }
 }
 
@@ -119,12 +120,12 @@ impl DocumentQueue {
             entry: self.stored(&entry),
             document: Zeroizing::new(document).into(),
         });
-        self.store.put_on_desk(self.queue, new.collect())
+        self.store.queues.enqueue(self.queue, new.collect())
     }
 
     /// Appends an entry without a document.
     pub fn push_entry(&self, entry: &[u8]) -> Result<QueueNumber, StoreError> {
-        self.store.note_on_desk(self.queue, &self.stored(entry))
+        self.store.queues.enqueue_note(self.queue, &self.stored(entry))
     }
 
     /// All entries, oldest first.
@@ -133,12 +134,12 @@ impl DocumentQueue {
             let is_same_kind = (stored.first() == Some(&NAMED)) != self.prefix.is_empty();
             Some((number, stored.strip_prefix(self.prefix.as_slice()).filter(|_| is_same_kind)?.to_vec()))
         };
-        Ok(self.store.on_desk(self.queue, usize::MAX)?.into_iter().filter_map(own).collect())
+        Ok(self.store.queues.list(self.queue, usize::MAX)?.into_iter().filter_map(own).collect())
     }
 
     /// The document of an entry; `None` if it has none, or if its key is destroyed or lost.
     pub fn document(&self, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
-        match self.store.desk_document(self.queue, number) {
+        match self.store.queues.document(self.queue, number) {
             Err(StoreError::Erased | StoreError::DataKeys { .. }) => Ok(None),
             Err(StoreError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
             document => Ok(document?.map(|mut document| std::mem::take(&mut *document))),
@@ -147,17 +148,17 @@ impl DocumentQueue {
 
     /// Replaces an entry and keeps its document.
     pub fn update(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
-        self.store.change_desk_entry(self.queue, number, &self.stored(entry))
+        self.store.queues.replace_entry(self.queue, number, &self.stored(entry))
     }
 
     /// Replaces an entry and destroys its document.
     pub fn close(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
-        self.store.close_desk_entry(self.queue, number, &self.stored(entry))
+        self.store.queues.close_entry(self.queue, number, &self.stored(entry))
     }
 
     /// Destroys entries with their documents.
     pub fn remove(&self, numbers: &[QueueNumber]) -> Result<(), StoreError> {
-        self.store.clear_desk(self.queue, numbers)
+        self.store.queues.remove(self.queue, numbers)
     }
 
     fn stored(&self, entry: &[u8]) -> Vec<u8> {
@@ -172,7 +173,7 @@ impl IdRegistry {
         uuids: &[ObjectUuid],
         candidate: impl Fn(&ObjectUuid, u32) -> u32,
     ) -> Result<Vec<(ObjectUuid, u32)>, StoreError> {
-        self.0.claim_numbers(uuids, candidate)
+        self.0.cursors.claim_numbers(uuids, candidate)
     }
 
     /// Whether claims are refused, as in a gateway process.
@@ -182,6 +183,6 @@ impl IdRegistry {
 
     /// The UUID that has a number.
     pub fn owner(&self, number: u32) -> Result<Option<ObjectUuid>, StoreError> {
-        self.0.number_owner(number)
+        self.0.cursors.number_owner(number)
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_provenance::desk::Desk;
 use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::queues::Queue;
 
 use crate::catalog::{Change, ChangeKind, Current, Follower};
 use crate::error::ServiceError;
@@ -45,13 +45,13 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
     let cases = review::cases(&publisher.review)?.into_iter().filter(|(_, case)| is_over(case));
     let cases: Vec<_> = cases.map(|(number, _)| number).collect();
     if !cases.is_empty() {
-        publisher.store.clear_desk(Desk::Review, &cases)?;
+        publisher.store.queues.remove(Queue::Review, &cases)?;
     }
     for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
         if !matches!(publisher.catalog.current(&uuid)?, Current::Live(_)) {
-            publisher.store.remove_event_sightings(&uuid)?;
+            publisher.store.sightings.remove_event_sightings(&uuid)?;
         }
     }
     // Also if nothing was found: cases that were closed earlier may still be in a table file.
-    Ok(publisher.store.purge_deleted_rows()?)
+    Ok(publisher.store.keys.purge_deleted_rows()?)
 }

@@ -118,7 +118,7 @@ impl Job {
     }
 
     fn update_log(&self, stop: &CancellationToken) -> Result<Summary, LakeError> {
-        let signed = self.log.store.head(&self.log.id)?.map_or(0, |head| head.head.size.0);
+        let signed = self.log.store.logs.head(&self.log.id)?.map_or(0, |head| head.head.size.0);
         self.handle.set_backlog(signed.saturating_sub(self.position()?.parse().unwrap_or(0)));
         self.config.check(&self.others)?;
         let summary = static_log::update(&self.log, &self.config.open(stop)?, stop)?;

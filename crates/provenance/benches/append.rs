@@ -16,7 +16,7 @@ use cresset_protocol::ids::{LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, Un
 use cresset_protocol::log::writer::Pace;
 use cresset_protocol::signing::LogKeys;
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{AppendAnswer, NewLeaf};
 use cresset_token::{
     InitToken, KeyStore, Pin, PinSource, Pkcs11Config, Pkcs11KeyStore, TokenSelector, init_token,
@@ -46,7 +46,7 @@ fn new_leaf(n: u64) -> NewLeaf {
             index: LeafIndex(0),
         },
         origin: HUB,
-        standing: ObjectStanding::Own,
+        standing: ObjectStatus::Own,
         stored: UnixSeconds(n),
         object_root: ObjectRoot([1; 32]),
         header: None,

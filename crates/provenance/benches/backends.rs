@@ -14,7 +14,7 @@ use std::time::Instant;
 use cresset_protocol::ids::{LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::catalog::{CatalogEntry, Query, Term};
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{AppendAnswer, NewLeaf, NewPayload, Store, StoreOptions};
 use zeroize::Zeroizing;
 
@@ -70,13 +70,17 @@ fn append(store: &Arc<Store>, dir: &Path, events: u64) {
 fn search_ms(store: &Store, event: u64) -> f64 {
     let started = Instant::now();
     let query = Query { terms: vec![vec![term(store, event * VALUES_PER_EVENT)]], ..Query::default() };
-    let found = store.scan(query).unwrap().map(|record| store.payload(&record.unwrap().object).unwrap().unwrap());
+    let found = store
+        .catalog
+        .scan(query)
+        .unwrap()
+        .map(|record| store.objects.payload(&record.unwrap().object).unwrap().unwrap());
     assert_eq!(found.count(), 1);
     started.elapsed().as_secs_f64() * 1e3
 }
 
 fn term(store: &Store, value: u64) -> Term {
-    store.term_hasher().unwrap().term(0, &value.to_be_bytes())
+    store.catalog.term_hasher().unwrap().term(0, &value.to_be_bytes())
 }
 
 fn event(store: &Store, n: u64) -> NewLeaf {
@@ -85,7 +89,7 @@ fn event(store: &Store, n: u64) -> NewLeaf {
     let record = ObjectRecord {
         object: ObjectRef { uuid, version: ObjectVersion(1), log: LOG, index: LeafIndex(0) },
         origin: HUB,
-        standing: ObjectStanding::Own,
+        standing: ObjectStatus::Own,
         stored: UnixSeconds(n),
         object_root: ObjectRoot([1; 32]),
         header: None,

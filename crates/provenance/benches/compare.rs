@@ -22,27 +22,27 @@ const NOTE_BYTES: usize = 4_700;
 
 fn fill(store: &Store, log: u64) {
     let id = LogId(domain::LOG.digest(&[&log.to_be_bytes()]));
-    store.register_log(&id, &format!("hub{log}.example/prov/1"), &log.to_be_bytes()).unwrap();
+    store.logs.register_log(&id, &format!("hub{log}.example/prov/1"), &log.to_be_bytes()).unwrap();
     let entries: Vec<Entry> = (log * LEAVES..(log + 1) * LEAVES).map(support::private).collect();
     let tree: MemoryTree = entries.iter().map(|entry| entry.leaf.hash()).collect();
     let head = Head { size: TreeSize(LEAVES), root: tree.root() };
     let head = StoredHead { head, timestamp: UnixSeconds(1), note: "n".repeat(NOTE_BYTES) };
-    store.commit_mirror(&id, LeafIndex(0), &entries, Some(&head), &[]).unwrap();
+    store.logs.commit_mirror(&id, LeafIndex(0), &entries, Some(&head), &[]).unwrap();
 }
 
 fn nothing_differs(c: &mut Criterion) {
     let dir = tempfile::tempdir().unwrap();
     let store = support::store(dir.path());
     (0..LOGS).for_each(|log| fill(&store, log));
-    let table = store.heads().unwrap();
+    let table = store.logs.heads().unwrap();
     let question = Stretch::whole(&table);
     let answer = Comparison::answer(&table, &question);
     assert_eq!((table.iter().count() as u64, &answer), (LOGS, &Comparison::Same));
     println!("octets both ways: {}", codec::encode(&question).len() + codec::encode(&answer).len());
     c.bench_function("compare_heads/1000_logs_of_1000_leaves", |b| {
         b.iter(|| {
-            let question = Stretch::whole(&store.heads().unwrap());
-            assert_eq!(Comparison::answer(&store.heads().unwrap(), &question), Comparison::Same);
+            let question = Stretch::whole(&store.logs.heads().unwrap());
+            assert_eq!(Comparison::answer(&store.logs.heads().unwrap(), &question), Comparison::Same);
         });
     });
 }

@@ -79,6 +79,7 @@ macro_rules! forward {
     ($part:ident, $note:literal: $($name:ident $(<$life:lifetime>)? ($($arg:ident: $type:ty),*) $(-> $result:ty)? $(= $new:ident)?;)*) => {
         impl Store {$(
             #[doc = $note]
+            #[deprecated(note = $note)]
             pub fn $name $(<$life>)? (&self, $($arg: $type),*) $(-> $result)? {
                 forward!(@call self.$part, $($new)? $name ($($arg),*))
             }

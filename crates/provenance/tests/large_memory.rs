@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::Reception;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::reception::ForeignEnvelope;
 
 use support::{HUB, LOG, store};
@@ -30,7 +30,8 @@ fn an_envelope_and_a_payload_of_250_mb_take_less_than_32_mib() {
     let store = store(dir.path());
     let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(1), log: LOG, index: LeafIndex(0) };
     let before = peak();
-    let (mut envelope, mut payload) = (store.spool().unwrap(), store.payload_writer(&object).unwrap());
+    let (mut envelope, mut payload) =
+        (store.envelopes.spool().unwrap(), store.objects.payload_writer(&object).unwrap());
     let portion: Vec<u8> = (0..1_000_000u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     for _ in 0..MEGABYTES {
         envelope.write_all(&portion).unwrap();
@@ -39,7 +40,7 @@ fn an_envelope_and_a_payload_of_250_mb_take_less_than_32_mib() {
     let record = ObjectRecord {
         object,
         origin: HUB,
-        standing: ObjectStanding::Admitted,
+        standing: ObjectStatus::Admitted,
         stored: UnixSeconds(5),
         object_root: ObjectRoot([3; 32]),
         header: None,
@@ -58,8 +59,10 @@ fn an_envelope_and_a_payload_of_250_mb_take_less_than_32_mib() {
     store.receive(vec![Reception { envelope, object: object_in, ..Reception::nothing(LOG, LeafIndex(0)) }]).unwrap();
     let stored = peak() - before;
 
-    let (mut envelope, mut payload) =
-        (store.envelope_reader(&digest).unwrap().unwrap(), store.read_payload(&object).unwrap().unwrap());
+    let (mut envelope, mut payload) = (
+        store.envelopes.envelope_reader(&digest).unwrap().unwrap(),
+        store.objects.read_payload(&object).unwrap().unwrap(),
+    );
     let (mut from_envelope, mut from_payload) = (vec![0; portion.len()], vec![0; portion.len()]);
     for _ in 0..MEGABYTES {
         envelope.read_exact(&mut from_envelope).unwrap();

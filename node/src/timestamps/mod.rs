@@ -115,10 +115,10 @@ impl Connector for Timestamper {
 impl Authority {
     /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
     async fn stamp(&self, log: &LocalLog) -> Result<Option<u64>, StampError> {
-        let Some(newest) = log.store.head(&log.id)? else { return Ok(None) };
+        let Some(newest) = log.store.logs.head(&log.id)? else { return Ok(None) };
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: newest.head.size, root: newest.head.root };
         let name = cresset_timestamp::path(&log.id, checkpoint.size);
-        if log.store.cursor(&name)?.is_some() {
+        if log.store.cursors.cursor(&name)?.is_some() {
             return Ok(None);
         }
         let (_, nonce) = uuid::Uuid::new_v4().as_u64_pair();
@@ -133,13 +133,13 @@ impl Authority {
         if token.nonce != Some(nonce) {
             return Err(StampError::Nonce);
         }
-        log.store.set_cursor(&name, &response.body)?;
+        log.store.cursors.set_cursor(&name, &response.body)?;
         Ok(Some(token.time.0))
     }
 }
 
 fn newest_time(store: &Store, log: &LogId) -> Option<u64> {
-    let response = store.cursor(paths(store, log, TreeSize(u64::MAX)).ok()?.last()?).ok()??;
+    let response = store.cursors.cursor(paths(store, log, TreeSize(u64::MAX)).ok()?.last()?).ok()??;
     Some(Token::from_response(&response).ok()?.time.0)
 }
 

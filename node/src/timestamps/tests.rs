@@ -56,7 +56,7 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let (log, control) = (&hub.node.services.log, &hub.node.control);
     let stored = || paths(&log.store, &log.id, TreeSize(u64::MAX)).unwrap();
     let metrics = || crate::metrics::render(&control.status.figures()).unwrap();
-    until("a checkpoint", || log.store.head(&log.id).unwrap().is_some()).await;
+    until("a checkpoint", || log.store.logs.head(&log.id).unwrap().is_some()).await;
 
     let other =
         Checkpoint { origin: log.origin.clone(), size: TreeSize(1), root: cresset_protocol::ids::NodeHash([0; 32]) };

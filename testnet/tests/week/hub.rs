@@ -85,7 +85,7 @@ impl Hub {
         let log = LogManifest::log_id(&manifest);
         let store = Store::create(&directory.join("db"), &StoreOptions::default()).unwrap();
         store.bind(&Identity { consortium, hub: id, log }).unwrap();
-        store.register_log(&log, origin.as_str(), manifest.bytes()).unwrap();
+        store.logs.register_log(&log, origin.as_str(), manifest.bytes()).unwrap();
         store.attach_data_keys(DataKeys::open(&directory.join("erase"), &keys, &name("wrap")).unwrap());
         let store = Arc::new(store);
         let period = LogKeyPeriod::from_the_start(log_keys);
@@ -119,7 +119,7 @@ impl Hub {
         let above = consortium.into_iter().chain(&self.national).cloned();
         let bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
         self.engine = Engine::with_bundles(&bundles).unwrap();
-        bundles.iter().for_each(|bundle| self.store.put_policy(&bundle.digest(), &bundle.to_bytes()).unwrap());
+        bundles.iter().for_each(|bundle| self.store.policies.put_policy(&bundle.digest(), &bundle.to_bytes()).unwrap());
         let share = PolicyShare {
             kind: KindTag,
             suite: SUITE,

@@ -49,7 +49,7 @@ impl LogReader {
         limit: u64,
     ) -> Result<(LogAnswer, Vec<Leaf>), ServiceError> {
         let log = self.logs.log_or_own(origin)?;
-        let end = before.unwrap_or(u64::MAX).min(self.log.store.log_size(&log)?.0);
+        let end = before.unwrap_or(u64::MAX).min(self.log.store.logs.log_size(&log)?.0);
         let mut answer = self.logs.stretch(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
         let confirmations = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), &log)?;
         let leaves = std::mem::take(&mut answer.leaves).into_iter().rev().map(|entry| Leaf {
@@ -64,11 +64,11 @@ impl LogReader {
     pub(crate) fn leaf(&self, origin: Option<&str>, index_or_hash: &str) -> Result<Option<Leaf>, ServiceError> {
         let (log, store) = (self.logs.log_or_own(origin)?, &self.log.store);
         let index = match (index_or_hash.to_lowercase().parse::<NodeHash>(), index_or_hash.parse::<u64>()) {
-            (Ok(hash), _) => store.index_of(&log, &hash)?.map(|index| index.0),
+            (Ok(hash), _) => store.logs.index_of(&log, &hash)?.map(|index| index.0),
             (_, Ok(index)) => Some(index),
             _ => return Err(ServiceError::usage("enter an index such as 42, or a leaf hash in hexadecimal")),
         };
-        let size = store.log_size(&log)?.0;
+        let size = store.logs.log_size(&log)?.0;
         let Some(index) = index.filter(|index| *index < size) else { return Ok(None) };
         Ok(self.summary(origin, Some(index + 1), 1)?.1.pop())
     }

@@ -42,7 +42,7 @@ impl NodeMonitor {
     pub(crate) fn members(&self) -> Result<Vec<Member>, ServiceError> {
         let (snapshot, store) = (self.log.membership.snapshot(), &self.log.store);
         let (peers, cards) = (block_on(self.status.peers())?.peers, self.contacts.contacts()?.hubs);
-        let (observations, own_head) = (store.observations(&self.log.id)?, store.head(&self.log.id)?);
+        let (observations, own_head) = (store.logs.observations(&self.log.id)?, store.logs.head(&self.log.id)?);
         let members = snapshot.roster.hubs().iter().map(|hub| {
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
             let (verdict, status) = peer.map_or((Verdict::Ok, "this hub"), status_of);

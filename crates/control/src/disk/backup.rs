@@ -19,7 +19,7 @@ const LAST_BACKUP: &str = "last-backup";
 /// When the last complete backup was made.
 pub fn last_time(store: &Store) -> Option<u64> {
     let text = match store.is_postgres() {
-        true => store.cursor(LAST_BACKUP).ok()??,
+        true => store.cursors.cursor(LAST_BACKUP).ok()??,
         false => std::fs::read(store.path().with_file_name(LAST_BACKUP)).ok()?,
     };
     str::from_utf8(&text).ok()?.trim().parse().ok()
@@ -28,7 +28,7 @@ pub fn last_time(store: &Store) -> Option<u64> {
 fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
     let text = format!("{}\n", time.0);
     match store.is_postgres() {
-        true => store.set_cursor(LAST_BACKUP, text.as_bytes()).map_err(std::io::Error::other),
+        true => store.cursors.set_cursor(LAST_BACKUP, text.as_bytes()).map_err(std::io::Error::other),
         false => std::fs::write(store.path().with_file_name(LAST_BACKUP), text),
     }
 }

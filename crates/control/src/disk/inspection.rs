@@ -37,7 +37,7 @@ impl Scope<'_> {
         let (store, repair) =
             Store::repair_with(path, &StoreOptions::default(), &self.plan(&is_signed, progress), Some(keys))?;
         if repair.lost_something() {
-            let leaves = match store.log_size(&self.own) {
+            let leaves = match store.logs.log_size(&self.own) {
                 // Its first leaf was lost: the log comes back whole, or not at all.
                 Err(StoreError::UnknownLog { .. }) => 0,
                 size => size?.0,
@@ -93,7 +93,7 @@ pub fn repair_answer(store: &Store, repair: &Repair, discarded: u64) -> FsckAnsw
 
 fn finding_answer(store: &Store, finding: &Finding) -> FsckFinding {
     FsckFinding {
-        log: finding.log.map(|log| store.log(&log).map_or_else(|_| log.to_string(), |record| record.origin)),
+        log: finding.log.map(|log| store.logs.log(&log).map_or_else(|_| log.to_string(), |record| record.origin)),
         part: finding.part.to_string(),
         first: finding.range.as_ref().map(|range| range.start),
         end: finding.range.as_ref().map(|range| range.end),

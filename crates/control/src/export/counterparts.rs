@@ -36,7 +36,7 @@ impl<'s> Counterparts<'s> {
 
     /// Must be asked in the order of the log. A record that cannot be read is left out, since it may be about anybody.
     pub(super) fn concerns(&mut self, index: LeafIndex, leaf: &Leaf, opening: &Opening) -> Result<bool, StoreError> {
-        let audit = self.store.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
+        let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
         Ok(match RecordKind::of_share(&opening.share) {
             Some(RecordKind::Release) => {
                 let is_to_them = ReleaseAudit::from_bytes(&audit).is_ok_and(|table| self.gets_something(&table));

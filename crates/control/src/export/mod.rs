@@ -139,6 +139,7 @@ impl Export {
         let manifests = self
             .lifecycle
             .store
+            .logs
             .logs()?
             .into_iter()
             .filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));

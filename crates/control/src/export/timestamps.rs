@@ -10,7 +10,7 @@ pub fn export(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreE
     let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
     for (log, size) in logs {
         for path in paths(store, &log, size)? {
-            if let Some(response) = store.cursor(&path)? {
+            if let Some(response) = store.cursors.cursor(&path)? {
                 bundle.add_unlisted(&path, &response)?;
             }
         }
@@ -21,6 +21,6 @@ pub fn export(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreE
 /// The bundle paths of a log's tokens up to a size, ascending. Each is stored as the cursor of that name.
 pub fn paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
     let prefix = format!("{DIRECTORY}/{log}/");
-    let paths = store.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));
+    let paths = store.cursors.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));
     Ok(paths.filter(|path| cresset_timestamp::parse_path(path).is_some_and(|(_, stamped)| stamped <= size)).collect())
 }

@@ -14,9 +14,8 @@ use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
-use cresset_provenance::desk::{Desk, Ruling};
-use cresset_provenance::objects::ObjectStanding;
-use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::queues::{Queue, QueueNumber, Ruling};
 
 use super::Reviews;
 use crate::objects::label;
@@ -71,7 +70,7 @@ impl Reviews {
             (Case::Received(received), ruling) => self.rule_on(number, received, ruling)?,
             (Case::Own(own), Ruling::Drop) => {
                 review::settle(&self.review, &own.uuid, own.version)?;
-                self.log.store.clear_desk(Desk::Review, &[number])?;
+                self.log.store.queues.remove(Queue::Review, &[number])?;
             }
             (Case::Own(_), Ruling::Admit) => {
                 return Err(ServiceError::usage("an own object goes out when what is open about it has been answered")
@@ -117,7 +116,7 @@ impl Reviews {
 
     pub fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), ServiceError> {
         let number = QueueNumber(id);
-        let entry = self.log.store.desk_entry(Desk::Review, number)?.ok_or_else(|| {
+        let entry = self.log.store.queues.entry(Queue::Review, number)?.ok_or_else(|| {
             ServiceError::not_found_text(format!("nothing waits for review under {id}"))
                 .hint("`cresset review list` shows what does")
         })?;
@@ -125,7 +124,7 @@ impl Reviews {
     }
 
     pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
-        let document = self.log.store.desk_document(Desk::Review, number)?;
+        let document = self.log.store.queues.document(Queue::Review, number)?;
         document.map(|document| document.to_vec()).ok_or_else(|| ServiceError::not_found("its document"))
     }
 
@@ -135,13 +134,13 @@ impl Reviews {
             self.take_sightings(case)?;
         }
         let (log, index) = (case.object.log, case.object.index);
-        let target = LeafRef { log, index, leaf: self.log.store.entry(&log, index)?.leaf.hash() };
+        let target = LeafRef { log, index, leaf: self.log.store.logs.entry(&log, index)?.leaf.hash() };
         let (outcome, reason) = match ruling {
             Ruling::Admit => (Outcome::Admitted, None),
             Ruling::Drop => (Outcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
         };
         let statement = codec::encode(&Statement::Receive { target, outcome, at: self.log.now(), reason });
-        self.log.store.rule_on(number, &case.object, ruling, &statement)?;
+        self.log.store.queues.rule_on(number, &case.object, ruling, &statement)?;
         if ruling == Ruling::Admit {
             self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
@@ -150,7 +149,8 @@ impl Reviews {
 
     /// What was seen counts as soon as the object that says it does.
     fn take_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
-        let record = self.log.store.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let record =
+            self.log.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         let reported = sightings::received(record.origin, self.log.now(), &self.stored(case)?);
         Ok(sightings::add(&self.log.store, &reported).map(drop)?)
     }
@@ -162,14 +162,15 @@ impl Reviews {
                 .hint(format!("{remedy}; `cresset review drop` clears it away")));
         }
         // Meanwhile somebody else may have published the same UUID, or the owner the same version with another content.
-        let record = self.log.store.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let record =
+            self.log.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         if let Some((reason, words)) = contradiction(&self.ingest, record.origin, &case.object, record.object_root)? {
             return Err(ServiceError::usage(format!("it cannot be released any more: {words}"))
                 .hint(format!("{}; `cresset review drop` clears it away", reason.remedy().unwrap_or_default())));
         }
         // So may the policy, the standing of its hub, or what its marking says of this day have changed.
         let view = self.stored(case)?;
-        let leaf = self.log.store.entry(&case.object.log, case.object.index)?.leaf;
+        let leaf = self.log.store.logs.entry(&case.object.log, case.object.index)?.leaf;
         if let Some(words) = refusal(&self.ingest, record.origin, &leaf, &view) {
             return Err(ServiceError::usage(format!("the policy in force refuses it: {words}"))
                 .hint("`cresset review drop` clears it away"));
@@ -208,8 +209,8 @@ impl Reviews {
         let (uuid, version) = case.object();
         let (kind, title, source, reason, words, units) = match case {
             Case::Received(received) => {
-                let record = self.log.store.object(&received.object).ok().flatten();
-                let held = record.filter(|record| record.standing != ObjectStanding::Dropped);
+                let record = self.log.store.objects.object(&received.object).ok().flatten();
+                let held = record.filter(|record| record.standing != ObjectStatus::Dropped);
                 let snapshot = self.log.membership.snapshot();
                 let owner = snapshot.roster.hub_by_log(&received.object.log).map(|hub| hub.country.to_string());
                 let marking = held.as_ref().and_then(|r| codec::decode::<Marking>(&r.marking, SHARE_BYTES_MAX).ok());

@@ -9,7 +9,7 @@ use cresset_hub::sync::evidence::{self, LogStanding};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::snapshot::Validity;
-use cresset_provenance::desk::Desk;
+use cresset_provenance::queues::Queue;
 
 use super::{COUNTED_MAX, Status};
 use crate::disk::backup;
@@ -96,22 +96,22 @@ impl Status {
         let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me);
         let standings = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me).filter_map(|hub| {
             let log = hub.current_log()?.id;
-            let time = self.log.store.head(&log).ok().flatten().map(|head| head.timestamp);
+            let time = self.log.store.logs.head(&log).ok().flatten().map(|head| head.timestamp);
             Some((hub.domain.clone(), evidence::standing(&self.log, &log, time)))
         });
         let mirrored = |hub: &HubEntry| {
-            let size = hub.current_log().and_then(|log| self.log.store.log_size(&log.id).ok());
+            let size = hub.current_log().and_then(|log| self.log.store.logs.log_size(&log.id).ok());
             size.map_or(0, |size| size.0)
         };
         Figures {
-            leaves: self.log.store.log_size(&self.log.id).map_or(0, |size| size.0),
+            leaves: self.log.store.logs.log_size(&self.log.id).map_or(0, |size| size.0),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),
             sign_us: self.sign_us.load(Ordering::Relaxed),
             lag: replication.lag,
             peers: others.map(|hub| (hub.domain.clone(), connected.contains(&hub.id), mirrored(hub))).collect(),
             standings: standings.collect(),
             writer_outstanding: writer.outstanding as u64,
-            outbox: self.log.store.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
+            outbox: self.log.store.queues.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.deferred(),
             received: self.ingest.received.load(Ordering::Relaxed),
@@ -120,13 +120,13 @@ impl Status {
             json_parsed_bytes: cresset_interop::json::bytes_parsed(),
             not_taken: self.ingest.not_taken.by_code(),
             review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
-            holds: self.log.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
+            holds: self.log.store.queues.count(Queue::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
             blocklist_waiting: self.block_lists.waiting().iter().map(|source| source.waiting as u64).sum(),
             withdrawals: self.recalls.attention().unwrap_or_default(),
             refused: replication.refused,
             disk_trouble: self.disk.disk_trouble(),
             unreadable: self.disk.unreadable(),
-            gaps: self.log.store.gaps().map_or(0, |gaps| gaps.len() as u64),
+            gaps: self.log.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
             certificate_expires: certificate::expires(&self.lifecycle).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),

@@ -21,7 +21,7 @@ async fn served(hub: &Control) -> (u64, String) {
 /// Every release in the log: version, container TLP, units, and how many hubs got something.
 fn releases(hub: &Control) -> Vec<(u64, Tlp, u64, usize)> {
     let audits =
-        (0..200).filter_map(|index| hub.status.log.store.audit_part(&hub.status.log.id, LeafIndex(index)).ok()?);
+        (0..200).filter_map(|index| hub.status.log.store.logs.audit_part(&hub.status.log.id, LeafIndex(index)).ok()?);
     let tables = audits.filter_map(|part| ReleaseAudit::from_bytes(&part.audit).ok());
     let line = |table: ReleaseAudit| {
         let tlp = table.classes[table.container_class().unwrap() as usize].tlp;
@@ -52,7 +52,10 @@ async fn an_event_that_turns_red_is_obeyed_at_home_and_superseded_elsewhere() {
     assert_eq!(served(hub).await, (200, "TLP:RED".into()));
     let units = red.units as u64;
     assert_eq!(releases(hub)[1..], [(200, Tlp::Red, units, 0), (199, Tlp::Green, 1, 2)]);
-    assert_eq!(hub.status.log.store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().len(), 2);
+    assert_eq!(
+        hub.status.log.store.objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().len(),
+        2
+    );
 
     // Nobody is told twice, and a hub that was told can still be given the version.
     publish(hub, event(200, "tlp:red", 3), "").await;

@@ -147,11 +147,11 @@ impl Reader<'_> {
         // Such rules can decide otherwise at any moment.
         let age = if engine.reads_clock() || engine.reads_anchoring() { 0 } else { CHECKPOINT_AGE_MAX_S };
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
-        let forks: Vec<_> = log.store.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
+        let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
         let basis = codec::encode(&(self.policy_digest(), forks, log.store.unreadable().objects));
         Ok(Checkpoint {
             feed: self.access.catalog.head()?,
-            sightings: log.store.sightings_position(),
+            sightings: log.store.sightings.sightings_position(),
             basis,
             taken,
             expires,
@@ -176,7 +176,9 @@ impl Reader<'_> {
     }
 
     fn objects_changed(&self, since: &Checkpoint) -> Result<Option<BTreeSet<ObjectUuid>>, StoreError> {
-        let Some(sighted) = self.access.log.store.sightings_changed_since(since.sightings) else { return Ok(None) };
+        let Some(sighted) = self.access.log.store.sightings.sightings_changed_since(since.sightings) else {
+            return Ok(None);
+        };
         let (mut changed, mut after) = (BTreeSet::from_iter(sighted), since.feed);
         for _ in 0..CHANGES_SINCE_MAX / FEED_PAGE {
             let page = self.access.catalog.changes(after, FEED_PAGE)?;

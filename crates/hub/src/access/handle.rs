@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_protocol::ids::{HubId, UnixSeconds};
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use crate::catalog::ownership::is_redacted_here;
 
@@ -31,7 +31,7 @@ impl From<ObjectRecord> for ObjectHandle {
             origin: record.origin,
             stored: record.stored,
             units: record.units,
-            is_withdrawn: record.standing == ObjectStanding::Withdrawn,
+            is_withdrawn: record.standing == ObjectStatus::Withdrawn,
             record: Some(Arc::new(record)),
         }
     }

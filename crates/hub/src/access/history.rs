@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::objects::ObjectStatus;
 
 use super::decision::{Grant, Visibility};
 use super::handle::ObjectHandle;
@@ -69,8 +69,8 @@ impl Reader<'_> {
     /// or not here yet.
     pub fn unavailable(&self, id: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
         let Some(newest) = self.versions(id)?.pop() else {
-            let all = self.access.log.store.object_records(id)?;
-            let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStanding::Dropped);
+            let all = self.access.log.store.catalog.object_records(id)?;
+            let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
             return Ok(is_dropped.then_some(Unavailable::Permanently));
         };
         if newest.is_withdrawn {
@@ -82,8 +82,8 @@ impl Reader<'_> {
     /// The identifiers that any version of an object has had.
     pub fn unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
         let mut history = UnitHistory::default();
-        let mut records = self.access.log.store.object_records(id)?;
-        records.retain(|record| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped));
+        let mut records = self.access.log.store.catalog.object_records(id)?;
+        records.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
         for record in records {
             match self.access.verified(&ObjectHandle::from(record))? {
                 Some(view) => view.units().iter().for_each(|unit| history.add(id, &unit)),

@@ -252,7 +252,7 @@ impl Reader<'_> {
             account: self.principal.account.to_string(),
             at: self.access.log.now().0,
         };
-        self.access.log.store.put_access(&serde_json::to_vec(&record).unwrap_or_default())
+        self.access.log.store.policies.put_access(&serde_json::to_vec(&record).unwrap_or_default())
     }
 
     /// The obligations under which another hub's sighting is shown; `None` if it is hidden.

@@ -72,7 +72,7 @@ impl Access {
 
     /// Whether the store can be read at all.
     pub fn is_ready(&self) -> bool {
-        self.log.store.log_size(&self.log.id).is_ok()
+        self.log.store.logs.log_size(&self.log.id).is_ok()
     }
 
     /// Whether some stored objects cannot be read, so that results may be missing.
@@ -82,13 +82,13 @@ impl Access {
 
     /// Entries of the access log with their numbers; `None` for one that is not about an account.
     pub fn records(&self, from: u64, limit: usize) -> Result<Vec<(u64, Option<AccessRecord>)>, StoreError> {
-        let rows = self.log.store.accesses(from, limit)?;
+        let rows = self.log.store.policies.accesses(from, limit)?;
         Ok(rows.into_iter().map(|(number, row)| (number, serde_json::from_slice(&row).ok())).collect())
     }
 
     /// UUIDs of stored records in order, hidden ones included. For resolving aliases; never to be served.
     pub fn stored_ids(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectUuid, StoreError>> {
-        self.log.store.objects_from(from).map(|record| Ok(record?.object.uuid))
+        self.log.store.objects.objects_from(from).map(|record| Ok(record?.object.uuid))
     }
 
     /// How firmly an object is anchored.

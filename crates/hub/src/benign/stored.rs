@@ -35,8 +35,8 @@ impl Stored {
     /// Reads the rows. Lists that `known` has are not parsed again.
     pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
         // First, so that a change in between leaves an outdated revision and is read the next time.
-        let revision = store.cursor(REVISION)?;
-        let entries: Vec<Entry> = match store.cursor(ENTRIES)? {
+        let revision = store.cursors.cursor(REVISION)?;
+        let entries: Vec<Entry> = match store.cursors.cursor(ENTRIES)? {
             Some(row) => serde_json::from_slice(&row).unwrap_or_else(|error| {
                 tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again");
                 Vec::new()
@@ -49,6 +49,7 @@ impl Stored {
             let list = match known.lists.get(sha256) {
                 Some(list) => Some(list.clone()),
                 None => store
+                    .cursors
                     .cursor(&format!("{LIST}{sha256}"))?
                     .and_then(|json| Some((Arc::new(WarningList::parse(&json).ok()?), json.len()))),
             };
@@ -62,7 +63,7 @@ impl Stored {
     }
 
     pub(super) fn is_current(&self, store: &Store) -> Result<bool, StoreError> {
-        Ok(store.cursor(REVISION)? == self.revision)
+        Ok(store.cursors.cursor(REVISION)? == self.revision)
     }
 
     pub(super) fn lists_in_force(&self, now: u64) -> impl Iterator<Item = Arc<WarningList>> {
@@ -97,6 +98,6 @@ impl Stored {
         self.revision = Some(NATIVE.digest(&[json.as_slice()]).to_vec());
         rows.extend(file.map(|(sha256, json)| (format!("{LIST}{sha256}"), Some(json))));
         rows.extend([(ENTRIES.to_owned(), Some(json)), (REVISION.to_owned(), self.revision.clone())]);
-        Ok(store.change_cursors(rows)?)
+        Ok(store.cursors.change_cursors(rows)?)
     }
 }

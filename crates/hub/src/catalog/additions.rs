@@ -5,7 +5,7 @@ use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::Catalog;
 
@@ -32,7 +32,7 @@ impl Catalog {
         for earlier in
             self.versions(&later.uuid)?.iter().rev().skip_while(|it| it.object.version >= record.object.version)
         {
-            if earlier.standing == ObjectStanding::Withdrawn || !self.only_drops_values(earlier.object, later)? {
+            if earlier.standing == ObjectStatus::Withdrawn || !self.only_drops_values(earlier.object, later)? {
                 break;
             }
             later = earlier.object;

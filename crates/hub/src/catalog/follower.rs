@@ -55,7 +55,7 @@ impl Follower {
         &self,
         handle: impl FnOnce(&[Change]) -> Result<(), ServiceError>,
     ) -> Result<bool, ServiceError> {
-        let stored = self.catalog.store.cursor(&self.key)?.and_then(|text| String::from_utf8(text).ok());
+        let stored = self.catalog.store.cursors.cursor(&self.key)?.and_then(|text| String::from_utf8(text).ok());
         let after = stored.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))?.unwrap_or(Cursor::START);
         let page = match self.skips_stored {
             true => self.catalog.store.catalog.removals(after, PAGE)?,
@@ -63,7 +63,7 @@ impl Follower {
         };
         if page.next != after {
             handle(&page.items)?;
-            self.catalog.store.set_cursor(&self.key, self.catalog.encode_cursor(page.next)?.as_bytes())?;
+            self.catalog.store.cursors.set_cursor(&self.key, self.catalog.encode_cursor(page.next)?.as_bytes())?;
         }
         Ok(page.more)
     }

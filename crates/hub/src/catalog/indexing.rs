@@ -84,7 +84,7 @@ impl Catalog {
     async fn index_all(&self) -> Result<(), StoreError> {
         let (mut from, mut objects, mut logged) = (Some(ObjectUuid([0; 16])), 0u64, Instant::now());
         while let Some(start) = from.take() {
-            for uuid in self.store.unindexed(&start, BATCH)? {
+            for uuid in self.store.catalog.unindexed(&start, BATCH)? {
                 if objects == 0 || logged.elapsed() >= PROGRESS_PERIOD {
                     tracing::info!(
                         done = objects,
@@ -92,7 +92,7 @@ impl Catalog {
                     );
                     logged = Instant::now();
                 }
-                for record in self.store.object_records(&uuid)? {
+                for record in self.store.catalog.object_records(&uuid)? {
                     tokio::task::block_in_place(|| self.index(&record))?;
                     // Lets the node stop.
                     tokio::task::yield_now().await;
@@ -102,7 +102,7 @@ impl Catalog {
             }
         }
         if objects > 0 {
-            tokio::task::block_in_place(|| self.store.finish_indexing());
+            tokio::task::block_in_place(|| self.store.catalog.finish_indexing());
             tracing::info!(objects, "indexing finished");
         }
         Ok(())
@@ -110,11 +110,11 @@ impl Catalog {
 
     /// A version that cannot be opened stays unindexed: its key or content may come back.
     fn index(&self, record: &ObjectRecord) -> Result<(), StoreError> {
-        if self.store.details(record)?.is_none_or(|details| details.summary().is_some()) {
+        if self.store.catalog.details(record)?.is_none_or(|details| details.summary().is_some()) {
             return Ok(());
         }
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(()) };
         let (title, entry) = self.entry(record, view.units(), None)?;
-        self.store.set_catalog_entry(&record.object, title, entry)
+        self.store.catalog.set_catalog_entry(&record.object, title, entry)
     }
 }

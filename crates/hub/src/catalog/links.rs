@@ -53,13 +53,13 @@ impl Catalog {
     /// For each id, the documents that may have any link to it; `None` if there are more than a few.
     pub(crate) fn linked_to_each(&self, ids: &[ObjectUuid]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        self.store.few_candidates(&Vec::from_iter(ids.iter().map(|id| hasher.any_link(id))), FEW)
+        self.store.catalog.few_candidates(&Vec::from_iter(ids.iter().map(|id| hasher.any_link(id))), FEW)
     }
 
     /// The same for single links.
     pub(crate) fn linked_by_each(&self, links: &[Link]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        self.store.few_candidates(&Vec::from_iter(links.iter().map(|link| hasher.link(*link))), FEW)
+        self.store.catalog.few_candidates(&Vec::from_iter(links.iter().map(|link| hasher.link(*link))), FEW)
     }
 
     /// All live documents that may have a link.
@@ -69,13 +69,13 @@ impl Catalog {
 
     /// The terms of all variants in which documents may have a link.
     pub(crate) fn variants_of(&self, link: Link) -> Result<Vec<Term>, StoreError> {
-        self.store.terms_within(self.hasher()?.link_variant(link, None))
+        self.store.catalog.terms_within(self.hasher()?.link_variant(link, None))
     }
 
     /// All live STIX documents that may have a term.
     pub(crate) fn stix_with(&self, term: Term) -> Result<Scan<'_>, StoreError> {
         let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() };
-        self.store.scan(query.with_terms(vec![vec![term]]))
+        self.store.catalog.scan(query.with_terms(vec![vec![term]]))
     }
 
     /// Indexes the documents that an earlier release has stored, unless that is done. Returns the time at which it was.
@@ -84,9 +84,10 @@ impl Catalog {
         if let Some(since) = *cached {
             return Ok(since);
         }
-        let linked = self.store.cursor(LINKED_SINCE)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes);
+        let linked =
+            self.store.cursors.cursor(LINKED_SINCE)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes);
         let since = linked.map_or(now, UnixSeconds);
-        if linked.is_some() && self.store.cursor(HAS_VARIANTS)?.is_some() {
+        if linked.is_some() && self.store.cursors.cursor(HAS_VARIANTS)?.is_some() {
             return Ok(*cached.insert(since));
         }
         for record in self.scan(&Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() }) {
@@ -94,10 +95,10 @@ impl Catalog {
             let Some(view) = self.open_if_readable(&record.object)? else { continue };
             let verified = stored_view::recorded(self, &record.object);
             let (title, entry) = self.entry(&record, view.units(), verified.as_ref())?;
-            self.store.set_catalog_entry(&record.object, title, entry)?;
+            self.store.catalog.set_catalog_entry(&record.object, title, entry)?;
         }
         let rows = [(LINKED_SINCE, since.0.to_be_bytes().to_vec()), (HAS_VARIANTS, vec![1])];
-        self.store.change_cursors(rows.map(|(name, value)| (name.to_owned(), Some(value))))?;
+        self.store.cursors.change_cursors(rows.map(|(name, value)| (name.to_owned(), Some(value))))?;
         Ok(*cached.insert(since))
     }
 }

@@ -73,8 +73,8 @@ impl Catalog {
     pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats) -> Self {
         let changed = watch::Sender::new(());
         let sender = changed.clone();
-        store.on_change(move || sender.send_replace(()));
-        let is_indexed = store.unindexed(&ObjectUuid([0; 16]), 1).is_ok_and(|found| found.is_empty());
+        store.catalog.on_change(move || sender.send_replace(()));
+        let is_indexed = store.catalog.unindexed(&ObjectUuid([0; 16]), 1).is_ok_and(|found| found.is_empty());
         Self {
             me,
             store,
@@ -92,12 +92,12 @@ impl Catalog {
 
     /// The current version of an object. Records from the catalog have no title: the summary has it.
     pub fn current(&self, uuid: &ObjectUuid) -> Result<Current, StoreError> {
-        self.store.current(uuid)
+        self.store.catalog.current(uuid)
     }
 
     /// One record for each version that was published or admitted, oldest first, withdrawn ones included.
     pub fn versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
-        self.store.version_history(uuid)
+        self.store.catalog.version_history(uuid)
     }
 
     /// Decrypts and verifies a version. `None` if there is none.
@@ -139,7 +139,7 @@ impl Catalog {
     /// The summary of a version. `None` if it is erased or unreadable, or has no container.
     pub fn summary(&self, record: &ObjectRecord) -> Result<Option<Summary>, StoreError> {
         self.summaries_read.fetch_add(1, Ordering::Relaxed);
-        let Some(details) = self.store.details(record)? else { return Ok(None) };
+        let Some(details) = self.store.catalog.details(record)? else { return Ok(None) };
         if let Some(summary) = details.summary().and_then(|bytes| Summary::from_bytes(details.title.clone(), bytes)) {
             return Ok(Some(summary));
         }
@@ -169,34 +169,34 @@ impl Catalog {
         if let Some(format) = query.format.as_ref().filter(|_| !is_selective) {
             groups.push(vec![hasher.format(format)]);
         }
-        self.store.scan(query.with_terms(groups))
+        self.store.catalog.scan(query.with_terms(groups))
     }
 
     /// For each term, the objects of which some version may have it, whatever their state. `None` if there are too many to hold in
     /// memory: [`Catalog::scan`] has no such limit.
     pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        self.store.candidates(&terms.iter().map(|term| hasher.lookups(term)).collect::<Vec<_>>())
+        self.store.catalog.candidates(&terms.iter().map(|term| hasher.lookups(term)).collect::<Vec<_>>())
     }
 
     /// Up to `limit` changes after a position, oldest first.
     pub fn changes(&self, after: Cursor, limit: usize) -> Result<Page<Change>, StoreError> {
-        self.store.changes(after, limit)
+        self.store.catalog.changes(after, limit)
     }
 
     /// Up to `limit` changes before a position, newest first.
     pub fn changes_before(&self, before: Cursor, limit: usize) -> Result<Page<Change>, StoreError> {
-        self.store.changes_before(before, limit)
+        self.store.catalog.changes_before(before, limit)
     }
 
     /// The position after the newest change.
     pub fn head(&self) -> Result<Cursor, StoreError> {
-        self.store.changes_head()
+        self.store.catalog.changes_head()
     }
 
     /// The last position that precedes every version stored at or after a time.
     pub fn cursor_at(&self, time: UnixSeconds) -> Result<Cursor, StoreError> {
-        self.store.cursor_at(time)
+        self.store.catalog.cursor_at(time)
     }
 
     /// Is notified after each commit that adds to the change feed.
@@ -206,12 +206,12 @@ impl Catalog {
 
     /// A position as opaque text for clients.
     pub fn encode_cursor(&self, cursor: Cursor) -> Result<String, StoreError> {
-        self.store.encode_cursor(cursor)
+        self.store.catalog.encode_cursor(cursor)
     }
 
     /// `None` for text that this hub did not make, or whose position a restore replaced.
     pub fn decode_cursor(&self, text: &str) -> Result<Option<Cursor>, StoreError> {
-        self.store.decode_cursor(text)
+        self.store.catalog.decode_cursor(text)
     }
 
     /// Work done since the start.
@@ -219,11 +219,11 @@ impl Catalog {
         Counters {
             objects_opened: self.objects_opened.load(Ordering::Relaxed),
             summaries_read: self.summaries_read.load(Ordering::Relaxed),
-            rows_read: self.store.catalog_rows_read(),
+            rows_read: self.store.catalog.catalog_rows_read(),
         }
     }
 
     fn hasher(&self) -> Result<Hasher<'_>, StoreError> {
-        self.store.term_hasher().map(Hasher)
+        self.store.catalog.term_hasher().map(Hasher)
     }
 }

@@ -6,7 +6,7 @@ mod stix;
 
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::{Store, StoreError};
 
 use super::Catalog;
@@ -19,8 +19,8 @@ pub use stix::{Replaced, content_hash, is_owned};
 /// The versions that establish who owns an object. Held and dropped versions do not count, or a stranger's copy could
 /// lock the owner out.
 pub fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
-    let mut versions = store.object_records(uuid)?;
-    versions.retain(|record| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped));
+    let mut versions = store.catalog.object_records(uuid)?;
+    versions.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
     Ok(versions)
 }
 
@@ -33,12 +33,12 @@ pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRe
 
 /// Whether this hub took a data subject's value out of a received copy, so that no envelope has it.
 pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
-    record.standing == ObjectStanding::Admitted && record.header.is_none()
+    record.standing == ObjectStatus::Admitted && record.header.is_none()
 }
 
 /// The decision table of an own copy, stored at its RELEASE leaf. `None` if that record is lost or erased.
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
-    let audit = catalog.store.audit_part(&record.object.log, record.object.index)?;
+    let audit = catalog.store.logs.audit_part(&record.object.log, record.object.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
 }
 

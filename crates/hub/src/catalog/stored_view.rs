@@ -38,7 +38,7 @@ pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write)
 
 /// Opens a stored object, and verifies it unless these very bytes were verified before. `None` if there is none.
 pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
-    let Some(mut stored) = catalog.store.read_payload(object)? else { return Ok(None) };
+    let Some(mut stored) = catalog.store.objects.read_payload(object)? else { return Ok(None) };
     catalog.objects_opened.fetch_add(1, Ordering::Relaxed);
     let length = stored.len();
     let verified = (length >= RECORDED_BYTES_MIN).then(|| recorded(catalog, object)).flatten();
@@ -56,7 +56,7 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
         .map(Some);
     }
     let (share, _) = split(stored)?;
-    let payload = || match catalog.store.read_payload(object).map_err(io::Error::other)? {
+    let payload = || match catalog.store.objects.read_payload(object).map_err(io::Error::other)? {
         Some(stored) => split(stored).map(|(_, payload)| payload).map_err(io::Error::other),
         None => Err(io::ErrorKind::NotFound.into()),
     };
@@ -87,7 +87,7 @@ fn read_recorded(
 
 /// What was recorded when the view was verified and stored. If that cannot be read, the view is verified again.
 pub(super) fn recorded(catalog: &Catalog, object: &ObjectRef) -> Option<Verified> {
-    let details = catalog.store.details_of(object).ok()??;
+    let details = catalog.store.catalog.details_of(object).ok()??;
     Summary::verified(details.summary()?)
 }
 

@@ -140,12 +140,13 @@ async fn the_verification_of_a_view_is_recorded_at_origin_and_recipient() {
     let hub = hub.restart().await;
     for catalog in [&hub.services.catalog, &peer.catalog] {
         let object = catalog.current(&uuid(1)).unwrap().live().unwrap().object;
-        let (share, payload) = stored_view::split(catalog.store.read_payload(&object).unwrap().unwrap()).unwrap();
+        let (share, payload) =
+            stored_view::split(catalog.store.objects.read_payload(&object).unwrap().unwrap()).unwrap();
         let (_, digest) = Proven::default().read_new_digested(payload, &share).unwrap();
         assert_eq!(stored_view::recorded(catalog, &object), Some(summary::Verified::Digest(digest)));
         let small = catalog.current(&uuid(2)).unwrap().live().unwrap().object;
         assert_eq!(stored_view::recorded(catalog, &small), Some(summary::Verified::Small));
-        let stored = catalog.store.payload(&small).unwrap().unwrap();
+        let stored = catalog.store.objects.payload(&small).unwrap().unwrap();
         assert_eq!(stored_view::read_small(&stored).unwrap(), stored_view::read(catalog, &stored).unwrap());
     }
 }
@@ -157,7 +158,7 @@ async fn an_unindexed_object_is_never_missed_and_is_indexed_after_a_start() {
     let (record, catalog) = (live(&hub, 1), &hub.services.catalog);
     let summary = catalog.summary(&record).unwrap();
     let nothing = Reception::nothing(record.object.log, record.object.index);
-    let payload = NewPayload::from(catalog.store.payload(&record.object).unwrap().unwrap());
+    let payload = NewPayload::from(catalog.store.objects.payload(&record.object).unwrap().unwrap());
     let record = ObjectRecord { title: "Beacons".into(), ..record };
     let object = NewObject { record, payload, observables: Vec::new() };
     catalog.store.receive(vec![Reception { object: Some(object), ..nothing }]).unwrap();

@@ -13,7 +13,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
-use cresset_provenance::objects::{ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 use cresset_provenance::{Reception, StoreError};
 
 use super::open::OpenedView;
@@ -47,7 +47,7 @@ impl Intake<'_> {
         if origin == self.ingest.me {
             // An own view that another hub kept: it was decided on when it was published.
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
-            object.record.standing = ObjectStanding::Own;
+            object.record.standing = ObjectStatus::Own;
             reception.object = Some(object);
             reception.opening = Some(opening);
             return Ok(Disposition::Admitted);
@@ -69,8 +69,8 @@ impl Intake<'_> {
         };
         // The object may arrive again after a repair; a person's earlier decision still applies.
         let decision = match (decision, standing_before(self.ingest, received, &share)?) {
-            (_, Some(ObjectStanding::Dropped)) => Decision::Refuse(NotTaken::Policy, "a person dropped it".to_owned()),
-            (Decision::Hold(reason, _), Some(ObjectStanding::Admitted)) if reason.remedy().is_none() => Decision::Admit,
+            (_, Some(ObjectStatus::Dropped)) => Decision::Refuse(NotTaken::Policy, "a person dropped it".to_owned()),
+            (Decision::Hold(reason, _), Some(ObjectStatus::Admitted)) if reason.remedy().is_none() => Decision::Admit,
             (decision, _) => decision,
         };
         if matches!(decision, Decision::Hold(..)) && !self.has_room(&received.log)? {
@@ -79,13 +79,13 @@ impl Intake<'_> {
         // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
         let (standing, held) = match decision {
-            Decision::Admit => (ObjectStanding::Admitted, None),
-            Decision::Hold(reason, words) => (ObjectStanding::Held, Some((reason, words))),
+            Decision::Admit => (ObjectStatus::Admitted, None),
+            Decision::Hold(reason, words) => (ObjectStatus::Held, Some((reason, words))),
             Decision::Refuse(reason, words) => {
                 return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, (reason, words), reception));
             }
         };
-        if standing == ObjectStanding::Admitted {
+        if standing == ObjectStatus::Admitted {
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
         }
         if received.leaf.kind == LeafKind::Private {
@@ -115,7 +115,7 @@ pub fn contradiction(
     object: &ObjectRef,
     root: ObjectRoot,
 ) -> Result<Option<(NotTaken, &'static str)>, StoreError> {
-    if ingest.store.is_behind_fork(&object.log, object.index)? {
+    if ingest.store.logs.is_behind_fork(&object.log, object.index)? {
         return Ok(Some((NotTaken::Fork, "its log signed two histories, and this is in one of them only")));
     }
     let versions = ownership::versions_taken(&ingest.store, &object.uuid)?;
@@ -220,9 +220,9 @@ fn standing_before(
     ingest: &Ingest,
     received: &Received,
     share: &PublishShare,
-) -> Result<Option<ObjectStanding>, ReceiveError> {
+) -> Result<Option<ObjectStatus>, ReceiveError> {
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
-    Ok(ingest.store.object(&name)?.map(|record| record.standing))
+    Ok(ingest.store.objects.object(&name)?.map(|record| record.standing))
 }
 
 /// The checks that are not part of policy.

@@ -8,8 +8,8 @@ use cresset_protocol::sync::envelope_queue::{
     BACKOFF_S_MAX, EnvelopeQueue, LeafPosition, QueueInput, Source, WantedEnvelope,
 };
 use cresset_provenance::StoreError;
-use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::queues::deferred::Retry;
 use cresset_provenance::queues::{Awaits, InboxEntry};
 
 use super::open::is_excluded;
@@ -31,7 +31,7 @@ pub(crate) fn work_off(
     open_apart: impl FnMut(Received),
 ) -> Result<bool, StoreError> {
     let releases = ingest.intake.releases();
-    let mut due = ingest.store.due_inbox(ingest.log.now(), ROUND + queue.len())?;
+    let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
     due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
     let mut fetch = |leaf: LeafPosition, header: &EnvelopeHeader| {
         if let Some(input) = wanted(ingest, leaf, header) {
@@ -74,9 +74,9 @@ pub(crate) fn work_off(
         let _intake = ingest.intake.lock();
         if ingest.intake.releases() != releases {
             // Another thread may have finished a leaf. With its row back, it would be stored a second time.
-            postpone.retain(|(log, index, _)| !matches!(ingest.store.inbox_entry(log, *index), Ok(None)));
+            postpone.retain(|(log, index, _)| !matches!(ingest.store.queues.inbox_entry(log, *index), Ok(None)));
         }
-        ingest.store.put_inbox(&postpone)?;
+        ingest.store.queues.put_inbox(&postpone)?;
     }
     take_stored(ingest, &stored, open_apart)?;
     Ok(more)
@@ -95,16 +95,21 @@ pub(crate) fn wanted(ingest: &Ingest, leaf: LeafPosition, header: &EnvelopeHeade
 pub(crate) fn wake_missing(ingest: &Ingest) -> Result<(), StoreError> {
     // Or the row of a leaf that is just being finished could be written back.
     let _intake = ingest.intake.lock();
-    ingest.store.logs()?.iter().try_for_each(|log| ingest.store.wake_inbox(&log.id, Awaits::Envelope, ROUND))
+    ingest
+        .store
+        .logs
+        .logs()?
+        .iter()
+        .try_for_each(|log| ingest.store.queues.wake_inbox(&log.id, Awaits::Envelope, ROUND))
 }
 
 /// The entries of some leaves, in order. An unreadable entry is `None`.
 pub fn entries(ingest: &Ingest, log: &LogId, indexes: &[LeafIndex]) -> Vec<Option<Entry>> {
-    if let Ok(entries) = ingest.store.entries_at(log, indexes) {
+    if let Ok(entries) = ingest.store.logs.entries_at(log, indexes) {
         return entries.into_iter().map(Some).collect();
     }
     let read = |index: &LeafIndex| {
-        let entry = ingest.store.entry(log, *index);
+        let entry = ingest.store.logs.entry(log, *index);
         entry.inspect_err(|error| tracing::error!(%log, %index, %error, "a mirrored leaf cannot be read")).ok()
     };
     indexes.iter().map(read).collect()
@@ -135,7 +140,7 @@ fn take_stored(
 }
 
 fn load(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<Received, ReceiveError> {
-    let entry = ingest.store.entry(log, index)?;
+    let entry = ingest.store.logs.entry(log, index)?;
     let wire = entry.header.as_ref().ok_or(ReceiveError::NoHeader)?;
     let header = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).map_err(|_| ReceiveError::NoHeader)?;
     let digest = HeaderDigest(entry.leaf.binding.0);
@@ -170,16 +175,16 @@ fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<
             return defer(ingest, log, index, Retry::Inbox, "unknown envelope header").map(|()| Look::DealtWith);
         }
         tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "an envelope was not taken");
-        return ingest.store.remove_inbox(log, index).map(|()| Look::DealtWith);
+        return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith);
     };
     let digest = HeaderDigest(entry.leaf.binding.0);
-    match ingest.store.envelope_standing(&digest)?.map(|standing| standing.holding) {
+    match ingest.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
         // What a WITHDRAW or ERASE named is never fetched again.
-        Some(EnvelopeHolding::Erased) => return ingest.store.remove_inbox(log, index).map(|()| Look::DealtWith),
+        Some(EnvelopeHolding::Erased) => return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith),
         Some(_) => {}
         // The relay rule of a deferred leaf may not have been readable when it was mirrored.
         None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => {
-            return ingest.store.remove_inbox(log, index).map(|()| Look::DealtWith);
+            return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith);
         }
         None => return Ok(Look::Missing(Box::new(header))),
     }
@@ -187,7 +192,7 @@ fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<
     let awaits_key = match header.terms().addressing {
         Addressing::Audience { audience } => {
             ingest.store.reopen_grant(&ingest.log.consortium, log, &audience, index)?;
-            ingest.store.audience_key(log, &audience)?.is_none() && !is_excluded(ingest, log, &audience)?
+            ingest.store.keys.audience_key(log, &audience)?.is_none() && !is_excluded(ingest, log, &audience)?
         }
         _ => false,
     };
@@ -195,7 +200,7 @@ fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<
         return Ok(Look::AwaitsKey);
     }
     // After disk damage the status may remain without the envelope.
-    Ok(if ingest.store.holds_envelope(&digest)? { Look::Stored } else { Look::Missing(Box::new(header)) })
+    Ok(if ingest.store.envelopes.holds_envelope(&digest)? { Look::Stored } else { Look::Missing(Box::new(header)) })
 }
 
 /// The inbox row after one more failed attempt.
@@ -205,13 +210,13 @@ pub(super) fn postponed(
     index: LeafIndex,
     awaits: Awaits,
 ) -> Result<InboxEntry, StoreError> {
-    let attempts = ingest.store.inbox_entry(log, index)?.map_or(0, |entry| entry.attempts);
+    let attempts = ingest.store.queues.inbox_entry(log, index)?.map_or(0, |entry| entry.attempts);
     Ok(after(ingest, attempts, awaits))
 }
 
 /// After a new key: makes every row of this log due that waits for one.
 pub(super) fn wake(ingest: &Ingest, log: &LogId) -> Result<(), StoreError> {
-    ingest.store.wake_inbox(log, Awaits::Key, ROUND)
+    ingest.store.queues.wake_inbox(log, Awaits::Key, ROUND)
 }
 
 fn after(ingest: &Ingest, attempts: u32, awaits: Awaits) -> InboxEntry {

@@ -22,8 +22,8 @@ use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::slot::Outcome;
-use cresset_provenance::deferred::Retry;
 use cresset_provenance::large::{Bulk, BulkReader};
+use cresset_provenance::queues::deferred::Retry;
 use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{Reception, Store, StoreError};
@@ -150,8 +150,8 @@ impl Body {
 
     fn reader(&self, ingest: &Ingest) -> Result<BulkReader<'_>, ReceiveError> {
         match self {
-            Self::Brought(bytes) => Ok(ingest.store.read_bulk(bytes)),
-            Self::Kept(digest, _) => ingest.store.envelope_reader(digest)?.ok_or(ReceiveError::Body),
+            Self::Brought(bytes) => Ok(ingest.store.envelopes.read_bulk(bytes)),
+            Self::Kept(digest, _) => ingest.store.envelopes.envelope_reader(digest)?.ok_or(ReceiveError::Body),
         }
     }
 }
@@ -256,12 +256,12 @@ impl<'a> Intake<'a> {
         let is_doubtful = matches!(&outcome, Err(error) if error.is_of_bytes());
         if received.arrival == Arrival::Stored && matches!(outcome, Err(ReceiveError::Open(OpenError::Layout(_)))) {
             // The inbox then finds it missing, and has it fetched again.
-            self.ingest.store.drop_damaged_envelope(&received.digest())?;
+            self.ingest.store.envelopes.drop_damaged_envelope(&received.digest())?;
         }
         if let Some(awaits) = awaits {
             reception.awaits = Some(inbox::postponed(self.ingest, &received.log, received.index, awaits)?);
         }
-        if reception.statement.is_some() && self.ingest.store.opening(&received.log, received.index)?.is_some() {
+        if reception.statement.is_some() && self.ingest.store.logs.opening(&received.log, received.index)?.is_some() {
             // Reopened after a repair: its statement and review case exist already.
             (reception.statement, reception.review) = (None, None);
         }
@@ -379,6 +379,6 @@ pub fn take(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveE
 pub(crate) fn take_large(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
     // Postpone first, so that a failure below is not retried at once.
     let later = inbox::postponed(ingest, &received.log, received.index, Awaits::Opening)?;
-    ingest.store.put_inbox(&[(received.log, received.index, later)])?;
+    ingest.store.queues.put_inbox(&[(received.log, received.index, later)])?;
     take(ingest, received)
 }

@@ -24,7 +24,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::large::{NewPayload, PayloadWriter};
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
@@ -115,11 +115,11 @@ pub(super) fn handled(ingest: &Ingest, received: &Received) -> Result<Option<Ope
     if is_erased(ingest, received)? {
         return Ok(Some(Opened::Erased));
     }
-    if let Some(opening) = ingest.store.opening(&received.log, received.index)? {
+    if let Some(opening) = ingest.store.logs.opening(&received.log, received.index)? {
         let is_dealt_with = match received.log == ingest.log.id {
             true => is_held(ingest, received.index, &received.header, &opening),
             // A repair puts a leaf back into the inbox when something that came out of it is gone.
-            false => ingest.store.inbox_entry(&received.log, received.index)?.is_none(),
+            false => ingest.store.queues.inbox_entry(&received.log, received.index)?.is_none(),
         };
         if is_dealt_with {
             return Ok(Some(Opened::Known));
@@ -168,7 +168,7 @@ fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> 
 
 /// Whether a WITHDRAW or ERASE named it.
 pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, StoreError> {
-    let standing = ingest.store.envelope_standing(&received.digest())?;
+    let standing = ingest.store.envelopes.status(&received.digest())?;
     let is_erased = standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased);
     // After a mass withdrawal the envelope is still here.
     Ok(is_erased || withdrawal::is_withdrawn(&ingest.store, &received.log, received.index)?)
@@ -179,6 +179,7 @@ pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader
     let held = match &header.terms().addressing {
         Addressing::Grant { audience, .. } => ingest
             .store
+            .keys
             .audience_key(&ingest.log.id, audience)
             .and_then(|key| Ok(key.is_some() || ingest.store.has_audience_expired(&ingest.log.id, audience)?)),
         _ => own_object(ingest, index, opening),
@@ -190,10 +191,10 @@ pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader
 /// The complete object, or this view of it.
 fn own_object(ingest: &Ingest, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
     let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(false) };
-    for record in ingest.store.object_records(&share.uuid)? {
+    for record in ingest.store.catalog.object_records(&share.uuid)? {
         let of_this_log = record.object.log == ingest.log.id && record.object.version == share.version;
         let is_it = of_this_log && (record.header.is_none() || record.object.index == index);
-        if is_it && !ingest.store.has_lost_payload(&record)? {
+        if is_it && !ingest.store.objects.has_lost_payload(&record)? {
             return Ok(true);
         }
     }
@@ -224,7 +225,7 @@ fn verified(
         Err(error) => return Ok(Opened::Invalid(format!("does not verify: {error}"), opening)),
     };
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
-    let mut stored = ingest.store.payload_writer(&name)?;
+    let mut stored = ingest.store.objects.payload_writer(&name)?;
     stored_view::write_front(&opening.share, payload_bytes, &mut stored).map_err(StoreError::of_stream)?;
     let mut copied = Copied { from: payload, to: &mut stored, fault: None };
     let view = ingest.catalog.proven.read_new_digested(&mut copied, &share);
@@ -259,7 +260,7 @@ fn indexed(
     let record = ObjectRecord {
         object: ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index },
         origin: origin.ok_or(ReceiveError::UnknownLog(received.log))?,
-        standing: ObjectStanding::Held,
+        standing: ObjectStatus::Held,
         stored: ingest.log.now(),
         object_root: share.object_root,
         header: Some(received.digest()),
@@ -354,18 +355,18 @@ fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
 }
 
 fn audience_key(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<Option<AudienceKey>, ReceiveError> {
-    let Some((secret, info)) = ingest.store.audience_key(log, audience)? else { return Ok(None) };
+    let Some((secret, info)) = ingest.store.keys.audience_key(log, audience)? else { return Ok(None) };
     let key = AudienceKey::from_secret_bytes(secret.as_slice(), &ingest.log.consortium, log, info.serial);
     Ok(Some(key.map_err(|_| ReceiveError::AudienceKey)?))
 }
 
 /// Records that this hub is outside an audience, so that its envelopes do not wait for a key.
 pub(super) fn exclude(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<(), StoreError> {
-    ingest.store.set_cursor(&exclusion(log, audience), &[1])
+    ingest.store.cursors.set_cursor(&exclusion(log, audience), &[1])
 }
 
 pub(super) fn is_excluded(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<bool, StoreError> {
-    Ok(ingest.store.cursor(&exclusion(log, audience))?.is_some())
+    Ok(ingest.store.cursors.cursor(&exclusion(log, audience))?.is_some())
 }
 
 fn exclusion(log: &LogId, audience: &AudienceId) -> String {

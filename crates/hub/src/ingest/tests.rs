@@ -30,7 +30,7 @@ pub(super) fn published_with(
     let snapshot = ingest.membership.snapshot();
     let of_hub = &snapshot.roster.find("EE").unwrap().logs[0];
     let log = of_hub.id;
-    ingest.store.register_log(&log, &of_hub.origin, b"manifest").unwrap();
+    ingest.store.logs.register_log(&log, &of_hub.origin, b"manifest").unwrap();
     let event = format!(
         r#"{{"Event":{{"uuid":"00000000-0000-4000-8000-{index:012x}","info":"{title}","timestamp":"1","Tag":[{{"name":"tlp:green"}}]}}}}"#
     );
@@ -41,7 +41,7 @@ pub(super) fn published_with(
     let serial = GrantSerial(index);
     let key = AudienceKey::generate(&ingest.log.consortium, &log, serial).unwrap();
     let info = AudienceKeyInfo { serial, granted: UnixSeconds(1), destroy_after: None };
-    ingest.store.put_audience_key(&log, key.id(), key.secret_bytes(), info).unwrap();
+    ingest.store.keys.put_audience_key(&log, key.id(), key.secret_bytes(), info).unwrap();
     let draft = Draft {
         consortium: &ingest.log.consortium,
         log: &log,
@@ -79,7 +79,7 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
 
     assert_eq!(take(ingest, published(ingest, 4, "Alert")).unwrap(), Disposition::Admitted);
     assert_eq!(take(ingest, duplicate).unwrap(), Disposition::Admitted);
-    ingest.store.erase_envelope(&erased).unwrap();
+    ingest.store.envelopes.erase_envelope(&erased).unwrap();
 
     let taken: Vec<Disposition> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
     assert_eq!(taken, [Disposition::Admitted, Disposition::Known, Disposition::Known]);
@@ -96,17 +96,17 @@ async fn of_something_classified_only_the_refusal_stays() {
     let (kept, gone, log) = (ordinary.digest(), classified.digest(), ordinary.log);
     let again = copy(ingest, &classified);
     assert_eq!(take(ingest, ordinary).unwrap(), Disposition::Admitted);
-    assert!(ingest.store.envelope(&kept).unwrap().is_some());
+    assert!(ingest.store.envelopes.envelope(&kept).unwrap().is_some());
 
-    let before = ingest.store.statements(99).unwrap().len();
+    let before = ingest.store.queues.statements(99).unwrap().len();
     assert_eq!(take(ingest, classified).unwrap(), Disposition::Refused);
-    assert!(ingest.store.envelope(&gone).unwrap().is_none());
-    assert_eq!(ingest.store.envelope_standing(&gone).unwrap().unwrap().holding, EnvelopeHolding::Erased);
-    assert!(ingest.store.opening(&log, LeafIndex(2)).unwrap().is_none());
+    assert!(ingest.store.envelopes.envelope(&gone).unwrap().is_none());
+    assert_eq!(ingest.store.envelopes.status(&gone).unwrap().unwrap().holding, EnvelopeHolding::Erased);
+    assert!(ingest.store.logs.opening(&log, LeafIndex(2)).unwrap().is_none());
     assert_eq!(take(ingest, again).unwrap(), Disposition::Known);
-    assert!(ingest.store.envelope(&gone).unwrap().is_none());
+    assert!(ingest.store.envelopes.envelope(&gone).unwrap().is_none());
 
-    let statements = ingest.store.statements(99).unwrap();
+    let statements = ingest.store.queues.statements(99).unwrap();
     assert_eq!(statements.len(), before + 1);
     let holds =
         |text: &str| statements.iter().any(|(_, bytes)| bytes.windows(text.len()).any(|part| part == text.as_bytes()));

@@ -10,8 +10,8 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::slot::{Outcome, SlotAudit, Statement};
 use cresset_provenance::StoreError;
-use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::queues::deferred::Retry;
 use cresset_provenance::queues::{Awaits, InboxEntry};
 use tokio::task::{block_in_place, yield_now};
 
@@ -32,12 +32,12 @@ pub(crate) fn defer(
     reason: &str,
 ) -> Result<(), StoreError> {
     tracing::warn!(%log, %index, reason, "an object cannot be read by this version and waits for an upgrade");
-    ingest.store.defer(log, index, retry)
+    ingest.store.queues.defer(log, index, retry)
 }
 
 /// Queues everything that was set aside. Called at start, before anything is received.
 pub(crate) fn resume_deferred(ingest: &Ingest) -> Result<(), StoreError> {
-    while ingest.store.resume_deferred(PAGE)? == PAGE {}
+    while ingest.store.queues.resume_deferred(PAGE)? == PAGE {}
     Ok(())
 }
 
@@ -45,9 +45,9 @@ pub(crate) fn resume_deferred(ingest: &Ingest) -> Result<(), StoreError> {
 /// list, so the logs are searched.
 pub(crate) async fn revisit_refusals(ingest: Arc<Ingest>) {
     let once = async {
-        if ingest.store.cursor(REVISITED)?.is_none() {
+        if ingest.store.cursors.cursor(REVISITED)?.is_none() {
             revisit(&ingest).await?;
-            ingest.store.set_cursor(REVISITED, &[1])?;
+            ingest.store.cursors.set_cursor(REVISITED, &[1])?;
         }
         Ok::<(), StoreError>(())
     };
@@ -59,17 +59,17 @@ pub(crate) async fn revisit_refusals(ingest: Arc<Ingest>) {
 async fn revisit(ingest: &Ingest) -> Result<(), StoreError> {
     // First those that no slot leaf has taken yet: one that moves into a slot meanwhile is found there.
     block_in_place(|| {
-        let queued = ingest.store.statements(usize::MAX)?;
+        let queued = ingest.store.queues.statements(usize::MAX)?;
         let mut queued = queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SLOT_AUDIT_BYTES_MAX).ok());
         queued.try_for_each(|statement| reopen_if_invalid(ingest, &statement))
     })?;
     let roster = ingest.membership.snapshot().roster.clone();
-    for log in ingest.store.logs()?.into_iter().map(|log| log.id) {
+    for log in ingest.store.logs.logs()?.into_iter().map(|log| log.id) {
         let is_own = roster.hub_by_log(&log).is_some_and(|hub| hub.id == ingest.me);
-        let size = ingest.store.log_size(&log)?.0;
+        let size = ingest.store.logs.log_size(&log)?.0;
         for first in (0..size).step_by(PAGE) {
             block_in_place(|| {
-                let entries = ingest.store.entries(&log, first..size.min(first + PAGE as u64))?;
+                let entries = ingest.store.logs.entries(&log, first..size.min(first + PAGE as u64))?;
                 (first..).map(LeafIndex).zip(&entries).try_for_each(|(index, entry)| match is_own {
                     true => revisit_slot(ingest, &log, index),
                     false => queue_if_unopened(ingest, &log, index, entry),
@@ -83,11 +83,11 @@ async fn revisit(ingest: &Ingest) -> Result<(), StoreError> {
 }
 
 fn revisit_slot(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
-    let kind = ingest.store.opening(log, index)?.and_then(|opening| RecordKind::of_share(&opening.share));
+    let kind = ingest.store.logs.opening(log, index)?.and_then(|opening| RecordKind::of_share(&opening.share));
     if kind != Some(RecordKind::Slot) {
         return Ok(());
     }
-    let slot = ingest.store.audit_part(log, index)?.and_then(|part| SlotAudit::decode(&part.audit).ok());
+    let slot = ingest.store.logs.audit_part(log, index)?.and_then(|part| SlotAudit::decode(&part.audit).ok());
     slot.iter().flat_map(|slot| &slot.statements).try_for_each(|statement| reopen_if_invalid(ingest, statement))
 }
 
@@ -95,9 +95,9 @@ fn revisit_slot(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<(), St
 fn reopen_if_invalid(ingest: &Ingest, statement: &Statement) -> Result<(), StoreError> {
     let Statement::Receive { target, outcome: Outcome::RefusedInvalid, .. } = statement else { return Ok(()) };
     // A direct delivery has no header in the log and cannot be fetched again.
-    match ingest.store.entry(&target.log, target.index) {
+    match ingest.store.logs.entry(&target.log, target.index) {
         Ok(entry) if entry.header.is_some() && !is_erased(ingest, &entry)? => {
-            ingest.store.reopen_refused(&target.log, target.index)
+            ingest.store.queues.reopen_refused(&target.log, target.index)
         }
         _ => Ok(()),
     }
@@ -107,7 +107,10 @@ fn reopen_if_invalid(ingest: &Ingest, statement: &Statement) -> Result<(), Store
 fn queue_if_unopened(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: &Entry) -> Result<(), StoreError> {
     let Some(wire) = &entry.header else { return Ok(()) };
     let store = &ingest.store;
-    if store.inbox_entry(log, index)?.is_some() || store.opening(log, index)?.is_some() || is_erased(ingest, entry)? {
+    if store.queues.inbox_entry(log, index)?.is_some()
+        || store.logs.opening(log, index)?.is_some()
+        || is_erased(ingest, entry)?
+    {
         return Ok(());
     }
     if let Ok(header) = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log)
@@ -116,11 +119,11 @@ fn queue_if_unopened(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: &Ent
     {
         return Ok(());
     }
-    store.put_inbox(&[(*log, index, InboxEntry::new(Awaits::Envelope))])
+    store.queues.put_inbox(&[(*log, index, InboxEntry::new(Awaits::Envelope))])
 }
 
 fn is_erased(ingest: &Ingest, entry: &Entry) -> Result<bool, StoreError> {
-    let standing = ingest.store.envelope_standing(&HeaderDigest(entry.leaf.binding.0))?;
+    let standing = ingest.store.envelopes.status(&HeaderDigest(entry.leaf.binding.0))?;
     Ok(standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased))
 }
 

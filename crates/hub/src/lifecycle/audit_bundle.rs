@@ -18,7 +18,7 @@ use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 pub fn log_waiting_statements(lifecycle: &Lifecycle) -> Result<(), HeartbeatError> {
     let log = &lifecycle.log;
     let can_write = log.writer.status().gate_open && !log.leaving.is_ordered();
-    if !can_write || lifecycle.store.statements(1)?.is_empty() {
+    if !can_write || lifecycle.store.queues.statements(1)?.is_empty() {
         return Ok(());
     }
     HeartbeatWriter::resume(lifecycle.sync.clone()).slot(UnixSeconds(log.now().0 / SLOT_S * SLOT_S))

@@ -39,7 +39,7 @@ pub(super) async fn agrees(
     size: TreeSize,
 ) -> Result<bool, CommonPrefixError> {
     let checkpoint = &head.checkpoint;
-    let here = lifecycle.store.tree(&lifecycle.log.id)?.frontier_at(size)?;
+    let here = lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?;
     if size == TreeSize(0) || size == checkpoint.size {
         return Ok(size == TreeSize(0) || here.root() == checkpoint.root);
     }
@@ -53,7 +53,7 @@ pub(super) async fn agrees(
 
 /// Root over the first `size` leaves here.
 pub(crate) fn root_at(lifecycle: &Lifecycle, size: TreeSize) -> Result<NodeHash, StoreError> {
-    Ok(lifecycle.store.tree(&lifecycle.log.id)?.frontier_at(size)?.root())
+    Ok(lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?.root())
 }
 
 /// Why the common prefix is unknown.

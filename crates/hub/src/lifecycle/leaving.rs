@@ -57,9 +57,9 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 
 /// Index of the CLOSE leaf, once it is under a signed checkpoint.
 pub fn closed_at(lifecycle: &Lifecycle) -> Result<Option<LeafIndex>, StoreError> {
-    let size = lifecycle.store.log_size(&lifecycle.log.id)?;
-    let is_signed = lifecycle.store.head(&lifecycle.log.id)?.is_some_and(|head| head.head.size == size);
-    Ok((is_signed && lifecycle.store.is_closed(&lifecycle.log.id)?).then(|| LeafIndex(size.0.saturating_sub(1))))
+    let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    let is_signed = lifecycle.store.logs.head(&lifecycle.log.id)?.is_some_and(|head| head.head.size == size);
+    Ok((is_signed && lifecycle.store.logs.is_closed(&lifecycle.log.id)?).then(|| LeafIndex(size.0.saturating_sub(1))))
 }
 
 /// The logs that this hub has written.
@@ -80,7 +80,7 @@ fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), Leavi
     if !lifecycle.log.writer.status().gate_open {
         return Err(LeavingError::GateClosed);
     }
-    if !lifecycle.store.is_closed(&lifecycle.log.id)? {
+    if !lifecycle.store.logs.is_closed(&lifecycle.log.id)? {
         state(lifecycle)?;
     }
     close(lifecycle, destruction)?;
@@ -90,7 +90,7 @@ fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), Leavi
 /// Writes slot leaves until every statement is in one.
 fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
     let pulse = HeartbeatWriter::resume(lifecycle.sync.clone());
-    let next = || Ok::<_, StoreError>(lifecycle.store.statements(1)?.first().map(|(number, _)| *number));
+    let next = || Ok::<_, StoreError>(lifecycle.store.queues.statements(1)?.first().map(|(number, _)| *number));
     while let Some(waiting) = next()? {
         pulse.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
         // The leaf is queued and takes its statements when it is written; another would duplicate them.
@@ -104,7 +104,7 @@ fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
 /// Destroys what is held of other hubs, keys last.
 fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction, LeavingError> {
     let (at, mut destruction) = (lifecycle.log.now(), Destruction::Complete);
-    let is_stated = lifecycle.store.cursor(STATED)?.is_some();
+    let is_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
     let standing = lifecycle.sync.withdrawals.legal_holds()?.into_iter().map(|hold| (hold.uuid, hold.ground));
     let grounds: BTreeMap<_, _> =
         standing.chain(leaving.holds.iter().map(|hold| (hold.object, hold.ground.clone()))).collect();
@@ -126,8 +126,8 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
         let statement = codec::encode(&statement);
         if hold.is_some() { Fate::Kept(statement) } else { Fate::Destroyed(statement) }
     })?;
-    lifecycle.store.set_cursor(STATED, &[])?;
-    lifecycle.store.remove_sightings()?;
+    lifecycle.store.cursors.set_cursor(STATED, &[])?;
+    lifecycle.store.sightings.remove_sightings()?;
     for held in lifecycle.store.contacts()?.iter().filter(|held| held.hub != lifecycle.me) {
         lifecycle.store.erase_contacts(&held.hub)?;
     }
@@ -143,12 +143,12 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
 /// After a backup from before the CLOSE was restored: the data is destroyed again, and the log already says so.
 fn drop_statements(lifecycle: &Lifecycle) -> Result<(), StoreError> {
     loop {
-        let queued = lifecycle.store.statements(STATEMENTS_PER_READ)?;
+        let queued = lifecycle.store.queues.statements(STATEMENTS_PER_READ)?;
         if queued.is_empty() {
             return Ok(());
         }
         let numbers: Vec<QueueNumber> = queued.into_iter().map(|(number, _)| number).collect();
-        lifecycle.store.remove_statements(&numbers)?;
+        lifecycle.store.queues.remove_statements(&numbers)?;
     }
 }
 

@@ -77,7 +77,7 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
     let (mut back, mut missing) = (0, Vec::new());
     let mut at = leaves.start;
     while at < leaves.end {
-        let entries = lifecycle.store.entries(&lifecycle.log.id, at..leaves.end.min(at + ENTRIES_PER_READ))?;
+        let entries = lifecycle.store.logs.entries(&lifecycle.log.id, at..leaves.end.min(at + ENTRIES_PER_READ))?;
         if entries.is_empty() {
             break;
         }
@@ -126,31 +126,32 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
 /// Whether everything that belongs to a leaf is here: envelope, opening, and the object or key that came out of it.
 fn is_whole(lifecycle: &Lifecycle, index: LeafIndex, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
-    match lifecycle.store.envelope_standing(&digest)?.map(|standing| standing.holding) {
+    match lifecycle.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
         // Erased on purpose.
         Some(EnvelopeHolding::Erased) => return Ok(true),
-        Some(_) if lifecycle.store.holds_envelope(&digest)? => {}
+        Some(_) if lifecycle.store.envelopes.holds_envelope(&digest)? => {}
         _ => return Ok(false),
     }
-    let opening = lifecycle.store.opening(&lifecycle.log.id, index)?;
+    let opening = lifecycle.store.logs.opening(&lifecycle.log.id, index)?;
     Ok(opening.is_some_and(|opening| ingest::is_held(&lifecycle.sync.ingest, index, header, &opening)))
 }
 
 /// Fetches an envelope from the first hub that has it, unless it is on disk. Returns whether it is here.
 async fn take_back(lifecycle: &Arc<Lifecycle>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
-    if lifecycle.store.holds_envelope(&digest)? {
-        if lifecycle.store.envelope_standing(&digest)?.is_none()
-            && let Some(body) = lifecycle.store.envelope(&digest)?
+    if lifecycle.store.envelopes.holds_envelope(&digest)? {
+        if lifecycle.store.envelopes.status(&digest)?.is_none()
+            && let Some(body) = lifecycle.store.envelopes.envelope(&digest)?
         {
-            lifecycle.store.take_back_envelope(&digest, body.into())?;
+            lifecycle.store.envelopes.take_back_envelope(&digest, body.into())?;
         }
         return Ok(true);
     }
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         match fetch_envelope(&lifecycle.sync, peer.hub, header).await {
             Ok(Some(body)) => {
-                return match tokio::task::block_in_place(|| lifecycle.store.take_back_envelope(&digest, body)) {
+                return match tokio::task::block_in_place(|| lifecycle.store.envelopes.take_back_envelope(&digest, body))
+                {
                     Ok(()) => Ok(true),
                     Err(StoreError::Erased) => Ok(false),
                     Err(error) => Err(error),
@@ -164,11 +165,11 @@ async fn take_back(lifecycle: &Arc<Lifecycle>, header: &EnvelopeHeader) -> Resul
 }
 
 fn range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {
-    let bytes = store.cursor(RANGE)?;
+    let bytes = store.cursors.cursor(RANGE)?;
     let halves = bytes.as_deref().and_then(|bytes| Some((bytes.first_chunk::<8>()?, bytes.last_chunk::<8>()?)));
     Ok(halves.map(|(first, end)| (u64::from_be_bytes(*first), u64::from_be_bytes(*end))))
 }
 
 fn set_range(store: &Store, first: u64, end: u64) -> Result<(), StoreError> {
-    store.set_cursor(RANGE, &[first.to_be_bytes(), end.to_be_bytes()].concat())
+    store.cursors.set_cursor(RANGE, &[first.to_be_bytes(), end.to_be_bytes()].concat())
 }

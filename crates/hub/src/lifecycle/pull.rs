@@ -36,7 +36,7 @@ const CLOCK_SKEW_S: u64 = 5;
 
 /// Records that this disk lost the whole log: it counts as complete only after enough hubs have answered.
 pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
-    store.set_cursor(LOST, &[1])
+    store.cursors.set_cursor(LOST, &[1])
 }
 
 /// Whether the log must be pulled back before anything is signed.
@@ -108,7 +108,7 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
     if aside > 0 {
         tracing::info!(leaves = aside, "what was never signed is queued again");
     }
-    let first = lifecycle.store.log_size(&lifecycle.log.id)?;
+    let first = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     erasures::look_again_from(&lifecycle.log, first)?;
     let (answers, heads) = heads(lifecycle).await;
     if is_lost(lifecycle)? {
@@ -129,13 +129,13 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
         }
         // Stored before use, so that no shorter log counts as complete later.
         let head = stored_head(lifecycle, newest).ok_or(PullError::NobodyAhead)?;
-        tokio::task::block_in_place(|| lifecycle.store.commit_head(&lifecycle.log.id, &head))?;
+        tokio::task::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
     }
     progress(lifecycle, None);
     let mut fault = PullError::NobodyAhead;
     for (hub, head) in heads {
         match fetch(lifecycle, hub, &head).await {
-            Ok(()) if lifecycle.store.log_size(&lifecycle.log.id)? >= known(lifecycle) => break,
+            Ok(()) if lifecycle.store.logs.log_size(&lifecycle.log.id)? >= known(lifecycle) => break,
             Ok(()) => {}
             Err(error) => fault = error,
         }
@@ -143,11 +143,11 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
     if tokio::task::block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
         return Err(fault);
     }
-    lifecycle.store.set_cursor(LOST, &[])?;
+    lifecycle.store.cursors.set_cursor(LOST, &[])?;
     tokio::task::block_in_place(|| erasures::apply(&lifecycle.log))?;
     let settled = tokio::task::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
     tokio::task::block_in_place(|| policy::log_is_back(&lifecycle.publisher.policy))?;
-    let held = lifecycle.store.log_size(&lifecycle.log.id)?;
+    let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = first.0, to = held.0, ?settled, "this log is back from peers");
     own_envelopes::want(lifecycle, first, held)?;
     Ok(())
@@ -171,7 +171,7 @@ async fn contradicted(
 }
 
 fn is_lost(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
-    Ok(lifecycle.store.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
+    Ok(lifecycle.store.cursors.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
 }
 
 /// How many connected peers answered, and their verified heads of this log, largest first.
@@ -199,7 +199,7 @@ async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoi
 /// Fetches everything that a peer has beyond this disk.
 async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) -> Result<(), PullError> {
     loop {
-        let from = lifecycle.store.log_size(&lifecycle.log.id)?;
+        let from = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
         if from >= head.checkpoint.size {
             return Ok(());
         }
@@ -219,7 +219,7 @@ async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) 
             Ok::<_, PullError>(())
         };
         tokio::time::timeout(REQUEST_TIMEOUT, given).await.unwrap_or(Err(PullError::Slow(hub)))?;
-        if lifecycle.store.log_size(&lifecycle.log.id)? == from {
+        if lifecycle.store.logs.log_size(&lifecycle.log.id)? == from {
             return Err(PullError::GaveNothing(hub));
         }
     }
@@ -227,7 +227,7 @@ async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) 
 
 /// Verifies one package against the leaves here and the head, and stores it.
 fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u8]) -> Result<(), PullError> {
-    let frontier = lifecycle.store.frontier(&lifecycle.log.id)?;
+    let frontier = lifecycle.store.logs.frontier(&lifecycle.log.id)?;
     let package = Package::decode(bytes)?;
     let verified =
         package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint).map_err(|error| {
@@ -238,7 +238,7 @@ fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u
             }
         })?;
     let entries: Vec<Entry> = verified.entries.into_iter().map(|entry| entry.into_entry()).collect();
-    lifecycle.store.commit_mirror(&lifecycle.log.id, LeafIndex(frontier.size().0), &entries, None, &[])?;
+    lifecycle.store.logs.commit_mirror(&lifecycle.log.id, LeafIndex(frontier.size().0), &entries, None, &[])?;
     Ok(())
 }
 
@@ -251,11 +251,11 @@ fn stored_head(lifecycle: &Lifecycle, checkpoint: &SignedCheckpoint) -> Option<S
 
 /// Size of the newest verified head, whether its leaves are here or not.
 fn known(lifecycle: &Lifecycle) -> TreeSize {
-    lifecycle.store.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
+    lifecycle.store.logs.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
 }
 
 fn progress(lifecycle: &Lifecycle, trouble: Option<String>) {
-    let held = lifecycle.store.log_size(&lifecycle.log.id).unwrap_or_default();
+    let held = lifecycle.store.logs.log_size(&lifecycle.log.id).unwrap_or_default();
     lifecycle.log.state.set(LogStatus::PullingBack { held, of: known(lifecycle).max(held), trouble });
 }
 

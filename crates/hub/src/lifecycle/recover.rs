@@ -75,7 +75,7 @@ pub async fn run(
     };
     say("looking for backups of private openings");
     let openings = openings(lifecycle, recovery).await?;
-    let leaves = lifecycle.store.log_size(&lifecycle.log.id)?.0;
+    let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
     Ok(Recovered { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes })
 }
 
@@ -170,14 +170,14 @@ async fn take(
     };
     let mut leaves = Vec::with_capacity(backup.leaves.len() + 1);
     for leaf in backup.leaves {
-        let stands = lifecycle.store.entry(&lifecycle.log.id, leaf.index).map(|entry| entry.leaf);
+        let stands = lifecycle.store.logs.entry(&lifecycle.log.id, leaf.index).map(|entry| entry.leaf);
         match stands {
             Ok(stands) if fits(lifecycle, &stands, &leaf) => leaves.push(leaf),
             _ => tracing::warn!(index = %leaf.index, "an opening in a backup is not its leaf's"),
         }
     }
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit: None });
-    lifecycle.store.put_backed_up(&lifecycle.log.id, &leaves)?;
+    lifecycle.store.logs.put_backed_up(&lifecycle.log.id, &leaves)?;
     Ok(true)
 }
 
@@ -193,7 +193,7 @@ fn account(lifecycle: &Lifecycle, found: &mut Openings) -> Result<(), StoreError
             return Ok(());
         }
         found.private += 1;
-        if lifecycle.store.opening(&lifecycle.log.id, index)?.is_some() {
+        if lifecycle.store.logs.opening(&lifecycle.log.id, index)?.is_some() {
             found.held += 1;
         } else {
             match found.missing.last_mut() {
@@ -209,9 +209,9 @@ fn for_each_leaf(
     lifecycle: &Lifecycle,
     mut look: impl FnMut(LeafIndex, Leaf) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let (mut at, size) = (0, lifecycle.store.log_size(&lifecycle.log.id)?.0);
+    let (mut at, size) = (0, lifecycle.store.logs.log_size(&lifecycle.log.id)?.0);
     while at < size {
-        let entries = lifecycle.store.entries(&lifecycle.log.id, at..(at + ENTRIES_PER_READ).min(size))?;
+        let entries = lifecycle.store.logs.entries(&lifecycle.log.id, at..(at + ENTRIES_PER_READ).min(size))?;
         if entries.is_empty() {
             break;
         }

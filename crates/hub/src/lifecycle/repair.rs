@@ -31,7 +31,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
                 Err(error) => tracing::error!(%error, "the disk takes no writes"),
             }
         }
-        match tokio::task::block_in_place(|| lifecycle.store.gaps()) {
+        match tokio::task::block_in_place(|| lifecycle.store.logs.gaps()) {
             Ok(gaps) => {
                 for (log, range) in gaps {
                     fill(&lifecycle, log, range).await;
@@ -90,7 +90,7 @@ async fn fill_from(lifecycle: &Lifecycle, hub: HubId, log: LogId, range: Range<u
         }
     }
     tokio::task::block_in_place(|| {
-        lifecycle.store.fill_gap(&log, range, &entries)?;
+        lifecycle.store.logs.fill_gap(&log, range, &entries)?;
         // A WITHDRAW or ERASE may have been among them.
         if log == lifecycle.log.id { erasures::apply(&lifecycle.log) } else { Ok(()) }
     })?;

@@ -125,9 +125,9 @@ fn is_listed(
 
 /// The largest signed tree that neither a connected peer nor fork evidence contradicts.
 async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash), SuccessionError> {
-    let signed = lifecycle.store.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
-    let held = lifecycle.store.log_size(&lifecycle.log.id)?;
-    let mut size = lifecycle.store.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);
+    let signed = lifecycle.store.logs.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
+    let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    let mut size = lifecycle.store.logs.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         if let Ok(Some(head)) = gate::head_at(&lifecycle.sync, peer.hub).await {
             match common_prefix::common_with(lifecycle, peer.hub, &head, size).await {

@@ -44,12 +44,12 @@ impl Confirmations {
         let others: BTreeSet<Country> =
             membership.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
         // A head confirms only if it is a head of the history that this hub holds.
-        let tree = store.tree(log)?;
+        let tree = store.logs.tree(log)?;
         let agrees = |head: &Head| {
             head.size <= tree.size() && tree.frontier_at(head.size).is_ok_and(|frontier| frontier.root() == head.root)
         };
         let mut confirmed = BTreeMap::new();
-        for (hub, seen) in store.observations(log)? {
+        for (hub, seen) in store.logs.observations(log)? {
             let country = membership.roster.hub(&hub).map(|hub| hub.country).filter(|country| others.contains(country));
             if let Some(country) = country.filter(|_| seen.confirmed_by.is_some() && agrees(&seen.head)) {
                 let size = confirmed.entry(country).or_insert(0);
@@ -59,8 +59,8 @@ impl Confirmations {
         Ok(Self {
             others: others.len(),
             confirmed,
-            signed: store.head(log)?.map_or(0, |head| head.head.size.0),
-            frozen_at: store.frozen_at(log)?.map(|size| size.0),
+            signed: store.logs.head(log)?.map_or(0, |head| head.head.size.0),
+            frozen_at: store.logs.frozen_at(log)?.map(|size| size.0),
         })
     }
 

@@ -111,7 +111,7 @@ impl Audiences {
         let until = UnixSeconds(maker.time.0 + AUDIENCE_LIFE_S);
         let grant = grant_leaf(maker, snapshot, &key, &members, until)?;
         let info = AudienceKeyInfo { serial, granted: maker.time, destroy_after: None };
-        store.put_audience_key(maker.log, key.id(), key.secret_bytes(), info)?;
+        store.keys.put_audience_key(maker.log, key.id(), key.secret_bytes(), info)?;
         let key = std::sync::Arc::new(key);
         // Every roster change starts new audiences.
         state.open.retain(|(digest, _), open| *digest == name.0 && open.in_force(maker.time));

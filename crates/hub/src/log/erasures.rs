@@ -20,10 +20,10 @@ const ENTRIES_PER_READ: u64 = 1_024;
 
 /// Applies the leaves since the last call.
 pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
-    let size = local.store.log_size(&local.id)?;
+    let size = local.store.logs.log_size(&local.id)?;
     let mut at = done(local, DONE)?.0;
     while at < size.0 {
-        let entries = match local.store.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
+        let entries = match local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
             Ok(entries) if !entries.is_empty() => entries,
             // Stop at a gap; this resumes when peers have filled it.
             Ok(_) | Err(StoreError::Gap { .. }) => break,
@@ -60,13 +60,13 @@ fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
         }
         _ => return Ok(()),
     };
-    let Some(target) = local.store.index_of(&local.id, &NodeHash(entry.leaf.binding.0))? else { return Ok(()) };
-    let leaf = local.store.entry(&local.id, target)?.leaf;
-    local.store.erase_envelopes(&[HeaderDigest(leaf.binding.0)])?;
+    let Some(target) = local.store.logs.index_of(&local.id, &NodeHash(entry.leaf.binding.0))? else { return Ok(()) };
+    let leaf = local.store.logs.entry(&local.id, target)?.leaf;
+    local.store.envelopes.erase_envelopes(&[HeaderDigest(leaf.binding.0)])?;
     if let Some(extent) = extent {
         erase_objects(local, target)?;
         if extent == ErasedExtent::PayloadAndOpening {
-            local.store.erase_opening(&local.id, target)?;
+            local.store.logs.erase_opening(&local.id, target)?;
         }
     }
     tracing::debug!(%target, ?extent, "a withdrawal or erasure in the log is applied");
@@ -79,7 +79,7 @@ pub(crate) fn version_at(
     log: &LogId,
     index: LeafIndex,
 ) -> Result<Option<(ObjectUuid, ObjectVersion)>, StoreError> {
-    Ok(store.opening(log, index)?.and_then(|opening| match PublishShare::from_bytes(&opening.share) {
+    Ok(store.logs.opening(log, index)?.and_then(|opening| match PublishShare::from_bytes(&opening.share) {
         Ok(share) => Some((share.uuid, share.version)),
         Err(_) => ReleaseShare::decode(&opening.share).ok().map(|share| (share.uuid, share.version)),
     }))
@@ -88,9 +88,9 @@ pub(crate) fn version_at(
 /// Erases every copy of the version that a leaf names.
 fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> {
     let Some((uuid, version)) = version_at(&local.store, &local.id, target)? else { return Ok(()) };
-    for record in local.store.object_records(&uuid)? {
+    for record in local.store.catalog.object_records(&uuid)? {
         if record.object.log == local.id && record.object.version == version && record.data_key.is_some() {
-            local.store.erase_object(&record.object)?;
+            local.store.objects.erase_object(&record.object)?;
         }
     }
     Ok(())

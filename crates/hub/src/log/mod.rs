@@ -65,12 +65,12 @@ impl LocalLog {
 
 /// Reads a progress mark of the current log. A new generation starts without marks.
 pub fn mark(local: &LocalLog, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-    local.store.cursor(&format!("{name}/{}", local.id))
+    local.store.cursors.cursor(&format!("{name}/{}", local.id))
 }
 
 /// Sets one.
 pub fn set_mark(local: &LocalLog, name: &str, value: &[u8]) -> Result<(), StoreError> {
-    local.store.set_cursor(&format!("{name}/{}", local.id), value)
+    local.store.cursors.set_cursor(&format!("{name}/{}", local.id), value)
 }
 
 /// Whether the append is logged, or will be without further action.

@@ -104,11 +104,11 @@ pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, kept: &[u8]) -
 
 /// Openings and audit parts of the leaves since the last backup, as many as fit.
 fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
-    let size = local.store.log_size(&local.id)?;
+    let size = local.store.logs.log_size(&local.id)?;
     let from = backed_up(local)?.min(size);
     let (mut leaves, mut at, mut room) = (Vec::new(), from.0, BACKUP_BYTES_MAX - FRAMING_BYTES);
     'read: while at < size.0 {
-        let entries = local.store.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        let entries = local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
         if entries.is_empty() {
             break;
         }
@@ -117,10 +117,10 @@ fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
             let index = LeafIndex(at);
             let opening = match entry.leaf.kind.opening_is_public() {
                 true => None,
-                false => local.store.opening(&local.id, index)?,
+                false => local.store.logs.opening(&local.id, index)?,
             };
             if let Some(opening) = opening {
-                let leaf = BackedUpLeaf { index, opening, audit: local.store.audit_part(&local.id, index)? };
+                let leaf = BackedUpLeaf { index, opening, audit: local.store.logs.audit_part(&local.id, index)? };
                 let needed = codec::encode(&leaf).len();
                 if needed > room || leaves.len() == BACKUP_LEAVES_MAX {
                     break 'read;

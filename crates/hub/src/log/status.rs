@@ -165,7 +165,7 @@ pub fn signing(local: &LocalLog) -> Signing {
                  let two users say with `cresset gate open` that it was never released{waiting}"
             )
         }
-        LogStatus::Writer if writer.halted && matches!(local.store.frozen_at(&local.id), Ok(Some(_))) => {
+        LogStatus::Writer if writer.halted && matches!(local.store.logs.frozen_at(&local.id), Ok(Some(_))) => {
             "halted: this log signed two histories; officers have to list its next generation (see the recovery guide)"
                 .to_owned()
         }

@@ -33,7 +33,7 @@ pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result
     let bundle = PolicyBundle::from_bytes(bytes).ok();
     let is_it = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
     if is_it {
-        store.put_policy(digest, bytes)?;
+        store.policies.put_policy(digest, bytes)?;
     }
     Ok(is_it)
 }
@@ -55,7 +55,7 @@ pub fn import(policy: &Policy, bundle: &PolicyBundle) -> Result<PolicyDigest, Im
     }
     Engine::with_bundles(&[PolicyBundle::baseline(), bundle.clone()])?;
     let digest = bundle.digest();
-    policy.store.put_policy(&digest, &bundle.to_bytes())?;
+    policy.store.policies.put_policy(&digest, &bundle.to_bytes())?;
     Ok(digest)
 }
 

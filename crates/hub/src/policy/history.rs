@@ -101,11 +101,11 @@ pub(super) fn changed_since(
 ) -> Result<(TreeSize, bool), StoreError> {
     // The queue is read first, as in `changes`.
     let is_queued = !store.queued_entries(LeafKind::Policy)?.is_empty();
-    let size = store.log_size(log)?;
+    let size = store.logs.log_size(log)?;
     let Some(known) = known.filter(|known| !is_queued && *known <= size) else { return Ok((size, true)) };
     let mut at = known.0;
     while at < size.0 {
-        let entries = store.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        let entries = store.logs.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
         if entries.is_empty() || entries.iter().any(|entry| entry.leaf.kind == LeafKind::Policy) {
             return Ok((size, true));
         }
@@ -126,16 +126,16 @@ impl Generations {
     /// All generations up to the current one.
     pub(super) fn until(store: &Store, newest: &LogId) -> Result<Self, StoreError> {
         let mut logs = vec![*newest];
-        let mut manifest = store.log(newest)?.manifest;
+        let mut manifest = store.logs.log(newest)?.manifest;
         while let Some(before) = LogManifest::decode(&manifest).ok().and_then(|this| this.value().prologue.clone()) {
-            match store.log_size(&before.log) {
+            match store.logs.log_size(&before.log) {
                 Ok(size) if size >= before.size && !logs.contains(&before.log) => {}
                 Ok(_) | Err(StoreError::UnknownLog { .. }) => {
                     return Ok(Self { logs, missing: Some(before.origin.to_string()) });
                 }
                 Err(error) => return Err(error),
             }
-            manifest = store.log(&before.log)?.manifest;
+            manifest = store.logs.log(&before.log)?.manifest;
             logs.push(before.log);
         }
         Ok(Self { logs, missing: None })
@@ -145,8 +145,8 @@ impl Generations {
 /// All changes in a log, oldest first. Reads only the leaves added since the last call.
 pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
     let name = format!("policy/history/{log}");
-    let (size, tree) = (store.log_size(log)?, store.tree(log)?);
-    let known = store.cursor(&name)?.and_then(|bytes| codec::decode::<History>(&bytes, HISTORY_BYTES_MAX).ok());
+    let (size, tree) = (store.logs.log_size(log)?, store.logs.tree(log)?);
+    let known = store.cursors.cursor(&name)?.and_then(|bytes| codec::decode::<History>(&bytes, HISTORY_BYTES_MAX).ok());
     let root_at = |size| tree.frontier_at(size).map(|frontier| frontier.root());
     let known = known.filter(|known| known.size <= size && root_at(known.size).is_ok_and(|root| root == known.root));
     let (mut at, mut changes) = known.map_or((0, Vec::new()), |known| (known.size.0, known.changes));
@@ -154,7 +154,7 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreErr
         return Ok(changes);
     }
     while at < size.0 {
-        let entries = store.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        let entries = store.logs.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
         if entries.is_empty() {
             return Err(StoreError::Inconsistent { what: "log" });
         }
@@ -166,7 +166,7 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreErr
     changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
     let history = History { size, root: root_at(size)?, changes };
     if !store.is_read_only() {
-        store.set_cursor(&name, &codec::encode(&history))?;
+        store.cursors.set_cursor(&name, &codec::encode(&history))?;
     }
     Ok(history.changes)
 }

@@ -67,13 +67,13 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     assert_eq!(reached(&alone.services.publisher, 1).await, ["EE", "LU"]);
 
     let adopted = PolicyBundle::overlay("law", 1, Layer::National, NOT_TO_LU);
-    policy.store.put_policy(&adopted.digest(), &adopted.to_bytes()).unwrap();
+    policy.store.policies.put_policy(&adopted.digest(), &adopted.to_bytes()).unwrap();
     let engine = Engine::with_bundles(&[PolicyBundle::baseline(), adopted]).unwrap();
     let maker =
         LeafMaker { consortium: &policy.log.consortium, log: &policy.log.id, time: policy.log.now(), urgent: false };
     let leaf = maker.public(&PublicShare::Policy(share(&engine)), Binding([0; 32])).unwrap();
-    let size = policy.store.log_size(&policy.log.id).unwrap();
-    policy.store.commit_mirror(&policy.log.id, LeafIndex(size.0), &[leaf.entry], None, &[]).unwrap();
+    let size = policy.store.logs.log_size(&policy.log.id).unwrap();
+    policy.store.logs.commit_mirror(&policy.log.id, LeafIndex(size.0), &[leaf.entry], None, &[]).unwrap();
 
     log_is_back(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "the decision of the old disk stands");

@@ -66,7 +66,7 @@ pub fn adopt(
         return Ok(Ordered::SecondWord(until));
     }
     // Store it before the log names it.
-    policy.store.put_policy(&bundle.digest(), &bytes)?;
+    policy.store.policies.put_policy(&bundle.digest(), &bytes)?;
     log_and_enact(policy, &policy.alone(), &selection, engine.into(), word.at)?;
     Ok(Ordered::Done(bundle))
 }

@@ -103,6 +103,6 @@ pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<
 
 /// A stored bundle.
 pub fn stored(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
-    let bytes = store.policy(digest)?;
+    let bytes = store.policies.policy(digest)?;
     Ok(bytes.and_then(|bytes| PolicyBundle::from_bytes(&bytes).ok()).filter(|bundle| bundle.digest() == *digest))
 }

@@ -74,7 +74,7 @@ fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without(
     let (store, log, writer) = paused_log(directory.path());
     writer.resume().unwrap();
     writer.append_and_wait(vec![leaf(&log, 1)], Lane::Barrier);
-    let manifest = LogManifest::decode(&store.log(&log).unwrap().manifest).unwrap();
+    let manifest = LogManifest::decode(&store.logs.log(&log).unwrap().manifest).unwrap();
     let next = |log: LogId, size: u64| {
         let before = Prologue {
             log,
@@ -86,7 +86,7 @@ fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without(
         let origin = before.origin.next_generation().unwrap();
         let manifest = Canonical::new(LogManifest { origin, prologue: Some(before), ..manifest.value().clone() });
         let id = LogManifest::log_id(&manifest);
-        store.register_log(&id, manifest.value().origin.as_str(), manifest.bytes()).unwrap();
+        store.logs.register_log(&id, manifest.value().origin.as_str(), manifest.bytes()).unwrap();
         selection::last_change(&store, &id)
     };
     let expected = national(1).digest();
@@ -113,7 +113,7 @@ fn paused_log(directory: &std::path::Path) -> (Arc<Store>, LogId, LogWriter) {
     });
     let log = LogManifest::log_id(&manifest);
     let store = Arc::new(Store::create(&directory.join("db"), &StoreOptions::default()).unwrap());
-    store.register_log(&log, origin.as_str(), manifest.bytes()).unwrap();
+    store.logs.register_log(&log, origin.as_str(), manifest.bytes()).unwrap();
     let names = LogKeyNames { p384: name("log-p384"), ml_dsa_65: name("log-ml-dsa") };
     let config = LogWriterConfig {
         log,

@@ -79,6 +79,6 @@ impl Publisher {
             approval.by.user & CONSOLE_USER_BIT != 0 || self.policy.second_person.counts(SignInMethod::UnixUser)
         };
         // A damaged row approves nothing.
-        Ok(self.store.approvals(plan)?.iter().filter_map(|row| read_approval(row)).filter(counts).collect())
+        Ok(self.store.policies.approvals(plan)?.iter().filter_map(|row| read_approval(row)).filter(counts).collect())
     }
 }

@@ -115,7 +115,7 @@ fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<Waiting>
     let Some(end) = summary.and_then(|summary| summary.classes.get(summary.container)?.not_before) else {
         return Ok(None);
     };
-    let Some(logged) = service.store.audit_part(&record.object.log, record.object.index)? else { return Ok(None) };
+    let Some(logged) = service.store.logs.audit_part(&record.object.log, record.object.index)? else { return Ok(None) };
     let table = ReleaseAudit::from_bytes(&logged.audit).ok();
     let table = table.filter(|table| table.situation.now < end && table.groups_of_recipients().is_empty());
     Ok(table.map(|table| Waiting { end, table, overrides: Overrides::of_record(&logged.audit) }))

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::queues::QueueNumber;
 
 use super::hold::{HeldPublish, HoldError};
@@ -36,7 +36,7 @@ impl KnownVersion {
 
     /// Whether this hub published it and has not withdrawn it.
     pub fn is_live_local(&self) -> bool {
-        self.0.standing == ObjectStanding::Own
+        self.0.standing == ObjectStatus::Own
     }
 }
 

@@ -9,7 +9,7 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::units::Units;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::Publisher;
 use crate::catalog::stored_view;
@@ -38,8 +38,8 @@ pub struct Release {
 impl Published {
     /// The newest version, with what its releases decided.
     pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
-        let own = |record: &ObjectRecord| record.standing == ObjectStanding::Own;
-        let versions = service.store.object_records(uuid)?.into_iter().filter(own).map(|record| record.object);
+        let own = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
+        let versions = service.store.catalog.object_records(uuid)?.into_iter().filter(own).map(|record| record.object);
         let mut copies: Vec<ObjectRef> = versions.collect();
         copies.sort_by_key(|object| Reverse((object.version, object.index)));
         let newest = copies.first().cloned().ok_or_else(|| {
@@ -88,8 +88,8 @@ impl Release {
     /// Reads the decision at the leaf of an own copy. `None` if that record is lost.
     pub(crate) fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
         let at = object.index.0;
-        let entry = service.store.entries(&object.log, at..at + 1)?.pop();
-        let audit = service.store.audit_part(&object.log, object.index)?;
+        let entry = service.store.logs.entries(&object.log, at..at + 1)?.pop();
+        let audit = service.store.logs.audit_part(&object.log, object.index)?;
         let overrides = audit.as_ref().and_then(|audit| Overrides::of_record(&audit.audit));
         let table = audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok());
         // The object and its record are visible an instant before the log's size counts their leaf.

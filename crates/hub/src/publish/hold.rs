@@ -12,9 +12,8 @@ use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
-use cresset_provenance::desk::{Desk, NewEntry};
 use cresset_provenance::large::NewPayload;
-use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
 use minicbor::{Decode, Encode};
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
@@ -82,7 +81,7 @@ pub fn put(
     plan: ApprovedPlan,
     window_s: u64,
 ) -> Result<(QueueNumber, HeldPublish), PublishError> {
-    if service.store.desk_len(Desk::Hold, HOLDS_MAX)? >= HOLDS_MAX {
+    if service.store.queues.count(Queue::Hold, HOLDS_MAX)? >= HOLDS_MAX {
         return Err(PublishError::HoldsFull);
     }
     let since = service.log.now();
@@ -93,7 +92,7 @@ pub fn put(
     let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
     let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
     let entry = NewEntry { entry: codec::encode(&held), document: pack(service, &file.to_bytes()?, native)? };
-    let numbers = service.store.put_on_desk(Desk::Hold, vec![entry])?;
+    let numbers = service.store.queues.enqueue(Queue::Hold, vec![entry])?;
     service.holds.changed.notify_one();
     let number = numbers.first().copied().ok_or(StoreError::Inconsistent { what: "hold" })?;
     Ok((number, held))
@@ -102,7 +101,7 @@ pub fn put(
 /// The plan's length, the plan and the document, encrypted as one.
 fn pack(service: &Publisher, plan: &[u8], native: &[u8]) -> Result<NewPayload, StoreError> {
     let length = (plan.len() as u64).to_be_bytes();
-    service.store.new_document(Desk::Hold, &[&length, plan, native])
+    service.store.queues.new_document(Queue::Hold, &[&length, plan, native])
 }
 
 fn unpack(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
@@ -113,7 +112,7 @@ fn unpack(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
 
 /// The publishes on hold, oldest first.
 pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
-    let rows = service.store.on_desk(Desk::Hold, HOLDS_MAX)?;
+    let rows = service.store.queues.list(Queue::Hold, HOLDS_MAX)?;
     rows.into_iter().map(|(number, entry)| Ok((number, codec::decode(&entry, ENTRY_BYTES_MAX)?))).collect()
 }
 
@@ -124,21 +123,21 @@ pub fn document(service: &Publisher, number: QueueNumber) -> Result<Option<Vec<u
 
 /// The same with its plan.
 pub fn planned(service: &Publisher, number: QueueNumber) -> Result<Option<(PlanFile, Vec<u8>)>, StoreError> {
-    let packed = service.store.desk_document(Desk::Hold, number)?;
+    let packed = service.store.queues.document(Queue::Hold, number)?;
     Ok(packed.and_then(|packed| unpack(&packed).map(|(plan, document)| (plan, document.to_vec()))))
 }
 
 /// Cancels a publish before it is released.
 pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
     let Some(_turn) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
-    let entry = service.store.desk_entry(Desk::Hold, number)?.ok_or(HoldError::Gone(number.0))?;
+    let entry = service.store.queues.entry(Queue::Hold, number)?.ok_or(HoldError::Gone(number.0))?;
     let held: HeldPublish = codec::decode(&entry, ENTRY_BYTES_MAX)?;
     let writer = service.log.writer.status();
     if held.due <= service.log.now() && writer.outstanding > 0 && !writer.halted {
         // An attempted release may still be queued in the writer; the store shows it only once it is signed.
         return Err(HoldError::GoingOut);
     }
-    service.store.clear_desk(Desk::Hold, &[number])?;
+    service.store.queues.remove(Queue::Hold, &[number])?;
     Ok(held)
 }
 
@@ -157,10 +156,10 @@ pub(crate) fn withhold(
     let _turn = service.holds.turn.lock();
     for (number, mut held) in affected()? {
         if held.objects.iter().all(&is_withdrawn) {
-            service.store.clear_desk(Desk::Hold, &[number])?;
+            service.store.queues.remove(Queue::Hold, &[number])?;
         } else {
             held.refused = Some("one of its objects was withdrawn; publish the others again".to_owned());
-            service.store.change_desk_entry(Desk::Hold, number, &codec::encode(&held))?;
+            service.store.queues.replace_entry(Queue::Hold, number, &codec::encode(&held))?;
         }
     }
     Ok(())
@@ -170,11 +169,11 @@ pub(crate) fn withhold(
 pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
     const REASON: &str =
         "it came back with a backup and may have been cancelled since; publish it again if it is still wanted";
-    for (number, entry) in store.on_desk(Desk::Hold, HOLDS_MAX)? {
+    for (number, entry) in store.queues.list(Queue::Hold, HOLDS_MAX)? {
         // A damaged entry is never released.
         let Ok(mut held) = codec::decode::<HeldPublish>(&entry, ENTRY_BYTES_MAX) else { continue };
         held.refused.get_or_insert_with(|| REASON.to_owned());
-        store.change_desk_entry(Desk::Hold, number, &codec::encode(&held))?;
+        store.queues.replace_entry(Queue::Hold, number, &codec::encode(&held))?;
     }
     Ok(())
 }
@@ -213,7 +212,7 @@ pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
 /// Releases one publish, and returns the time of a retry if it needs one.
 fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
     let _turn: MutexGuard<'_, ()> = service.holds.turn.lock();
-    if service.store.desk_entry(Desk::Hold, number)?.is_none() {
+    if service.store.queues.entry(Queue::Hold, number)?.is_none() {
         // It was cancelled meanwhile.
         return Ok(None);
     }
@@ -229,11 +228,11 @@ fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Resul
         Err(Fault::ForGood(reason)) => {
             tracing::error!(number = number.0, %reason, "a publish on hold does not go out");
             let refused = HeldPublish { refused: Some(reason), ..held };
-            service.store.change_desk_entry(Desk::Hold, number, &codec::encode(&refused))?;
+            service.store.queues.replace_entry(Queue::Hold, number, &codec::encode(&refused))?;
             return Ok(None);
         }
     }
-    service.store.clear_desk(Desk::Hold, &[number])?;
+    service.store.queues.remove(Queue::Hold, &[number])?;
     Ok(None)
 }
 
@@ -253,7 +252,7 @@ fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Resul
     }
     service.first_contact.check(service.log.now()).map_err(|refusal| Fault::ForNow(refusal.message))?;
     service.log.leaving.check().map_err(|refusal| Fault::ForGood(refusal.message))?;
-    let packed = match service.store.desk_document(Desk::Hold, number) {
+    let packed = match service.store.queues.document(Queue::Hold, number) {
         Ok(Some(packed)) => packed,
         Ok(None) | Err(StoreError::Erased) => return Err(Fault::DealtWith),
         Err(error @ StoreError::DataKeys { .. }) => return Err(Fault::ForGood(error.to_string())),

@@ -135,7 +135,7 @@ fn version_with(
     wanted: &Overrides,
 ) -> Result<ObjectVersion, PublishError> {
     let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
-    let record = service.store.audit_part(&newest.object.log, newest.object.index)?;
+    let record = service.store.logs.audit_part(&newest.object.log, newest.object.index)?;
     let before = record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default();
     let newest = newest.object.version;
     Ok(if before.stated_version.unwrap_or(newest) != stated {
@@ -166,7 +166,7 @@ fn version_of_content(
     }
     let last = newest.max(remembered.map(|(version, _)| version));
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
-    service.store.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
+    service.store.cursors.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
 }
 
@@ -181,7 +181,7 @@ pub(super) fn is_numbered_here(
 
 /// The last version that this hub gave an object, and the digest of that content.
 fn numbered(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
-    Ok(service.store.cursor(&numbered_key(uuid))?.and_then(|row| {
+    Ok(service.store.cursors.cursor(&numbered_key(uuid))?.and_then(|row| {
         let (version, digest) = row.split_first_chunk()?;
         Some((u64::from_be_bytes(*version), digest.to_vec()))
     }))
@@ -195,10 +195,10 @@ fn numbered_key(uuid: &ObjectUuid) -> String {
 fn secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
     static FIRST_USE: Mutex<()> = Mutex::new(());
     let _only_one = FIRST_USE.lock();
-    if let Some(secret) = service.store.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
+    if let Some(secret) = service.store.cursors.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
         return Ok(secret);
     }
     let secret: [u8; 32] = random_bytes()?;
-    service.store.set_cursor(SECRET_KEY, &secret)?;
+    service.store.cursors.set_cursor(SECRET_KEY, &secret)?;
     Ok(secret)
 }

@@ -23,7 +23,7 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::view::View;
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
 use cresset_provenance::{Bulk, NewLeaf, StoreError};
@@ -200,7 +200,7 @@ fn announced_view(
         opening: &record.opening,
         payload: &content.payload,
     };
-    let mut body = service.store.spool()?;
+    let mut body = service.store.envelopes.spool()?;
     let header = encrypt_for_audience(&draft, key, &mut body)?;
     Ok(maker.with_envelope(LeafKind::Publish, record, &header, body.finish()?))
 }
@@ -259,7 +259,7 @@ fn own_object(
     strictest: &Marking,
 ) -> Result<NewObject, PublishError> {
     let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
-    let (full, mut payload) = (tree.full_view(), service.store.payload_writer(&name)?);
+    let (full, mut payload) = (tree.full_view(), service.store.objects.payload_writer(&name)?);
     if full.bytes() > OBJECT_BYTES_MAX {
         return Err(PublishError::TooLarge(full.bytes()));
     }
@@ -269,7 +269,7 @@ fn own_object(
     let record = ObjectRecord {
         object: name,
         origin: service.me,
-        standing: ObjectStanding::Own,
+        standing: ObjectStatus::Own,
         stored: service.log.now(),
         object_root: tree.object_root(),
         header: None,
@@ -286,7 +286,7 @@ fn own_object(
 
 /// The seed of this version: the same document published to further hubs has the same root everywhere.
 fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
-    let published = service.store.object_records(&object.uuid)?;
+    let published = service.store.catalog.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
     for record in published.iter().filter(is_it) {
         match stored_view::open(&service.catalog, &record.object) {
@@ -322,7 +322,7 @@ fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(),
 
 /// A version has one content and one set of markings: recipients would hold any other for review.
 fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
-    let versions = service.store.object_records(&object.uuid)?;
+    let versions = service.store.catalog.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
     match versions.iter().filter(is_it).any(|record| record.object_root != root) {
         true => Err(PublishError::OtherContent { uuid: object.uuid.hyphenated(), version: object.version }),

@@ -10,7 +10,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::AppendAnswer;
-use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::QueueNumber;
 use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
@@ -247,8 +247,9 @@ pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish)
     // Nothing is released before the due time.
     let is_tried = held.refused.is_some() || held.due <= service.log.now();
     let objects = held.objects.iter().map(|(uuid, version)| {
-        let versions = if is_tried { service.store.object_records(uuid).unwrap_or_default() } else { Vec::new() };
-        let out = versions.iter().any(|r| r.object.version == *version && r.standing == ObjectStanding::Own);
+        let versions =
+            if is_tried { service.store.catalog.object_records(uuid).unwrap_or_default() } else { Vec::new() };
+        let out = versions.iter().any(|r| r.object.version == *version && r.standing == ObjectStatus::Own);
         HeldObject { uuid: uuid.hyphenated(), version: version.0, out }
     });
     let countries = held.hubs.iter().filter_map(|hub| snapshot.roster.hub(hub).map(|hub| hub.country.to_string()));

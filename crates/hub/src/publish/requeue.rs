@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_policy::plan::file::PlanFile;
-use cresset_provenance::desk::Desk;
-use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::queues::{Queue, QueueNumber};
 
 use super::hold::HeldPublish;
 use super::intake::{self, Options};
@@ -48,7 +47,7 @@ pub(crate) fn review_case(
     // Only an operator's file is asked about its distribution; who that was does not matter.
     let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
     // After all that may refuse the document, and before `note` can take the new case for a repetition of this one.
-    service.store.clear_desk(Desk::Review, &[number])?;
+    service.store.queues.remove(Queue::Review, &[number])?;
     let settled = review::note(&service.review, &native, &decided(service, &plans), &order, operator)?;
     Ok(settled.clear(&service.review, &BTreeSet::new())?)
 }

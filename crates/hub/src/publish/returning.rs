@@ -34,7 +34,7 @@ pub(super) fn screen_release(
     for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
         if let Some(served) = wider_version(service, object)? {
             let name = format!("{OUTDATED}{}", object.uuid.hyphenated());
-            service.store.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
+            service.store.cursors.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
             service.suppressions.outdated.notify_one();
         }
     }

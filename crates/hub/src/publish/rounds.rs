@@ -8,7 +8,7 @@ use cresset_policy::plan::Carriage;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 use cresset_provenance::log_writer::{Append, Lane};
-use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::{AppendAnswer, Prefetch};
 use parking_lot::MutexGuard;
 
@@ -155,10 +155,10 @@ fn prepare<'a>(
     let releases_nothing = planned.plan.releases_nothing();
     // Most objects of a feed are new, and each look at earlier versions is a seek in the store.
     let (uuid, version) = (planned.plan.object, planned.plan.version);
-    let records = service.store.object_records(&uuid)?;
+    let records = service.store.catalog.object_records(&uuid)?;
     let has_versions = !records.is_empty();
     let mut own = records.iter().filter(|record| record.origin == service.me && record.object.version == version);
-    if own.any(|record| record.standing == ObjectStanding::Withdrawn) {
+    if own.any(|record| record.standing == ObjectStatus::Withdrawn) {
         return Err(PublishError::Withdrawn { uuid: uuid.hyphenated(), version });
     }
     if has_versions

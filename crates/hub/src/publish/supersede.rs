@@ -12,7 +12,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::marking::{Handling, Marking, Tlp};
 use cresset_protocol::{codec, domain};
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 
 use super::{Holders, Planned, PublishError, Publisher, plan_as_marked};
@@ -125,7 +125,7 @@ fn newest_held(
 ) -> Result<BTreeMap<ObjectVersion, (MarkingClass, BTreeSet<HubId>)>, PublishError> {
     let mut held = BTreeMap::new();
     // The holders of a withdrawn version serve nothing already.
-    for record in records.iter().rev().filter(|record| record.standing != ObjectStanding::Withdrawn) {
+    for record in records.iter().rev().filter(|record| record.standing != ObjectStatus::Withdrawn) {
         if hubs.is_empty() {
             break;
         }

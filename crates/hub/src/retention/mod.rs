@@ -68,7 +68,7 @@ impl Retention {
         let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
         self.schedule_reviewed(now)?;
         let due = |limit| {
-            let names = store.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
+            let names = store.cursors.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
             Ok::<Vec<_>, StoreError>(names.filter(|name| parse(name).is_none_or(|(time, _)| time <= now)).collect())
         };
         if due(1)?.is_empty() {
@@ -85,12 +85,12 @@ impl Retention {
             let spread = uuid.0.last().map_or(0, |byte| u64::from(*byte) % 16);
             self.schedule(&uuid, UnixSeconds(now.0 + RETRY_S - spread))?;
         }
-        store.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))?;
+        store.cursors.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))?;
         Ok(true)
     }
 
     fn schedule(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
-        self.publisher.store.set_cursor(&format!("{DUE}{:020}/{}", time.0, uuid.hyphenated()), &[])
+        self.publisher.store.cursors.set_cursor(&format!("{DUE}{:020}/{}", time.0, uuid.hyphenated()), &[])
     }
 
     fn schedule_record(&self, record: &ObjectRecord) -> Result<(), StoreError> {
@@ -111,7 +111,7 @@ impl Retention {
         }
         for (_, case) in review::cases(&self.publisher.review)? {
             if let Case::Received(case) = case {
-                let records = self.publisher.store.object_records(&case.object.uuid)?;
+                let records = self.publisher.store.catalog.object_records(&case.object.uuid)?;
                 records.iter().try_for_each(|record| self.schedule_record(record))?;
             }
         }
@@ -127,7 +127,7 @@ impl Retention {
     ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let (mut expired, mut again) = (Vec::new(), BTreeSet::new());
         for uuid in objects {
-            let mut records = self.publisher.store.object_records(uuid)?;
+            let mut records = self.publisher.store.catalog.object_records(uuid)?;
             let with_earlier = match self.end_own(uuid, now) {
                 Ok(with_earlier) => with_earlier,
                 Err(error) => {

@@ -30,7 +30,7 @@ async fn publish(hub: &TestHub, event: &Value, query: PublishQuery) -> Result<()
 }
 
 fn records(hub: &TestHub, number: u8) -> Vec<ObjectRecord> {
-    hub.services.log.store.object_records(&uuid(number)).unwrap()
+    hub.services.log.store.catalog.object_records(&uuid(number)).unwrap()
 }
 
 fn is_destroyed(hub: &TestHub, number: u8) -> bool {
@@ -90,7 +90,7 @@ async fn what_expires_is_destroyed_also_after_a_restart_and_the_rest_stays() {
     for event in [event(1, 10, "x"), event(1, 20, &soon), event(2, 10, "cresset:retention=\"1d\""), partly] {
         publish(&hub, &event, PublishQuery::default()).await.unwrap();
     }
-    let scheduled = |hub: &TestHub| hub.services.log.store.cursor_names(DUE).unwrap().len();
+    let scheduled = |hub: &TestHub| hub.services.log.store.cursors.cursor_names(DUE).unwrap().len();
     until(|| scheduled(&hub) == 3).await;
     assert!(!is_destroyed(&hub, 1));
 
@@ -115,7 +115,7 @@ async fn a_legal_hold_delays_destruction_but_not_the_end_of_serving() {
     tokio::task::block_in_place(|| withdrawals.place_hold(uuid(1), "a court order")).unwrap();
     hub.pass(3_600);
     let is_postponed = || {
-        let due = hub.services.log.store.cursor_names(DUE).unwrap();
+        let due = hub.services.log.store.cursors.cursor_names(DUE).unwrap();
         due.len() == 1 && parse(&due[0]).unwrap().0 > hub.services.log.now()
     };
     until(is_postponed).await;

@@ -13,9 +13,8 @@ use std::sync::Arc;
 
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_provenance::desk::Desk;
 use cresset_provenance::objects::ObjectRef;
-use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::queues::{Queue, QueueNumber};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
@@ -115,7 +114,7 @@ impl Case {
 
 /// All cases, oldest first. Unreadable entries are skipped.
 pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, Case)>, StoreError> {
-    let rows = queue.store.on_desk(Desk::Review, CASES_MAX)?;
+    let rows = queue.store.queues.list(Queue::Review, CASES_MAX)?;
     let read = |(number, entry): (QueueNumber, Vec<u8>)| match Case::from_bytes(&entry) {
         Ok(case) => Some((number, case)),
         Err(error) => {

@@ -8,9 +8,8 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use cresset_provenance::StoreError;
-use cresset_provenance::desk::{Desk, NewEntry};
 use cresset_provenance::objects::ObjectRecord;
-use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
 use minicbor::{Decode, Encode};
 
 use super::{CASES_MAX, Case, ReviewQueue};
@@ -92,7 +91,7 @@ impl OwnCase {
 
 /// Records that a version is settled, since a feed may bring it again.
 pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
-    queue.store.set_cursor(&settled_key(uuid), &version.0.to_be_bytes())
+    queue.store.cursors.set_cursor(&settled_key(uuid), &version.0.to_be_bytes())
 }
 
 /// Whether a reviewer has closed the case of this version or a later one.
@@ -103,7 +102,7 @@ pub(crate) fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: Object
 /// The open case of an object, if any. The cursor is only a hint and may be stale.
 fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, OwnCase)>, StoreError> {
     let Some(number) = mark(queue, &open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
-    let entry = queue.store.desk_entry(Desk::Review, number)?;
+    let entry = queue.store.queues.entry(Queue::Review, number)?;
     Ok(match entry.map(|entry| Case::from_bytes(&entry)) {
         Some(Ok(Case::Own(case))) if case.uuid == *uuid => Some((number, case)),
         _ => None,
@@ -116,7 +115,7 @@ pub(crate) fn open_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Opti
 }
 
 fn mark(queue: &ReviewQueue, name: &str) -> Result<Option<u64>, StoreError> {
-    Ok(queue.store.cursor(name)?.and_then(|bytes| Some(u64::from_be_bytes(*bytes.first_chunk()?))))
+    Ok(queue.store.cursors.cursor(name)?.and_then(|bytes| Some(u64::from_be_bytes(*bytes.first_chunk()?))))
 }
 
 fn settled_key(uuid: &ObjectUuid) -> String {
@@ -150,7 +149,7 @@ impl Settled {
             }
             numbers.push(answered.number);
         }
-        if numbers.is_empty() { Ok(()) } else { queue.store.clear_desk(Desk::Review, &numbers) }
+        if numbers.is_empty() { Ok(()) } else { queue.store.queues.remove(Queue::Review, &numbers) }
     }
 }
 
@@ -210,7 +209,7 @@ fn put(
 ) -> Result<(), NoteError> {
     let Some(format) = new.values().next().map(|(_, planned)| planned.format) else { return Ok(()) };
     let max = CASES_MAX + leaving;
-    if queue.store.desk_len(Desk::Review, max)? >= max {
+    if queue.store.queues.count(Queue::Review, max)? >= max {
         let objects = new.len();
         tracing::error!(objects, "the review queue is full: what waits for an answer stands in the publisher's alone");
         return Ok(());
@@ -220,12 +219,12 @@ fn put(
     let (mut uuids, mut entries) = (Vec::new(), Vec::new());
     for (uuid, (case, Decided { object, .. })) in new {
         let text = texts.get(&object.native_digest).ok_or(StoreError::Inconsistent { what: "document for review" })?;
-        let document = queue.store.new_document(Desk::Review, &[text])?;
+        let document = queue.store.queues.new_document(Queue::Review, &[text])?;
         uuids.push(uuid);
         entries.push(NewEntry { entry: Case::Own(case).to_bytes(), document });
     }
-    for (uuid, number) in uuids.iter().zip(queue.store.put_on_desk(Desk::Review, entries)?) {
-        queue.store.set_cursor(&open_key(uuid), &number.0.to_be_bytes())?;
+    for (uuid, number) in uuids.iter().zip(queue.store.queues.enqueue(Queue::Review, entries)?) {
+        queue.store.cursors.set_cursor(&open_key(uuid), &number.0.to_be_bytes())?;
     }
     Ok(())
 }

@@ -41,13 +41,13 @@ pub(super) struct Entry {
 
 impl Remembered {
     pub(super) fn load(store: &Store, uuid: &ObjectUuid) -> Result<Self, StoreError> {
-        let Some(row) = store.cursor(&key(uuid))? else { return Ok(Self::default()) };
+        let Some(row) = store.cursors.cursor(&key(uuid))? else { return Ok(Self::default()) };
         minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "review answers" })
     }
 
     /// Stores them in place of the earlier ones.
     pub fn save(&self, store: &Store, uuid: &ObjectUuid) -> Result<(), StoreError> {
-        store.set_cursor(&key(uuid), &cresset_protocol::codec::encode(self))
+        store.cursors.set_cursor(&key(uuid), &cresset_protocol::codec::encode(self))
     }
 
     /// Each object with the answers that apply to it, and with the version that they gave it.

@@ -79,7 +79,7 @@ struct Audience {
 }
 
 pub(super) fn tell(service: &Sightings, circles: &mut RecentAudiences) -> Result<(), ServiceError> {
-    let due = service.store.sightings_due(DUE_MAX)?;
+    let due = service.store.sightings.sightings_due(DUE_MAX)?;
     if due.is_empty() {
         return Ok(());
     }
@@ -103,7 +103,7 @@ pub(super) fn tell(service: &Sightings, circles: &mut RecentAudiences) -> Result
             }
         }
     }
-    service.store.settle_sightings(&staying)?;
+    service.store.sightings.settle_sightings(&staying)?;
     let roster = service.membership.snapshot().roster.digest();
     for (audience, letters) in letters {
         if !circles.admit(roster, &audience.hubs, service.log.now()) {
@@ -133,7 +133,7 @@ fn send(service: &Sightings, audience: &Audience, all: &[(SightingName, MarkedSi
             Outcome::Published(_) | Outcome::Unreleased(_) => {}
         }
     }
-    Ok(service.store.settle_sightings(&names)?)
+    Ok(service.store.sightings.settle_sightings(&names)?)
 }
 
 /// For each attribute of an event: its effective marking, and the hubs that may be told of sightings.
@@ -146,7 +146,8 @@ struct Reach {
 impl Reach {
     /// Empty for a missing or damaged event.
     fn of(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
-        let newest = service.store.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
+        let newest =
+            service.store.catalog.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
         let reach = match newest {
             Some(record) if record.origin == service.me => Self::of_own(service, event),
             Some(record) => Self::of_others(service, &record),

@@ -60,17 +60,17 @@ pub fn add(store: &Store, reported: &[Reported]) -> Result<Vec<ObjectUuid>, Stor
         return Ok(Vec::new());
     }
     let new: Vec<_> = reported.iter().map(Reported::to_new).collect();
-    Ok(store.add_sightings(&new)?.into_iter().map(|name| name.uuid).collect())
+    Ok(store.sightings.add_sightings(&new)?.into_iter().map(|name| name.uuid).collect())
 }
 
 /// The sightings of an event.
 pub fn of_event(store: &Store, event: &ObjectUuid) -> Result<Vec<Reported>, StoreError> {
-    store.sightings(event)?.iter().map(|row| Reported::from_row(row)).collect()
+    store.sightings.sightings(event)?.iter().map(|row| Reported::from_row(row)).collect()
 }
 
 /// One sighting.
 pub fn find(store: &Store, name: &SightingName) -> Result<Option<Reported>, StoreError> {
-    store.sighting(name)?.map(|row| Reported::from_row(&row)).transpose()
+    store.sightings.sighting(name)?.map(|row| Reported::from_row(&row)).transpose()
 }
 
 /// The sightings in an object of another hub; none if it is something else.

@@ -73,12 +73,12 @@ impl Sightings {
     /// The objects in which any account has reported a false positive or an expiry, visible or not. Never to be served.
     pub(crate) fn disputed_objects(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut disputed = self.disputed.lock();
-        let position = self.store.sightings_position();
-        let changed = match disputed.position.and_then(|known| self.store.sightings_changed_since(known)) {
+        let position = self.store.sightings.sightings_position();
+        let changed = match disputed.position.and_then(|known| self.store.sightings.sightings_changed_since(known)) {
             Some(changed) => changed,
             None => {
                 *disputed = Disputed::default();
-                self.store.sighted_events()?
+                self.store.sightings.sighted_events()?
             }
         };
         let disputes =

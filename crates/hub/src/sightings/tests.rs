@@ -61,7 +61,7 @@ fn by_account() -> Reporter {
 fn told(service: &Sightings) -> BTreeSet<(String, usize)> {
     let is_batch = |record: &ObjectRecord| record.format == SIGHTINGS_MEDIA_TYPE;
     let batches = || -> BTreeSet<ObjectUuid> {
-        let records = service.store.objects_from(&ObjectUuid([0; 16])).map(Result::unwrap);
+        let records = service.store.objects.objects_from(&ObjectUuid([0; 16])).map(Result::unwrap);
         records.filter(is_batch).map(|record| record.object.uuid).collect()
     };
     let before = batches();
@@ -78,7 +78,7 @@ fn told(service: &Sightings) -> BTreeSet<(String, usize)> {
             }
         }
     }
-    assert!(service.store.sightings_due(1).unwrap().is_empty());
+    assert!(service.store.sightings.sightings_due(1).unwrap().is_empty());
     heard
 }
 

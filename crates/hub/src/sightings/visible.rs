@@ -49,7 +49,7 @@ impl Sightings {
 
     /// The objects that have any sighting, visible or not, in order. For skipping work; never to be served.
     pub fn sighted_objects(&self) -> Result<Vec<ObjectUuid>, StoreError> {
-        self.log.store.sighted_events()
+        self.log.store.sightings.sighted_events()
     }
 
     /// The sightings of an object that the principal's own organisation reported.
@@ -100,9 +100,11 @@ impl Sightings {
         accepts: impl Fn(&ObjectUuid) -> bool,
     ) -> Result<bool, StoreError> {
         let store = &self.log.store;
-        for name in store.sightings_from(from, SAME_PREFIX_MAX)?.into_iter().take_while(|name| accepts(&name.uuid)) {
+        for name in
+            store.sightings.sightings_from(from, SAME_PREFIX_MAX)?.into_iter().take_while(|name| accepts(&name.uuid))
+        {
             if super::find(store, &name)?.is_some_and(|reported| may_remove(principal, &reported)) {
-                return store.remove_sighting(&name).map(|()| true);
+                return store.sightings.remove_sighting(&name).map(|()| true);
             }
         }
         Ok(false)

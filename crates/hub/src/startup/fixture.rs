@@ -201,13 +201,13 @@ pub fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
 /// The same for the leaves from an index on.
 pub fn replicate_since(from: &Services, to: &Services, first: u64) -> Vec<Disposition> {
     let (log, store) = (from.log.id, &from.log.store);
-    to.log.store.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
+    to.log.store.logs.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
     let mut dispositions = Vec::new();
-    for (index, entry) in (first..).map(LeafIndex).zip(store.entries(&log, first..u64::MAX).unwrap()) {
+    for (index, entry) in (first..).map(LeafIndex).zip(store.logs.entries(&log, first..u64::MAX).unwrap()) {
         let (Some(wire), LeafKind::Publish | LeafKind::KeyGrant) = (entry.header, entry.leaf.kind) else { continue };
         let leaf = entry.leaf;
         let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();
-        let Some(body) = store.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
+        let Some(body) = store.envelopes.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
         let is_object = leaf.kind == LeafKind::Publish;
         let received = Received { log, index, leaf, header, body: body.into(), arrival: Arrival::Fetched };
         dispositions.extend(Some(take(&to.ingest, received).unwrap()).filter(|_| is_object));

@@ -371,8 +371,9 @@ async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
     loop {
         tick.tick().await;
         tokio::task::block_in_place(|| audiences::expiry::run(&local));
-        let expired =
-            tokio::task::block_in_place(|| local.store.expire_envelopes(local.now(), relay_bytes, EXPIRED_PER_ROUND));
+        let expired = tokio::task::block_in_place(|| {
+            local.store.envelopes.expire_envelopes(local.now(), relay_bytes, EXPIRED_PER_ROUND)
+        });
         match expired {
             Ok(0) => {}
             Ok(count) => tracing::info!(count, "envelopes of others are past their retention"),

@@ -34,12 +34,12 @@ pub(super) fn open(
     };
     let log = LogManifest::log_id(manifest);
     store.bind(&Identity { consortium, hub: manifest.value().hub, log })?;
-    store.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
+    store.logs.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
     if config.former_keys.is_some() {
         store.rewrap_data_keys(&key_dir, keys, &wrapping)?;
     }
     store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
     let baseline = PolicyBundle::baseline();
-    store.put_policy(&baseline.digest(), &baseline.to_bytes())?;
+    store.policies.put_policy(&baseline.digest(), &baseline.to_bytes())?;
     Ok(Arc::new(store))
 }

@@ -41,7 +41,7 @@ pub(super) fn prepare(
 ) -> Result<LogWriter, StartError> {
     let snapshot = membership.snapshot();
     // A hub that has left signs nothing more, and still shows its log and answers its auditor.
-    let is_over = store.is_closed(&log)?;
+    let is_over = store.logs.is_closed(&log)?;
     let listed = snapshot.roster.log(&log).map(|(_, log)| log).filter(|log| is_over || log.keys_at(clock()).is_some());
     let listed = listed.ok_or(StartError::LogNotListed)?;
     let origin = Origin::parse(&listed.origin).map_err(|_| StartError::LogNotListed)?;
@@ -67,7 +67,7 @@ pub(super) fn prepare(
 
 /// Starts the writer, unless the log has to be pulled back first.
 pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
-    if lifecycle.store.head(&lifecycle.log.id)?.is_some() {
+    if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
         lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
     } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
         // The database may predate this generation: what the previous one queued is published again, not signed here.
@@ -86,7 +86,7 @@ pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) ->
         lifecycle.log.state.set(LogStatus::Ending);
         return Ok(());
     }
-    let is_new = lifecycle.store.log_size(&lifecycle.log.id)?.0 == 0;
+    let is_new = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0 == 0;
     if let Some(before) = manifest.value().prologue.as_ref().filter(|_| is_new) {
         close(lifecycle, before)?;
     }

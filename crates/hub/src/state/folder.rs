@@ -69,7 +69,9 @@ impl Folder {
     pub fn read_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         let row = format!("{SECRET_ROWS}{name}");
         let (secret, is_file) = match (self.read(name, bytes_max), &self.store) {
-            (Err(DataDirError::Missing { .. }), Some(store)) => (store.cursor(&row).map_err(self.failed(name))?, false),
+            (Err(DataDirError::Missing { .. }), Some(store)) => {
+                (store.cursors.cursor(&row).map_err(self.failed(name))?, false)
+            }
             (Err(DataDirError::Missing { .. }), None) => (None, false),
             (content, _) => (Some(content?), true),
         };
@@ -86,11 +88,11 @@ impl Folder {
         let Some(store) = &self.store else { return self.write(name, secret) };
         let row = format!("{SECRET_ROWS}{name}");
         if self.is_shared() {
-            store.set_cursor(&row, secret).map_err(self.failed(name))?;
+            store.cursors.set_cursor(&row, secret).map_err(self.failed(name))?;
             return self.remove(name);
         }
         self.write(name, secret)?;
-        store.change_cursors([(row, None)]).map_err(self.failed(name))
+        store.cursors.change_cursors([(row, None)]).map_err(self.failed(name))
     }
 
     fn failed(&self, name: &str) -> impl FnOnce(StoreError) -> DataDirError {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::objects::ObjectStatus;
 
 use super::Subjects;
 use super::received::Outcome;
@@ -43,7 +43,7 @@ impl Subjects {
     fn erase_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let needle = self.publisher.suppressions.erased_values();
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored && !needle.is_empty());
-        for record in stored.map(|change| &change.record).filter(|it| it.standing == ObjectStanding::Admitted) {
+        for record in stored.map(|change| &change.record).filter(|it| it.standing == ObjectStatus::Admitted) {
             if let Some(outcome) = self.erase_copy(&record.object, &needle, false)? {
                 let (object, is_whole) = (record.object.uuid.hyphenated(), matches!(outcome, Outcome::Whole(_)));
                 tracing::warn!(object, is_whole, "a received object has a value that was erased here, and loses it");
@@ -64,7 +64,7 @@ impl Subjects {
     /// Withdraws the served versions of objects whose next version is stricter, and was refused for what it has.
     fn withdraw_outdated(&self) -> Result<(), ServiceError> {
         let store = &self.publisher.store;
-        for (name, version) in store.cursors_from(OUTDATED, "", usize::MAX)? {
+        for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
                 let reason = "a later version has a stricter marking, and cannot be published".to_owned();
                 let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };
@@ -76,7 +76,7 @@ impl Subjects {
                     ),
                 }
             }
-            store.remove_cursor(&format!("{OUTDATED}{name}"))?;
+            store.cursors.remove_cursor(&format!("{OUTDATED}{name}"))?;
         }
         Ok(())
     }

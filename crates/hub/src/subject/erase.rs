@@ -55,7 +55,7 @@ impl Subjects {
                 if is_held { &mut erasure.held_items } else { &mut erasure.items }.push(item);
                 Ok(!is_held)
             })?;
-            self.publisher.store.purge_deleted_rows()?;
+            self.publisher.store.keys.purge_deleted_rows()?;
         }
         for uuid in objects {
             erasure.objects.push(self.erase_object(&uuid, &needle, request, by)?);
@@ -104,7 +104,7 @@ impl Subjects {
             let (reason, by) = (request.reason.clone(), format!("user {by}"));
             self.withdrawals.withdraw_up_to(&Order { uuid: *uuid, class: Class::PersonalData, reason, by }, newest)?;
             erased.withdrawn = true;
-            let mut doomed = publisher.store.object_records(uuid)?;
+            let mut doomed = publisher.store.catalog.object_records(uuid)?;
             doomed.retain(|it| it.origin == publisher.me && it.object.version <= newest && it.data_key.is_some());
             doomed.iter().try_for_each(|record| self.withdrawals.hide(record))?;
             for (record, outcome) in doomed.iter().zip(self.withdrawals.destroy(&doomed, EraseCause::DataSubject)?) {

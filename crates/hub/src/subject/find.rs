@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::{FindRequest, Findings, FoundObject, Needle, Recipient, Rest, Subjects};
 use crate::access::{AccessRecord, Action};
@@ -42,12 +42,12 @@ impl Subjects {
         let from = match &request.from {
             Some(from) => ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage("invalid position"))?,
             None => {
-                findings.total = Some(store.object_count(usize::MAX)?);
+                findings.total = Some(store.objects.object_count(usize::MAX)?);
                 ObjectUuid([0; 16])
             }
         };
         let mut last = None;
-        for record in store.objects_from(&from) {
+        for record in store.objects.objects_from(&from) {
             let uuid = record?.object.uuid;
             if last != Some(uuid) {
                 if last.is_some() && started.elapsed() >= STEP_TIME {
@@ -79,7 +79,9 @@ impl Subjects {
         unreadable: &mut u64,
     ) -> Result<Vec<Hit>, ServiceError> {
         let mut hits = Vec::new();
-        for record in self.publisher.store.object_records(uuid)?.into_iter().filter(|one| one.data_key.is_some()) {
+        for record in
+            self.publisher.store.catalog.object_records(uuid)?.into_iter().filter(|one| one.data_key.is_some())
+        {
             let Some(view) = self.publisher.catalog.open_if_readable(&record.object)? else {
                 *unreadable += 1;
                 continue;
@@ -135,7 +137,7 @@ impl Subjects {
             found.obstacle = self.revise(&uuid, needle, rest).err().map(|error| error.message);
         }
         if !found.own && !matches!(rest, Rest::Replace(_)) {
-            let mut served = hits.iter().filter(|hit| found.served && hit.record.standing == ObjectStanding::Admitted);
+            let mut served = hits.iter().filter(|hit| found.served && hit.record.standing == ObjectStatus::Admitted);
             if let Some(Hit { record, .. }) = served.next_back()
                 && let Some(view) = publisher.catalog.open_if_readable(&record.object)?
             {
@@ -150,7 +152,7 @@ impl Subjects {
         let mut by_uuid: BTreeMap<_, _> = objects.iter_mut().map(|object| (object.uuid.clone(), object)).collect();
         let mut next = (!by_uuid.is_empty()).then_some(0);
         while let Some(from) = next {
-            let entries = self.publisher.store.accesses(from, ACCESS_PAGE)?;
+            let entries = self.publisher.store.policies.accesses(from, ACCESS_PAGE)?;
             next = entries.last().map(|(number, _)| number + 1);
             let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());
             for record in records.filter(|record| record.action == Action::Read.name()) {

@@ -100,7 +100,7 @@ impl Subjects {
     /// Returns whether the version is here, and erased.
     fn erase_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
         let stored = || {
-            let records = self.publisher.store.object_records(&object.uuid)?;
+            let records = self.publisher.store.catalog.object_records(&object.uuid)?;
             Ok::<_, ServiceError>(records.into_iter().find(|record| record.object == *object))
         };
         let outcome = match stored()? {

@@ -2,7 +2,7 @@
 
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
-use cresset_provenance::desk::Desk;
+use cresset_provenance::queues::Queue;
 
 use super::eraser::{Eraser, Method, is_about};
 use super::{Item, Needle, Visit};
@@ -15,7 +15,7 @@ use crate::sightings::{self, Reporter};
 pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
     let store = &*publisher.store;
     for (number, held) in hold::list(publisher)? {
-        if !readable(store.desk_document(Desk::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
+        if !readable(store.queues.document(Queue::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
             continue;
         }
         // An approval is for one exact document.
@@ -33,7 +33,7 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
     for (number, case) in review::cases(&publisher.review)? {
         // The object of a received case is in the store.
         let Case::Own(case) = case else { continue };
-        let document = readable(store.desk_document(Desk::Review, number))?.filter(|it| needle.is_in_document(it));
+        let document = readable(store.queues.document(Queue::Review, number))?.filter(|it| needle.is_in_document(it));
         if document.is_none() && !needle.is_in(&case.title) {
             continue;
         }
@@ -45,15 +45,15 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
         if visit(Item::new("review case", number.0, Some(&case.uuid)).keeping_rest(rest.is_some()))? {
             match rest {
                 Some(rest) => requeue::review_case(publisher, number, &case, rest)?,
-                None => store.clear_desk(Desk::Review, &[number])?,
+                None => store.queues.remove(Queue::Review, &[number])?,
             }
         }
     }
-    for event in store.sighted_events()? {
+    for event in store.sightings.sighted_events()? {
         for reported in sightings::of_event(store, &event)? {
             let is_found = matches!(&reported.reporter, Reporter::Account { source, .. } if needle.is_in(source));
             if is_found && visit(Item::new("sighting", reported.sighting.uuid.hyphenated(), Some(&event)))? {
-                store.purge_sighting(&reported.name())?;
+                store.sightings.purge_sighting(&reported.name())?;
             }
         }
     }

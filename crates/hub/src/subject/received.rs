@@ -13,7 +13,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use minicbor::bytes::ByteVec;
 
 use super::eraser::{Eraser, Method, elements_around, is_about};
@@ -52,7 +52,7 @@ impl Subjects {
     ) -> Result<Option<Outcome>, ServiceError> {
         let (mut is_unfinished, catalog) = (self.ledger.erasing.lock(), &self.publisher.catalog);
         self.finish_interrupted(&mut is_unfinished)?;
-        let Some(record) = catalog.store.object(object)? else { return Ok(None) };
+        let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
         let has_value = |view: &VerifiedView| view.units().iter().any(|unit| needle.is_in_unit(&unit));
         let Some(view) = catalog.open_if_readable(object)?.filter(has_value) else { return Ok(None) };
         let rest = self.redacted(&record, &view, needle)?;
@@ -71,9 +71,9 @@ impl Subjects {
     pub(super) fn finish_interrupted(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
         if *is_unfinished {
             let store = &self.publisher.store;
-            match store.stashed(REST)?.and_then(|stashed| read_rest(&stashed)) {
+            match store.cursors.stashed(REST)?.and_then(|stashed| read_rest(&stashed)) {
                 Some((record, rest)) => drop(self.replace_copy(&record, &rest)?),
-                None => store.discard_stashed(REST)?,
+                None => store.cursors.discard_stashed(REST)?,
             }
             *is_unfinished = false;
         }
@@ -84,16 +84,16 @@ impl Subjects {
         // These two may have the value, and are derived again.
         let record = ObjectRecord { title: String::new(), observables: Vec::new(), ..record.clone() };
         let front = codec::encode(&(record, ByteVec::from(rest.view.share().to_bytes())));
-        self.publisher.store.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
+        self.publisher.store.cursors.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
     }
 
     /// Destroys a copy, stores its stashed rest, and empties the stash. It can be repeated after any of these steps.
     fn replace_copy(&self, record: &ObjectRecord, rest: &Redacted) -> Result<Outcome, ServiceError> {
         let (store, copy) = (&self.publisher.store, self.new_copy(record, rest)?);
-        let stored = store.object(&record.object)?;
+        let stored = store.objects.object(&record.object)?;
         let destruction = stored.map_or(Ok(Destruction::Destroyed), |stored| self.destroy_copy(&stored))?;
         let is_stored = destruction == Destruction::Destroyed && self.withdrawals.store_unless_withdrawn(copy)?;
-        store.discard_stashed(REST)?;
+        store.cursors.discard_stashed(REST)?;
         Ok(if is_stored { Outcome::Redacted } else { Outcome::Whole(destruction) })
     }
 
@@ -112,14 +112,14 @@ impl Subjects {
         needle: &Needle,
     ) -> Result<Option<Redacted>, ServiceError> {
         let (catalog, uuid) = (&self.publisher.catalog, &record.object.uuid);
-        if record.standing != ObjectStanding::Admitted
+        if record.standing != ObjectStatus::Admitted
             || is_about(view.units(), needle)
             || self.withdrawals.legal_hold(uuid)?.is_some()
             || self.was_pulled(uuid)?
         {
             return Ok(None);
         }
-        let Some(stored) = catalog.store.read_payload(&record.object)? else { return Ok(None) };
+        let Some(stored) = catalog.store.objects.read_payload(&record.object)? else { return Ok(None) };
         let mut whole = Vec::new();
         stored_view::split(stored)?.1.read_to_end(&mut whole).map_err(StoreError::of_stream)?;
 
@@ -152,7 +152,7 @@ impl Subjects {
 
     fn new_copy(&self, record: &ObjectRecord, Redacted { payload, view }: &Redacted) -> Result<NewObject, StoreError> {
         let catalog = &self.publisher.catalog;
-        let mut stored = catalog.store.payload_writer(&record.object)?;
+        let mut stored = catalog.store.objects.payload_writer(&record.object)?;
         let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);
         front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
         // No envelope has this copy, which is what `ownership::is_redacted_here` knows it by.

@@ -257,8 +257,8 @@ async fn the_list_outlasts_the_loss_of_either_copy_and_has_no_value() {
     for is_restored in [true, false, true] {
         let store = hub.services.log.store.clone();
         if is_restored {
-            let names = store.cursor_names("suppression/entry/").unwrap();
-            store.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
+            let names = store.cursors.cursor_names("suppression/entry/").unwrap();
+            store.cursors.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
         } else {
             std::fs::write(&journal, b"\xa3\x00damaged").unwrap();
         }
@@ -316,7 +316,7 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
         block_in_place(|| subjects.apply_ledger());
         let rest = served(&peer, &uuid);
         assert!(rest.matches("source.ip").count() == 9 && !needle.is_in(&rest), "{steps}: {rest}");
-        assert_eq!(peer.log.store.cursor("subject/rest").unwrap(), None);
+        assert_eq!(peer.log.store.cursors.cursor("subject/rest").unwrap(), None);
     }
 }
 
@@ -328,8 +328,15 @@ async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
     erase(&peer, "203.0.113.7");
     block_in_place(|| peer.subjects.apply_ledger());
     let object = peer.catalog.current(&uuid).unwrap().live().unwrap().object;
-    let is_kept =
-        || peer.log.store.object_records(&uuid).unwrap().iter().any(|it| it.object == object && it.data_key.is_some());
+    let is_kept = || {
+        peer.log
+            .store
+            .catalog
+            .object_records(&uuid)
+            .unwrap()
+            .iter()
+            .any(|it| it.object == object && it.data_key.is_some())
+    };
 
     peer.withdrawals.place_hold(uuid, "a court order").unwrap();
     assert_eq!(erase(&peer, "203.0.113.8").objects[0].legal_hold.as_deref(), Some("a court order"));
@@ -346,8 +353,8 @@ async fn an_older_backup_learns_the_list_from_its_directory_without_the_fence() 
     erase(&hub.services, NAME);
     let (store, fence) = (hub.services.log.store.clone(), hub.config.fence_dir());
     copy_to_backups(&store, backups.path()).unwrap();
-    let names = store.cursor_names("suppression/entry/").unwrap();
-    store.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
+    let names = store.cursors.cursor_names("suppression/entry/").unwrap();
+    store.cursors.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
     drop(store);
     std::fs::remove_file(fence.join("suppressed.cbor")).unwrap();
 
@@ -397,7 +404,7 @@ async fn a_stricter_label_is_obeyed_although_its_version_is_refused() {
     let uuid = publish(owner, "misp", &event(1_780_000_000, "tlp:green", NAME)).await;
     erase(owner, NAME);
     refusal(owner, "misp", &event(1_780_000_100, "tlp:green", NAME)).await;
-    assert!(owner.log.store.cursor_names(crate::publish::returning::OUTDATED).unwrap().is_empty());
+    assert!(owner.log.store.cursors.cursor_names(crate::publish::returning::OUTDATED).unwrap().is_empty());
     assert!(served(owner, &uuid).contains("kept"));
     refusal(owner, "misp", &event(1_780_000_200, "tlp:red", NAME)).await;
     until(|| served(owner, &uuid).is_empty()).await;

@@ -12,7 +12,7 @@ use crate::state::data_dir::DataDirError;
 
 /// Writes the list of a store into a backup directory, unless it is empty.
 pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceError> {
-    let rows = store.cursors_from(ENTRY, "", usize::MAX)?;
+    let rows = store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
     let entries = rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()).collect();
     add(&Journal::new(directory), entries).map_err(ServiceError::internal)
 }

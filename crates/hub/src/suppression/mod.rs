@@ -73,7 +73,7 @@ impl Suppressions {
     /// Reads both copies of the list, and gives each what it lacks.
     pub(crate) fn load(&self) -> Result<(), StoreError> {
         let (journal, mut list) = (self.journal.lock(), self.list.write());
-        let rows = self.catalog.store.cursors_from(ENTRY, "", usize::MAX)?;
+        let rows = self.catalog.store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
         list.extend(rows.into_iter().filter_map(|(_, row)| minicbor::decode(&row).ok()));
         let (mut copied, is_intact) = journal.read();
         let is_current = |entry: &Entry| list.get(&entry.name).is_some_and(|known| known.changed == entry.changed);
@@ -81,7 +81,7 @@ impl Suppressions {
         copied.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
         if !copied.is_empty() {
             copied.sort_by_key(|entry| entry.changed);
-            self.catalog.store.change_cursors(copied.iter().map(row))?;
+            self.catalog.store.cursors.change_cursors(copied.iter().map(row))?;
             list.extend(copied);
         }
         if !is_same {
@@ -146,7 +146,7 @@ impl Suppressions {
                 Entry { name, changed: after_last.max(self.log.now().0), content }
             };
             let entries: Vec<Entry> = changes.into_iter().map(entry).collect();
-            self.catalog.store.change_cursors(entries.iter().map(row))?;
+            self.catalog.store.cursors.change_cursors(entries.iter().map(row))?;
             journal.append(&entries);
             let mut list = self.list.write();
             list.extend(entries);

@@ -12,7 +12,7 @@ use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::Suppressions;
 use super::entry::{Content, Withdrawn, name_of_version};
@@ -28,7 +28,7 @@ pub(crate) fn pending_rows<'r>(
     withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
 ) -> Vec<(String, Option<Vec<u8>>)> {
     // What was never served has no echo, and its ids may be somebody else's.
-    let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped);
+    let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
     let mut copies: Vec<_> = withdrawn.filter(|(record, _)| record.data_key.is_some() && was_served(record)).collect();
     // Of several views of one version, the fullest is written last.
     copies.sort_by_key(|(record, _)| (record.object.version, record.units));
@@ -55,7 +55,7 @@ impl Suppressions {
         }
         let store = &self.catalog.store;
         let work = || loop {
-            let rows = store.cursors_from(PENDING, "", PAGE)?;
+            let rows = store.cursors.cursors_from(PENDING, "", PAGE)?;
             if rows.is_empty() {
                 return Ok(());
             }
@@ -69,7 +69,7 @@ impl Suppressions {
                 }
             }
             self.put(changes.into_iter().collect())?;
-            store.change_cursors(rows.into_iter().map(|(name, _)| (format!("{PENDING}{name}"), None)))?;
+            store.cursors.change_cursors(rows.into_iter().map(|(name, _)| (format!("{PENDING}{name}"), None)))?;
         };
         work().inspect_err(|_: &StoreError| self.notice_pending())
     }
@@ -90,7 +90,7 @@ impl Suppressions {
             }
             _ => true,
         });
-        let Some(record) = self.catalog.store.object(object)?.filter(|_| !is_settled) else { return Ok(None) };
+        let Some(record) = self.catalog.store.objects.object(object)?.filter(|_| !is_settled) else { return Ok(None) };
         let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
         let mut entry = Withdrawn {
             object: object.uuid,

@@ -80,7 +80,7 @@ fn announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcement> {
     let inline = choose_inline(flush.first, &flush.entries, |_, entry| {
         let header = EnvelopeHeader::from_wire(entry.header.as_ref()?, &sync.log.consortium, &sync.log.id).ok()?;
         (!stopped && may_gossip(&sync.log, header.terms().relay))
-            .then(|| sync.store.envelope(&header.digest()).ok().flatten())?
+            .then(|| sync.store.envelopes.envelope(&header.digest()).ok().flatten())?
     });
     is_known.then_some(Announcement {
         log: sync.log.id,

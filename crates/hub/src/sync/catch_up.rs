@@ -55,8 +55,9 @@ async fn mirror(sync: &Replicator, patience: Duration, deadline: Instant) -> boo
                 *size = head.size.0.max(*size);
             }
         }
-        let growing = sizes.iter().filter(|(log, _)| !matches!(sync.store.frozen_at(log), Ok(Some(_))));
-        let lacking = growing.map(|(log, size)| size.saturating_sub(sync.store.log_size(log).map_or(0, |held| held.0)));
+        let growing = sizes.iter().filter(|(log, _)| !matches!(sync.store.logs.frozen_at(log), Ok(Some(_))));
+        let lacking =
+            growing.map(|(log, size)| size.saturating_sub(sync.store.logs.log_size(log).map_or(0, |held| held.0)));
         let lacking = lacking.fold(0, u64::saturating_add);
         if lacking == 0 && (unasked.is_empty() || first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS)) {
             return true;

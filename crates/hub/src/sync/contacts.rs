@@ -17,7 +17,7 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::membership::contacts::ContactsShare;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::contacts::StoredContacts;
-use cresset_provenance::envelopes::{EnvelopeHolding, EnvelopeStanding};
+use cresset_provenance::envelopes::{EnvelopeHolding, EnvelopeStatus};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::queues::Delivery;
 use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
@@ -163,7 +163,7 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
     let mut replaced = before.envelopes.clone();
     replaced.retain(|header| !next.envelopes.contains(header));
     let noted = Sent { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..before };
-    sync.store.set_cursor(SENT, &codec::encode(&noted))?;
+    sync.store.cursors.set_cursor(SENT, &codec::encode(&noted))?;
     if !leaves.is_empty() {
         match sync.log.writer.append_and_wait(leaves, Lane::Normal) {
             AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued => {}
@@ -171,9 +171,9 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
         }
     }
     for header in &replaced {
-        sync.store.erase_envelope(header)?;
+        sync.store.envelopes.erase_envelope(header)?;
     }
-    sync.store.set_cursor(SENT, &codec::encode(&next))?;
+    sync.store.cursors.set_cursor(SENT, &codec::encode(&next))?;
     sync.log.outbox.notify_one();
     Ok(())
 }
@@ -186,14 +186,14 @@ fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreE
     }
     for header in &last.envelopes {
         // This runs every minute, and must not write each time.
-        if !sync.store.envelope_standing(header)?.is_some_and(is_erased) {
-            sync.store.erase_envelope(header)?;
+        if !sync.store.envelopes.status(header)?.is_some_and(is_erased) {
+            sync.store.envelopes.erase_envelope(header)?;
         }
     }
     Ok(())
 }
 
-fn is_erased(standing: EnvelopeStanding) -> bool {
+fn is_erased(standing: EnvelopeStatus) -> bool {
     standing.holding == EnvelopeHolding::Erased
 }
 
@@ -225,12 +225,12 @@ fn leaf(
 
 /// The delivery state; an unreadable one counts as nothing sent.
 fn sent(sync: &Replicator) -> Result<Sent, StoreError> {
-    let bytes = sync.store.cursor(SENT)?;
+    let bytes = sync.store.cursors.cursor(SENT)?;
     let mut sent: Sent = bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();
     if sent.envelopes.len() > ENVELOPES_UNASKED_MAX {
         let mut known = Vec::new();
         for header in sent.envelopes {
-            let standing = sync.store.envelope_standing(&header)?;
+            let standing = sync.store.envelopes.status(&header)?;
             known.extend(standing.filter(|standing| !is_erased(*standing)).map(|_| header));
         }
         sent.envelopes = known;

@@ -12,8 +12,8 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::sync::directory::NoteRefused;
 use cresset_provenance::StoreError;
-use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::queues::deferred::Retry;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -76,10 +76,10 @@ pub async fn run(sync: Arc<Replicator>) {
 
 /// A hub that reconnects may have been upgraded, and accept what it refused or could not read before.
 pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError> {
-    let queued = sync.store.deliveries_to(hub, OUTBOX_READ_MAX)?;
+    let queued = sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)?;
     let mut waiting = queued.into_iter().filter(|(_, delivery)| delivery.next_try > sync.log.now());
     waiting.try_for_each(|(number, delivery)| {
-        sync.store.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })
+        sync.store.queues.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })
     })
 }
 
@@ -103,16 +103,16 @@ async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
 
 /// The deliveries of one round, each with whether it is urgent. Those come first.
 pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumber, Queued)>, StoreError> {
-    let mut queued = sync.store.deliveries_to(hub, OUTBOX_READ_MAX)?;
+    let mut queued = sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)?;
     queued.retain(|(_, delivery)| delivery.next_try <= sync.log.now());
     if queued.is_empty() {
         return Ok(Vec::new());
     }
     // Leaves of an earlier generation may be misjudged, which changes only their order.
-    let size = sync.store.log_size(&sync.log.id)?;
+    let size = sync.store.logs.log_size(&sync.log.id)?;
     let indexes = queued.iter().filter_map(|(_, delivery)| delivery.index).filter(|index| index.0 < size.0);
     let indexes = Vec::from_iter(indexes.collect::<BTreeSet<_>>());
-    let entries = indexes.iter().zip(sync.store.entries_at(&sync.log.id, &indexes).unwrap_or_default());
+    let entries = indexes.iter().zip(sync.store.logs.entries_at(&sync.log.id, &indexes).unwrap_or_default());
     let urgent: BTreeSet<_> =
         entries.filter(|(_, entry)| entry.leaf.flags.urgent).map(|(index, _)| Some(*index)).collect();
     let mut due = Vec::from_iter(queued.into_iter().map(|(number, it)| (urgent.contains(&it.index), number, it)));
@@ -133,7 +133,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         Ok(Some(delivery)) => sync.network.deliver(to, &delivery).await,
         Ok(None) => {
             // Its checkpoint is not signed yet, or it was withdrawn and the recipient has nothing to get any more.
-            if is_withdrawn(sync, &queued) && sync.store.finish_delivery(&to, number).is_ok() {
+            if is_withdrawn(sync, &queued) && sync.store.queues.finish_delivery(&to, number).is_ok() {
                 tracing::debug!(%to, "a delivery is dropped: what it held was destroyed");
             }
             return None;
@@ -147,7 +147,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => true,
         Err(RequestError::Refused(refusal @ (Refusal::Invalid | Refusal::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was refused for good; it stays in the outbox for a person to see");
-            let _ = sync.store.update_delivery(number, &Queued { next_try: NEVER, ..queued });
+            let _ = sync.store.queues.update_delivery(number, &Queued { next_try: NEVER, ..queued });
             return None;
         }
         Err(RequestError::Refused(Refusal::Busy)) if pause.is_some() => return pause,
@@ -157,12 +157,12 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         }
     };
     let stored = if done {
-        sync.store.finish_delivery(&to, number)
+        sync.store.queues.finish_delivery(&to, number)
     } else {
         let attempts = queued.attempts.saturating_add(1);
         let pause = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
         let next_try = UnixSeconds(sync.log.now().0 + pause);
-        sync.store.update_delivery(number, &Queued { attempts, next_try, ..queued })
+        sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
     };
     if let Err(error) = stored {
         tracing::error!(%to, %error, "the outbox cannot be written");
@@ -174,9 +174,9 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
 fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, StoreError> {
     let Some(index) = queued.index else { return Ok(None) };
     let Some((log, leaf, digest)) = find_leaf(sync, index, &queued.body) else { return Ok(None) };
-    let Some(head) = sync.store.head(&log)?.filter(|head| head.head.size.0 > index.0) else { return Ok(None) };
-    let Some(envelope) = sync.store.envelope(&digest)? else { return Ok(None) };
-    let tree = sync.store.tree(&log)?;
+    let Some(head) = sync.store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0) else { return Ok(None) };
+    let Some(envelope) = sync.store.envelopes.envelope(&digest)? else { return Ok(None) };
+    let tree = sync.store.logs.tree(&log)?;
     let Ok(proof) = prove_inclusion(&tree, index, head.head.size) else { return Ok(None) };
     let (header, note) = (queued.body.clone(), head.note);
     let head = DeliveryHead { log, index, leaf, header, note, proof, envelope_bytes: envelope.len() as u64 };
@@ -185,7 +185,7 @@ fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, Store
 
 fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
     let leaf = queued.index.and_then(|index| find_leaf(sync, index, &queued.body));
-    let standing = leaf.and_then(|(_, _, digest)| sync.store.envelope_standing(&digest).ok().flatten());
+    let standing = leaf.and_then(|(_, _, digest)| sync.store.envelopes.status(&digest).ok().flatten());
     standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased)
 }
 
@@ -193,7 +193,7 @@ fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
 fn find_leaf(sync: &Replicator, index: LeafIndex, header: &[u8]) -> Option<(LogId, Leaf, HeaderDigest)> {
     let roster = sync.membership.snapshot().roster.clone();
     roster.hub(&sync.me)?.logs.iter().rev().find_map(|log| {
-        let leaf = sync.store.entry(&log.id, index).ok()?.leaf;
+        let leaf = sync.store.logs.entry(&log.id, index).ok()?.leaf;
         let digest = header_digest_of_wire(header, &sync.log.consortium, &log.id).ok()?;
         (leaf.binding.0 == digest.0).then_some((log.id, leaf, digest))
     })
@@ -233,11 +233,11 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         return Err(Refusal::DoesNotVerify);
     }
     // A leaf behind a fork counts nowhere, and the mirror may never reach it.
-    if sync.store.is_behind_fork(&head.log, head.index).map_err(|_| Refusal::Failed)? {
+    if sync.store.logs.is_behind_fork(&head.log, head.index).map_err(|_| Refusal::Failed)? {
         return Err(Refusal::DoesNotVerify);
     }
     // The mirror must agree: a checkpoint that only this delivery has seen would be a private history.
-    let mirrored = sync.store.entry(&head.log, head.index).map_err(|_| Refusal::Busy)?;
+    let mirrored = sync.store.logs.entry(&head.log, head.index).map_err(|_| Refusal::Busy)?;
     if mirrored.leaf != head.leaf {
         return Err(Refusal::DoesNotVerify);
     }
@@ -257,7 +257,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         Ok(Disposition::Deferred) => Err(Refusal::Busy),
         Ok(Disposition::NotForUs) => {
             let (digest, kept) = kept.ok_or(Refusal::NotAllowed)?;
-            sync.store.keep_backup(&log, &digest, &kept).map(|()| DeliveryAck::Stored).map_err(|error| {
+            sync.store.envelopes.keep_backup(&log, &digest, &kept).map(|()| DeliveryAck::Stored).map_err(|error| {
                 tracing::error!(%error, "another hub's opening backup cannot be stored");
                 Refusal::Failed
             })

@@ -222,7 +222,7 @@ pub(crate) async fn fetch_envelope(
     let layout = header.terms().layout();
     let body = fetch_large(sync, hub, header.digest(), layout.body_bytes()).await?;
     let mut digester = layout.digester();
-    let read = block_in_place(|| io::copy(&mut sync.store.read_bulk(&body), &mut digester));
+    let read = block_in_place(|| io::copy(&mut sync.store.envelopes.read_bulk(&body), &mut digester));
     read.map_err(RequestError::NotKept)?;
     Ok(header.check_digested(digester).is_ok().then_some(body))
 }
@@ -230,7 +230,7 @@ pub(crate) async fn fetch_envelope(
 /// Fetches an envelope in ranges, spooling it to disk.
 async fn fetch_large(sync: &Replicator, hub: HubId, digest: HeaderDigest, bytes: u64) -> Result<Bulk, RequestError> {
     let not_kept = |error: StoreError| RequestError::NotKept(io::Error::other(error));
-    let mut body = sync.store.spool().map_err(not_kept)?;
+    let mut body = sync.store.envelopes.spool().map_err(not_kept)?;
     let fetched = sync.network.fetch_envelope(hub, digest, bytes, &mut body).await;
     // Dropping a partial spool blocks on the disk too.
     block_in_place(|| fetched.and_then(|_| body.finish().map_err(not_kept)))

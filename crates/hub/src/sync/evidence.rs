@@ -31,7 +31,7 @@ pub enum LogStanding {
 
 /// Restores the frozen logs in a new engine.
 pub(crate) fn resume(local: &LocalLog, engine: &mut Engine) -> Result<(), StoreError> {
-    for (_, _, bytes) in local.store.all_evidence()? {
+    for (_, _, bytes) in local.store.logs.all_evidence()? {
         let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
         engine.resume_frozen(&share);
         if share.log == local.id {
@@ -43,7 +43,7 @@ pub(crate) fn resume(local: &LocalLog, engine: &mut Engine) -> Result<(), StoreE
 
 /// Stores new evidence and logs an alarm.
 pub fn record(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(), StoreError> {
-    local.store.put_evidence(&share.log, at, &codec::encode(share))?;
+    local.store.logs.put_evidence(&share.log, at, &codec::encode(share))?;
     let directory = local.membership.snapshot().directory.clone();
     let origin = directory.log(&share.log).map(|known| known.origin.clone()).unwrap_or_default();
     if share.log == local.id {
@@ -57,9 +57,9 @@ pub fn record(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(
 
 /// The status of a log, from the store.
 pub fn standing(local: &LocalLog, log: &LogId, head_time: Option<UnixSeconds>) -> LogStanding {
-    match local.store.frozen_at(log) {
+    match local.store.logs.frozen_at(log) {
         Ok(Some(at)) => LogStanding::Frozen(at),
-        _ if matches!(local.store.is_closed(log), Ok(true)) => LogStanding::Closed,
+        _ if matches!(local.store.logs.is_closed(log), Ok(true)) => LogStanding::Closed,
         _ if head_time.is_some_and(|time| local.now().0.saturating_sub(time.0) > STALE_S) => LogStanding::Stale,
         _ => LogStanding::Growing,
     }

@@ -158,8 +158,8 @@ async fn ask(sync: &Replicator, hub: HubId) {
 /// Leaves beyond the newest note were never released, so that only what is below it can be contradicted.
 fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerView, StoreError> {
     let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
-    let signed = sync.store.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
-    let tree = sync.store.tree(&sync.log.id)?;
+    let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
+    let tree = sync.store.logs.tree(&sync.log.id)?;
     let comparable = told.size < signed && told.size <= tree.size();
     let agrees = !comparable || tree.frontier_at(told.size)?.root() == told.root;
     Ok(if agrees { PeerView::Head(told) } else { PeerView::Contradicts(told) })
@@ -175,7 +175,7 @@ fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
 /// Whether a head extends the log under keys that this hub has replaced, which means that they were stolen.
 fn is_backdated(sync: &Replicator, head: &SignedCheckpoint) -> bool {
     let directory = sync.membership.snapshot().directory.clone();
-    let signed = sync.store.head(&sync.log.id).ok().flatten();
+    let signed = sync.store.logs.head(&sync.log.id).ok().flatten();
     signed.zip(directory.log(&sync.log.id)).is_some_and(|(signed, known)| {
         head.checkpoint.size > signed.head.size
             && !LogKeyPeriod::may_extend(known.key_periods(), signed.timestamp, head.timestamp)

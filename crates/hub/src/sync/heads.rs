@@ -15,7 +15,7 @@ use super::Replicator;
 
 /// Asks a peer until all of its heads that are not this hub's are found.
 pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
-    let table = tokio::task::block_in_place(|| sync.store.heads())?;
+    let table = tokio::task::block_in_place(|| sync.store.logs.heads())?;
     let (mut news, mut questions) = (Vec::new(), vec![Stretch::whole(&table)]);
     for _ in 0..QUESTIONS_PER_COMPARISON_MAX {
         let Some(question) = questions.pop() else { break };
@@ -28,7 +28,7 @@ pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead
 
 /// Compares a peer's heads with this hub's.
 pub(super) fn answer(sync: &Replicator, asked: &Stretch) -> Result<Comparison, StoreError> {
-    Ok(Comparison::answer(&sync.store.heads()?, asked))
+    Ok(Comparison::answer(&sync.store.logs.heads()?, asked))
 }
 
 /// The notes that a peer wants, as far as they are here.
@@ -36,8 +36,8 @@ pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head
     let mut notes = Vec::new();
     for WantedNote { log, size } in wanted.iter().take(NOTES_PER_REQUEST_MAX) {
         let stored = match size {
-            Some(size) => sync.store.checkpoint(log, *size),
-            None => sync.store.head(log),
+            Some(size) => sync.store.logs.checkpoint(log, *size),
+            None => sync.store.logs.head(log),
         };
         match stored {
             Ok(stored) => notes.extend(stored.map(|stored| Head { log: *log, note: stored.note })),
@@ -50,7 +50,7 @@ pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head
 
 /// A leaf of a tree, if this hub holds that very tree. Frozen logs answer too: this is how evidence is found.
 pub(super) fn path(sync: &Replicator, asked: &PathRequest) -> Option<LeafPath> {
-    let tree = sync.store.tree(&asked.log).ok()?;
+    let tree = sync.store.logs.tree(&asked.log).ok()?;
     let same = root_of(&tree, asked.size).ok()? == asked.root;
     same.then(|| LeafPath::of(&tree, asked.index, asked.size).ok())?
 }

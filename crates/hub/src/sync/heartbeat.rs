@@ -59,14 +59,14 @@ struct Named {
 impl Named {
     /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
     fn read_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
-        let size = sync.store.log_size(&sync.log.id)?;
+        let size = sync.store.logs.log_size(&sync.log.id)?;
         let continues =
-            self.by.size() <= size && sync.store.tree(&sync.log.id)?.frontier_at(self.by.size())? == self.by;
+            self.by.size() <= size && sync.store.logs.tree(&sync.log.id)?.frontier_at(self.by.size())? == self.by;
         if !continues {
             *self = Self::default();
         }
         let at = self.by.size().0;
-        let entries = sync.store.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        let entries = sync.store.logs.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
         for entry in &entries {
             self.by.append(entry.leaf.hash());
             let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Heads);
@@ -90,7 +90,7 @@ impl HeartbeatWriter {
 
     /// Runs until the node stops.
     pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
-        let last_slot = self.sync.store.cursor(LAST_SLOT).ok().flatten();
+        let last_slot = self.sync.store.cursors.cursor(LAST_SLOT).ok().flatten();
         let last_slot = last_slot.and_then(|bytes| Some(UnixSeconds(u64::from_be_bytes(bytes.try_into().ok()?))));
         let mut heartbeat = Heartbeat::resume(None, last_slot);
         let mut overdue = VecDeque::new();
@@ -151,11 +151,11 @@ impl HeartbeatWriter {
         // The binding covers what logged HEADS leaves name, so the table advances only with the log.
         let mut table = named.table.clone();
         let mut heads = Vec::new();
-        for record in self.sync.store.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {
-            let size = self.sync.store.log_size(&record.id)?;
-            let head = self.sync.store.head(&record.id)?.filter(|head| head.head.size == size);
+        for record in self.sync.store.logs.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {
+            let size = self.sync.store.logs.log_size(&record.id)?;
+            let head = self.sync.store.logs.head(&record.id)?.filter(|head| head.head.size == size);
             // A frozen log is not confirmed further.
-            let head = head.filter(|_| matches!(self.sync.store.frozen_at(&record.id), Ok(None)));
+            let head = head.filter(|_| matches!(self.sync.store.logs.frozen_at(&record.id), Ok(None)));
             heads.extend(head.map(|head| LogHead { log: record.id, size: head.head.size, root: head.head.root }));
         }
         let moved = table.name_moved(heads, HEADS_PER_LEAF_MAX);
@@ -183,7 +183,7 @@ impl HeartbeatWriter {
 
     /// Writes one leaf of a slot, and returns whether another one has to follow.
     fn slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
-        let queued = fitting(self.sync.store.statements(SLOT_STATEMENTS_MAX)?);
+        let queued = fitting(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
         let statements: Vec<Statement> = queued.iter().filter_map(|(_, bytes)| statement(bytes)).collect();
         let seed = Blinding::new(random_bytes()?);
         let slot = Slot::build(start, &seed, statements.clone())?;
@@ -203,7 +203,7 @@ impl HeartbeatWriter {
         })?;
         opening_backup::done(&self.sync.log, &backup)?;
         if !backup.more {
-            self.sync.store.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
+            self.sync.store.cursors.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
         }
         Ok(backup.more)
     }

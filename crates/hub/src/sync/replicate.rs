@@ -21,7 +21,7 @@ use cresset_protocol::sync::engine::{Commit, Engine, Input, MirrorState, Offence
 use cresset_protocol::sync::envelope_queue::QueueInput;
 use cresset_provenance::StoreError;
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::peers::Observation;
+use cresset_provenance::logs::peers::Observation;
 use tokio::sync::mpsc;
 
 use super::{ReplicationStatus, Replicator};
@@ -135,7 +135,7 @@ impl Replication {
     }
 
     async fn step(&mut self, input: Input) {
-        for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store) {
+        for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store.logs) {
             self.execute(output).await;
         }
     }
@@ -198,7 +198,7 @@ impl Replication {
                 && entry.header().is_none_or(|header| may_fetch(&self.sync.log, header.terms().relay))
         });
         let rows: Vec<LeafIndex> = awaited.map(|(index, _)| index).collect();
-        self.sync.store.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &rows)?;
+        self.sync.store.logs.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &rows)?;
         self.sync.withdrawals.notice(entries.iter().map(|entry| &entry.leaf));
         let mut noteworthy = false;
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
@@ -221,7 +221,7 @@ impl Replication {
         };
         match genesis.share() {
             Some(PublicShare::Genesis(share)) if log_id_of(&share.manifest) == commit.log => {
-                self.sync.store.register_log(&commit.log, &known.origin, &share.manifest)
+                self.sync.store.logs.register_log(&commit.log, &known.origin, &share.manifest)
             }
             _ => Err(StoreError::Inconsistent { what: BAD_GENESIS }),
         }
@@ -249,7 +249,7 @@ impl Replication {
                 heard: self.sync.log.now(),
                 confirmed_by: Some(index.0),
             };
-            match self.sync.store.put_observation(&hub.id, &head.log, &observation) {
+            match self.sync.store.logs.put_observation(&hub.id, &head.log, &observation) {
                 Ok(()) | Err(StoreError::UnknownLog { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -344,7 +344,8 @@ impl Replication {
             Ok(engine) => {
                 self.engine = engine;
                 for peer in self.sync.network.peers().into_iter().filter(|peer| !peer.limited) {
-                    for output in self.engine.step(self.sync.log.now(), Input::PeerUp(peer.hub), &*self.sync.store) {
+                    for output in self.engine.step(self.sync.log.now(), Input::PeerUp(peer.hub), &*self.sync.store.logs)
+                    {
                         if let Output::AskHeads(hub) = output {
                             self.ask_heads(hub);
                         }
@@ -360,7 +361,7 @@ impl Replication {
 fn stored_engine(sync: &Replicator) -> Result<Engine, StoreError> {
     let directory = sync.membership.snapshot().directory.clone();
     let mut stored = BTreeMap::new();
-    for record in sync.store.logs()? {
+    for record in sync.store.logs.logs()? {
         if record.id != sync.log.id {
             stored.insert(record.id, mirror_state(sync, &record.id)?);
         }
@@ -372,9 +373,9 @@ fn stored_engine(sync: &Replicator) -> Result<Engine, StoreError> {
 
 /// Frontier and newest head of a mirror on disk.
 fn mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, StoreError> {
-    let frontier = sync.store.frontier(log)?;
+    let frontier = sync.store.logs.frontier(log)?;
     let directory = sync.membership.snapshot().directory.clone();
-    let stored = sync.store.head(log)?;
+    let stored = sync.store.logs.head(log)?;
     let note = stored.and_then(|head| directory.log(log)?.parse_note(&head.note).ok());
     let head = note.and_then(|note| directory.log(log)?.verify_note(note, &Verifier).ok());
     Ok(MirrorState { frontier, head })

@@ -77,13 +77,13 @@ impl Serve for StoreServer {
 
     fn package(&self, _: &Peer, request: &EntriesRequest, at: LeafIndex) -> Result<(Vec<u8>, LeafIndex), Refusal> {
         let sync = self.sync()?;
-        let tree = sync.store.tree(&request.log).map_err(refusal)?;
-        let frozen = sync.store.frozen_at(&request.log).map_err(refusal)?;
+        let tree = sync.store.logs.tree(&request.log).map_err(refusal)?;
+        let frozen = sync.store.logs.frozen_at(&request.log).map_err(refusal)?;
         if tree.size() < request.head || frozen.is_some_and(|frozen| request.to.0 > frozen.0) {
             return Err(Refusal::NotFound);
         }
         let end = Package::end_after(at, request.head).min(request.to.0).min(at.0 + PACKAGE_LEAVES);
-        let entries = sync.store.entries(&request.log, at.0..end).map_err(refusal)?;
+        let entries = sync.store.logs.entries(&request.log, at.0..end).map_err(refusal)?;
         let package = Package::pack(at, entries, request.head, &tree).map_err(|_| Refusal::Failed)?;
         let next = LeafIndex(at.0 + package.entries.len() as u64);
         Ok((package.to_bytes(), next))
@@ -91,7 +91,7 @@ impl Serve for StoreServer {
 
     fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, Refusal> {
         let sync = self.sync()?;
-        let (total, bytes) = match sync.store.kept_backup(&range.header).map_err(refusal)? {
+        let (total, bytes) = match sync.store.envelopes.kept_backup(&range.header).map_err(refusal)? {
             Some((log, backup)) if owns(&sync.log, peer.hub, &log) => {
                 let from = usize::try_from(range.offset).map_err(|_| Refusal::Invalid)?;
                 let rest = backup.get(from..).ok_or(Refusal::Invalid)?;
@@ -110,7 +110,7 @@ impl Serve for StoreServer {
                 if owns(&sync.log, sync.me, &log) && is_held {
                     return Err(Refusal::Busy);
                 }
-                let part = sync.store.envelope_range(&range.header, range.offset, range.length);
+                let part = sync.store.envelopes.envelope_range(&range.header, range.offset, range.length);
                 part.map_err(refusal)?.ok_or(Refusal::NotFound)?
             }
         };
@@ -135,19 +135,19 @@ impl Serve for StoreServer {
 }
 
 fn header_of(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), Refusal> {
-    let (log, index) = sync.store.locate_header(digest).map_err(refusal)?.ok_or(Refusal::NotFound)?;
+    let (log, index) = sync.store.logs.locate_header(digest).map_err(refusal)?.ok_or(Refusal::NotFound)?;
     let is_withdrawn = withdrawal::is_withdrawn(&sync.store, &log, index).map_err(refusal)?;
-    if is_withdrawn || sync.store.is_behind_fork(&log, index).map_err(refusal)? {
+    if is_withdrawn || sync.store.logs.is_behind_fork(&log, index).map_err(refusal)? {
         return Err(Refusal::NotFound);
     }
-    let entry = sync.store.entry(&log, index).map_err(refusal)?;
+    let entry = sync.store.logs.entry(&log, index).map_err(refusal)?;
     let wire = entry.header.ok_or(Refusal::NotFound)?;
     let header = EnvelopeHeader::from_wire(&wire, &sync.log.consortium, &log).map_err(|_| Refusal::Failed)?;
     Ok((log, header))
 }
 
 fn checkpoint(sync: &Replicator, log: &LogId) -> Result<Head, Refusal> {
-    let head = sync.store.head(log).map_err(refusal)?.ok_or(Refusal::NotFound)?;
+    let head = sync.store.logs.head(log).map_err(refusal)?.ok_or(Refusal::NotFound)?;
     Ok(Head { log: *log, note: head.note })
 }
 

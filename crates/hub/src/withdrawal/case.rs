@@ -66,7 +66,7 @@ impl Case {
 
 /// Whether the owner has withdrawn a leaf, so that its envelope is neither opened nor relayed.
 pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
-    Ok(store.cursor(&rows::of_leaf(CASE, log, index))?.is_some())
+    Ok(store.cursors.cursor(&rows::of_leaf(CASE, log, index))?.is_some())
 }
 
 impl Withdrawals {
@@ -77,14 +77,14 @@ impl Withdrawals {
 
     /// The cases in which something is still to be destroyed.
     pub fn open_cases(&self) -> Result<Vec<Case>, StoreError> {
-        let names = self.store.cursor_names(OPEN)?;
+        let names = self.store.cursors.cursor_names(OPEN)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{CASE}{name}")).transpose()).collect()
     }
 
     /// The cases of an object's stored versions, oldest version first.
     pub fn cases_of(&self, uuid: &ObjectUuid) -> Result<Vec<Case>, StoreError> {
         let case = |record: &ObjectRecord| Case::get(&self.store, &record.object.log, record.object.index).transpose();
-        self.store.object_records(uuid)?.iter().filter_map(case).collect()
+        self.store.catalog.object_records(uuid)?.iter().filter_map(case).collect()
     }
 
     /// The class with which the newest withdrawn version of an object was withdrawn.
@@ -98,7 +98,7 @@ impl Withdrawals {
             return self.state(&case);
         }
         // A hub that never opened a direct view cannot recognise its withdrawal, and has nothing to do.
-        let is_direct = self.store.entry(log, index).is_ok_and(|entry| entry.header.is_none());
+        let is_direct = self.store.logs.entry(log, index).is_ok_and(|entry| entry.header.is_none());
         Ok(if is_direct && self.copy_at(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
     }
 
@@ -123,6 +123,6 @@ impl Withdrawals {
     /// The object that came out of another hub's leaf.
     pub(super) fn copy_at(&self, log: &LogId, index: LeafIndex) -> Result<Option<ObjectRecord>, StoreError> {
         let Some((uuid, version)) = version_at(&self.store, log, index)? else { return Ok(None) };
-        self.store.object(&ObjectRef { uuid, version, log: *log, index })
+        self.store.objects.object(&ObjectRef { uuid, version, log: *log, index })
     }
 }

@@ -81,7 +81,7 @@ impl Withdrawals {
         let (now, mut update) = (self.log.now(), Update::default());
         let (mut outcomes, mut own, mut envelopes) = (Vec::new(), Vec::new(), Vec::new());
         for object in records.iter().map(|record| record.object) {
-            let Some(record) = self.store.object(&object)?.filter(|record| record.data_key.is_some()) else {
+            let Some(record) = self.store.objects.object(&object)?.filter(|record| record.data_key.is_some()) else {
                 outcomes.push(Destruction::Destroyed);
                 continue;
             };
@@ -120,7 +120,7 @@ impl Withdrawals {
         for targets in targets.chunks(LEAVES_PER_APPEND) {
             self.append(|| targets.iter().map(|target| self.erase_leaf(target, cause, now)).collect())?;
         }
-        self.store.erase_envelopes(&envelopes)?;
+        self.store.envelopes.erase_envelopes(&envelopes)?;
         if !update.cursors.is_empty() {
             self.store.update(update)?;
         }
@@ -174,10 +174,10 @@ impl Withdrawals {
         for case in cases {
             let state = self.state(&case)?;
             let envelope = self.envelope_of(&case)?;
-            let keeps_envelope =
-                case.is_stopped() && envelope.map_or(Ok(false), |digest| self.store.holds_envelope(&digest))?;
+            let keeps_envelope = case.is_stopped()
+                && envelope.map_or(Ok(false), |digest| self.store.envelopes.holds_envelope(&digest))?;
             envelopes.extend(envelope.filter(|_| !keeps_envelope));
-            let record = case.object.map_or(Ok(None), |object| self.store.object(&object))?;
+            let record = case.object.map_or(Ok(None), |object| self.store.objects.object(&object))?;
             let is_gone = record.as_ref().is_none_or(|record| record.data_key.is_none());
             match state {
                 Receipt::NoCopy if keeps_envelope => {}
@@ -189,7 +189,7 @@ impl Withdrawals {
                 Receipt::AwaitsPerson | Receipt::Unaware => {}
             }
         }
-        self.store.erase_envelopes(&envelopes)?;
+        self.store.envelopes.erase_envelopes(&envelopes)?;
         // Own copies apart, since they need the log's writer and the others do not.
         let (own, received): (Vec<_>, Vec<_>) = due.into_iter().partition(|(case, _)| case.origin == self.log.me);
         self.close(closed)?;
@@ -205,7 +205,7 @@ impl Withdrawals {
 
     /// The envelope of a withdrawn leaf. An own copy stands at its RELEASE leaf, which has none.
     fn envelope_of(&self, case: &Case) -> Result<Option<HeaderDigest>, StoreError> {
-        let entry = self.store.entry(&case.log, case.index)?;
+        let entry = self.store.logs.entry(&case.log, case.index)?;
         Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
     }
 

@@ -22,7 +22,7 @@ const FEED_PAGE: usize = 4_096;
 
 /// Announces a delivered view before it is stored. One that is held for review never appears in the change feed.
 pub(crate) fn expect_direct(store: &Store, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
-    store.set_cursor(&rows::of_leaf(EXPECTED, log, index), &codec::encode(&(log, index)))
+    store.cursors.set_cursor(&rows::of_leaf(EXPECTED, log, index), &codec::encode(&(log, index)))
 }
 
 /// The view that a PRIVATE leaf withdraws, if this hub has it.
@@ -49,7 +49,7 @@ impl Withdrawals {
             }
         }
         for (log, index) in views {
-            let Some(opening) = self.store.opening(&log, index)? else { continue };
+            let Some(opening) = self.store.logs.opening(&log, index)? else { continue };
             for class in Class::ALL {
                 let name = format!("{BINDING}{}", withdrawal_binding(&opening.r, class));
                 update.cursors.push(rows::put(name, &(log, index, WithdrawCode(class))));
@@ -68,12 +68,12 @@ impl Withdrawals {
     }
 
     pub(super) fn feed_position(&self, name: &str) -> Result<Option<Cursor>, StoreError> {
-        let text = self.store.cursor(name)?.and_then(|bytes| String::from_utf8(bytes).ok());
-        text.map_or(Ok(None), |text| self.store.decode_cursor(&text))
+        let text = self.store.cursors.cursor(name)?.and_then(|bytes| String::from_utf8(bytes).ok());
+        text.map_or(Ok(None), |text| self.store.catalog.decode_cursor(&text))
     }
 
     pub(super) fn set_feed_position(&self, name: &str, position: Cursor) -> Result<(), StoreError> {
-        self.store.set_cursor(name, self.store.encode_cursor(position)?.as_bytes())
+        self.store.cursors.set_cursor(name, self.store.catalog.encode_cursor(position)?.as_bytes())
     }
 }
 

@@ -9,8 +9,8 @@ use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::{LeafRef, Statement};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::StoreError;
-use cresset_provenance::desk::Desk;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::queues::Queue;
 use cresset_provenance::withdrawal::Update;
 
 use super::class::asks_more;
@@ -49,7 +49,7 @@ impl Withdrawals {
             Err(error) => fault = Some(error),
         };
         note(self.learn_direct_views());
-        for log in self.store.logs()? {
+        for log in self.store.logs.logs()? {
             if let Some(origin) = snapshot.roster.hub_by_log(&log.id) {
                 note(self.follow_log(origin, &log.id, intake));
             }
@@ -58,15 +58,15 @@ impl Withdrawals {
     }
 
     fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
-        let (size, followed) = (self.store.log_size(log)?.0, self.followed(log)?);
+        let (size, followed) = (self.store.logs.log_size(log)?.0, self.followed(log)?);
         if followed >= size {
             return self.follow_again_from(log, LeafIndex(size)).map(|()| false);
         }
-        let entries = self.store.entries(log, followed..size.min(followed + LEAVES_PER_ROUND))?;
+        let entries = self.store.logs.entries(log, followed..size.min(followed + LEAVES_PER_ROUND))?;
         let (mut found, mut reasons) = (Vec::new(), Vec::new());
         for (index, entry) in (followed..).map(LeafIndex).zip(&entries) {
             if let Some(withdrawal) = self.withdrawal_in(origin, &entry.leaf)?
-                && !self.store.is_behind_fork(log, index)?
+                && !self.store.logs.is_behind_fork(log, index)?
             {
                 found.push(withdrawal);
                 reasons.push(index);
@@ -75,8 +75,11 @@ impl Withdrawals {
         if origin.id == self.log.me && !found.is_empty() {
             let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
             let with_reason = |(found, index)| {
-                let reason =
-                    self.store.audit_part(log, index)?.map(|part| String::from_utf8_lossy(&part.audit).into_owned());
+                let reason = self
+                    .store
+                    .logs
+                    .audit_part(log, index)?
+                    .map(|part| String::from_utf8_lossy(&part.audit).into_owned());
                 Ok((found, reason.unwrap_or_default()))
             };
             self.apply_own(found.into_iter().zip(reasons).map(with_reason).collect::<Result<_, StoreError>>()?)?;
@@ -96,9 +99,9 @@ impl Withdrawals {
         match (leaf.kind, leaf.flags.withdraw) {
             (LeafKind::Withdraw, Some(class)) => {
                 for log in origin.logs.iter().rev().map(|log| log.id) {
-                    match self.store.index_of(&log, &NodeHash(leaf.binding.0)) {
+                    match self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)) {
                         // Withdrawing a grant would take every other object of its audience along.
-                        Ok(Some(index)) if self.store.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
+                        Ok(Some(index)) if self.store.logs.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
                             return Ok(Some(Found { log, index, class, at, needs_person: false }));
                         }
                         Ok(_) | Err(StoreError::UnknownLog { .. }) => {}
@@ -142,7 +145,7 @@ impl Withdrawals {
                 Some(case) => Case { class: WithdrawCode(class), since: at, ..case },
                 None => {
                     copy.iter().try_for_each(|record| self.stop_serving(record, &mut update))?;
-                    self.store.remove_inbox(&log, index)?;
+                    self.store.queues.remove_inbox(&log, index)?;
                     Case {
                         origin,
                         log,
@@ -198,25 +201,25 @@ impl Withdrawals {
 
     pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut Update) -> Result<(), StoreError> {
         match record.standing {
-            ObjectStanding::Own | ObjectStanding::Admitted => {
-                update.standings.push((record.object, ObjectStanding::Withdrawn));
+            ObjectStatus::Own | ObjectStatus::Admitted => {
+                update.standings.push((record.object, ObjectStatus::Withdrawn));
             }
             // It was never served, and its UUID may be another hub's.
-            ObjectStanding::Held => {
+            ObjectStatus::Held => {
                 let is_its =
                     |case: &review::Case| matches!(case, review::Case::Received(held) if held.object == record.object);
                 let cases = review::cases(&self.review)?.into_iter().filter(|(_, case)| is_its(case));
-                self.store.clear_desk(Desk::Review, &cases.map(|(number, _)| number).collect::<Vec<_>>())?;
-                update.standings.push((record.object, ObjectStanding::Dropped));
+                self.store.queues.remove(Queue::Review, &cases.map(|(number, _)| number).collect::<Vec<_>>())?;
+                update.standings.push((record.object, ObjectStatus::Dropped));
             }
-            ObjectStanding::Withdrawn | ObjectStanding::Dropped => {}
+            ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
         }
         Ok(())
     }
 
     pub(super) fn leaf_of(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
         let (log, index) = (record.object.log, record.object.index);
-        Ok(LeafRef { log, index, leaf: self.store.entry(&log, index)?.leaf.hash() })
+        Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
     }
 
     pub(super) fn follow_again_from(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
@@ -224,11 +227,11 @@ impl Withdrawals {
     }
 
     fn followed(&self, log: &LogId) -> Result<u64, StoreError> {
-        let bytes = self.store.cursor(&format!("{FOLLOWED}/{log}"))?;
+        let bytes = self.store.cursors.cursor(&format!("{FOLLOWED}/{log}"))?;
         Ok(bytes.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes))
     }
 
     fn set_followed(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
-        self.store.set_cursor(&format!("{FOLLOWED}/{log}"), &size.to_be_bytes())
+        self.store.cursors.set_cursor(&format!("{FOLLOWED}/{log}"), &size.to_be_bytes())
     }
 }

@@ -44,7 +44,7 @@ impl Withdrawals {
             return Err(ServiceError::usage(format!("a legal hold needs a ground of 1 to {REASON_BYTES_MAX} bytes")));
         }
         let _destroying = self.destroying.lock();
-        if self.store.object_records(&uuid)?.iter().all(|record| record.data_key.is_none()) {
+        if self.store.catalog.object_records(&uuid)?.iter().all(|record| record.data_key.is_none()) {
             let message = format!("this hub has no copy of object {}; it may have been destroyed", uuid.hyphenated());
             return Err(ServiceError::not_found_text(message));
         }

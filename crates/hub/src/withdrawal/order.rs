@@ -10,7 +10,7 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::private::{WithdrawCode, WithdrawShare, withdrawal_binding};
 use cresset_protocol::suite::Suite;
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
 
@@ -123,7 +123,7 @@ impl Withdrawals {
         };
         let record = record(share.to_bytes(), order.reason.clone().into_bytes()).map_err(ServiceError::internal)?;
         let leaf = if view.is_direct {
-            let opening = self.store.opening(&target.log, target.index)?.ok_or_else(|| {
+            let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(|| {
                 ServiceError::not_found("the record of its release").hint("`cresset recover` brings lost records back")
             })?;
             self.maker(true).private(record, withdrawal_binding(&opening.r, order.class))
@@ -177,7 +177,7 @@ impl Withdrawals {
                 records.into_iter().partition(|record| record.object.version <= last);
             // A stricter version withdraws with this class too, and then the own copies stay. The log does not say which it was.
             let is_doubtful = order.class == Class::SourceProtection;
-            if !is_doubtful || later.iter().all(|record| record.standing != ObjectStanding::Own) {
+            if !is_doubtful || later.iter().all(|record| record.standing != ObjectStatus::Own) {
                 self.hide_own(&covered, order.class, at, is_doubtful)?;
             }
             self.note_recall(&order, &views, at)?;
@@ -198,7 +198,11 @@ impl Withdrawals {
                 Some(record.clone()),
             )
         };
-        self.open_cases_for(self.log.me, self.store.log_size(&self.log.id)?.0, records.iter().map(withdrawn).collect())
+        self.open_cases_for(
+            self.log.me,
+            self.store.logs.log_size(&self.log.id)?.0,
+            records.iter().map(withdrawn).collect(),
+        )
     }
 
     /// Why there is nothing to withdraw.

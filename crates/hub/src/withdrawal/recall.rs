@@ -131,7 +131,7 @@ impl Withdrawals {
 
     /// Those for which some active or suspended hub has not given its last receipt.
     pub fn pending_recalls(&self) -> Result<Vec<Recall>, StoreError> {
-        let names = self.store.cursor_names(PENDING)?;
+        let names = self.store.cursors.cursor_names(PENDING)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
     }
 
@@ -148,7 +148,7 @@ impl Withdrawals {
             (order.clone(), before.map(|recall| recall.views).unwrap_or_default());
         let mut recall = Recall { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() };
         recall.views.extend(new.iter().map(|view| (view.leaf.leaf, ((*view).clone(), WithdrawCode(class)))));
-        self.store.erase_envelopes(&new.iter().filter_map(|view| view.envelope).collect::<Vec<_>>())?;
+        self.store.envelopes.erase_envelopes(&new.iter().filter_map(|view| view.envelope).collect::<Vec<_>>())?;
         self.save_recalls(&[recall])?;
         self.recalled.notify_one();
         Ok(())

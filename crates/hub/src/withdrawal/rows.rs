@@ -8,12 +8,12 @@ use minicbor::{Decode, Encode};
 /// Reads a row.
 pub(super) fn get<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
     let decode = |bytes: Vec<u8>| minicbor::decode(&bytes);
-    store.cursor(name)?.map(decode).transpose().map_err(|_| StoreError::Inconsistent { what: "withdrawal" })
+    store.cursors.cursor(name)?.map(decode).transpose().map_err(|_| StoreError::Inconsistent { what: "withdrawal" })
 }
 
 /// Reads every row under a prefix.
 pub(super) fn all<T: for<'b> Decode<'b, ()>>(store: &Store, prefix: &str) -> Result<Vec<T>, StoreError> {
-    let names = store.cursor_names(prefix)?;
+    let names = store.cursors.cursor_names(prefix)?;
     names.iter().filter_map(|name| get(store, &format!("{prefix}{name}")).transpose()).collect()
 }
 

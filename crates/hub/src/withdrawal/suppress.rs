@@ -29,18 +29,18 @@ impl Withdrawals {
 
     /// Puts the copies on the suppression list that an earlier release left withdrawn and not destroyed.
     pub(super) fn suppress_earlier_withdrawals(&self) -> Result<(), StoreError> {
-        if self.store.cursor(BACKFILLED)?.is_some() {
+        if self.store.cursors.cursor(BACKFILLED)?.is_some() {
             return Ok(());
         }
         let mut copies = Vec::new();
         for case in self.cases()?.into_iter().filter(|case| case.destroyed.is_none()) {
-            let record = case.object.map_or(Ok(None), |object| self.store.object(&object))?;
+            let record = case.object.map_or(Ok(None), |object| self.store.objects.object(&object))?;
             copies.extend(record.map(|record| (record, case.class.0)));
         }
         if !copies.is_empty() {
-            self.store.change_cursors(pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
+            self.store.cursors.change_cursors(pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
             self.publisher.suppressions.notice_pending();
         }
-        self.store.set_cursor(BACKFILLED, &[1])
+        self.store.cursors.set_cursor(BACKFILLED, &[1])
     }
 }

@@ -55,7 +55,7 @@ fn withdraw(hub: &Services, number: u8, class: Class) -> super::Withdrawn {
 /// The envelopes that a hub can get now, by fetching or as deliveries.
 fn envelopes(from: &Services, to: &Services) -> Vec<Received> {
     let (log, store) = (from.log.id, &from.log.store);
-    let deliveries = store.deliveries_to(&to.log.me, 1_000).unwrap();
+    let deliveries = store.queues.deliveries_to(&to.log.me, 1_000).unwrap();
     let envelope = |(index, entry): (LeafIndex, cresset_protocol::log::entry::Entry)| {
         let delivered = deliveries.iter().find(|(_, delivery)| delivery.index == Some(index));
         let (wire, arrival) = match entry.header {
@@ -63,19 +63,19 @@ fn envelopes(from: &Services, to: &Services) -> Vec<Received> {
             None => (delivered?.1.body.clone(), Arrival::Delivered),
         };
         let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();
-        let body = store.envelope(&HeaderDigest(entry.leaf.binding.0)).unwrap()?.into();
+        let body = store.envelopes.envelope(&HeaderDigest(entry.leaf.binding.0)).unwrap()?.into();
         Some(Received { log, index, leaf: entry.leaf, header, body, arrival })
     };
-    (0..).map(LeafIndex).zip(store.entries(&log, 0..u64::MAX).unwrap()).filter_map(envelope).collect()
+    (0..).map(LeafIndex).zip(store.logs.entries(&log, 0..u64::MAX).unwrap()).filter_map(envelope).collect()
 }
 
 fn mirror(from: &Services, to: &Services) {
     let (log, store) = (from.log.id, &to.log.store);
-    store.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
-    let size = store.log_size(&log).unwrap().0;
-    let entries = from.log.store.entries(&log, size..u64::MAX).unwrap();
+    store.logs.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
+    let size = store.logs.log_size(&log).unwrap().0;
+    let entries = from.log.store.logs.entries(&log, size..u64::MAX).unwrap();
     if !entries.is_empty() {
-        store.commit_mirror(&log, LeafIndex(size), &entries, None, &[]).unwrap();
+        store.logs.commit_mirror(&log, LeafIndex(size), &entries, None, &[]).unwrap();
     }
 }
 
@@ -98,7 +98,7 @@ fn is_served(hub: &Services, number: u8) -> bool {
 }
 
 fn copies(hub: &Services, number: u8) -> usize {
-    hub.log.store.object_records(&id(number)).unwrap().iter().filter(|record| record.data_key.is_some()).count()
+    hub.log.store.catalog.object_records(&id(number)).unwrap().iter().filter(|record| record.data_key.is_some()).count()
 }
 
 /// What a hub would answer the owner.
@@ -110,9 +110,9 @@ fn receipt(owner: &Services, hub: &Services, number: u8) -> Receipt {
 /// The statements about withdrawals that a hub has logged or will log.
 fn statements(hub: &Services) -> Vec<Statement> {
     let store = &hub.log.store;
-    let queued = store.statements(1_000).unwrap();
+    let queued = store.queues.statements(1_000).unwrap();
     let mut all: Vec<Statement> = queued.iter().map(|(_, bytes)| codec::decode(bytes, 1 << 16).unwrap()).collect();
-    for (_, part) in store.audit_parts(&hub.log.id, LeafIndex(0), 1_000).unwrap() {
+    for (_, part) in store.logs.audit_parts(&hub.log.id, LeafIndex(0), 1_000).unwrap() {
         let slot = cresset_protocol::log::slot::SlotAudit::decode(&part.audit);
         all.extend(
             slot.into_iter().flat_map(|slot| slot.statements).filter(|one| !all.contains(one)).collect::<Vec<_>>(),
@@ -123,7 +123,7 @@ fn statements(hub: &Services) -> Vec<Statement> {
 }
 
 fn leaves(hub: &Services, kind: LeafKind) -> usize {
-    hub.log.store.entries(&hub.log.id, 0..u64::MAX).unwrap().iter().filter(|entry| entry.leaf.kind == kind).count()
+    hub.log.store.logs.entries(&hub.log.id, 0..u64::MAX).unwrap().iter().filter(|entry| entry.leaf.kind == kind).count()
 }
 
 pub(crate) async fn two_hubs() -> (TestHub, Services) {
@@ -148,10 +148,11 @@ async fn personal_data_is_hidden_at_once_and_destroyed_after_the_grace_period() 
     replicate(owner, &peer);
     assert_eq!((is_served(&peer, 1), copies(&peer, 1), is_served(&peer, 2)), (false, 2, true));
     assert_eq!(receipt(owner, &peer, 1), Receipt::Scheduled(UnixSeconds(owner.log.now().0 + GRACE_S)));
-    for record in peer.log.store.object_records(&id(1)).unwrap() {
+    for record in peer.log.store.catalog.object_records(&id(1)).unwrap() {
         let envelope = record.header.unwrap();
         assert!(
-            !peer.log.store.holds_envelope(&envelope).unwrap() && !owner.log.store.holds_envelope(&envelope).unwrap()
+            !peer.log.store.envelopes.holds_envelope(&envelope).unwrap()
+                && !owner.log.store.envelopes.holds_envelope(&envelope).unwrap()
         );
     }
 
@@ -227,12 +228,12 @@ async fn a_mass_withdrawal_stops_serving_and_deletes_nothing_without_a_person() 
         let found = (is_served(&peer, number), copies(&peer, number), receipt(owner, &peer, number));
         assert_eq!(found, (false, 1, Receipt::AwaitsPerson), "{number}");
     }
-    let envelope = peer.log.store.object_records(&id(11)).unwrap()[0].header.unwrap();
-    assert!(peer.log.store.holds_envelope(&envelope).unwrap());
+    let envelope = peer.log.store.catalog.object_records(&id(11)).unwrap()[0].header.unwrap();
+    assert!(peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 
     peer.withdrawals.confirm(Selection::From(owner.log.me)).unwrap();
     assert!((1..=11).all(|number| copies(&peer, number) == 0));
-    assert!(!peer.log.store.holds_envelope(&envelope).unwrap());
+    assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -332,11 +333,11 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
     let hub = TestHub::start(|_| ()).await;
     let owner = &hub.services;
     publish(&hub, event(1, 100, "tlp:red", "tlp:red"), Some("EE")).await;
-    let record = owner.log.store.object_records(&id(1)).unwrap().remove(0);
+    let record = owner.log.store.catalog.object_records(&id(1)).unwrap().remove(0);
     let view = owner.withdrawals.views_of(&record).unwrap().remove(0);
     withdraw(owner, 1, Class::PersonalData);
     tokio::task::block_in_place(|| owner.withdrawals.confirm(Selection::Object(id(1)))).unwrap();
-    let entries = owner.log.store.entries(&owner.log.id, 0..u64::MAX).unwrap();
+    let entries = owner.log.store.logs.entries(&owner.log.id, 0..u64::MAX).unwrap();
     assert!(view.is_direct && entries.iter().all(|entry| entry.leaf.binding.0 != view.leaf.leaf.0));
     assert_eq!((copies(owner, 1), leaves(owner, LeafKind::Erase)), (0, 1));
 }

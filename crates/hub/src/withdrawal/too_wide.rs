@@ -8,7 +8,7 @@ use std::time::Duration;
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::{Unit, UnitKind};
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::{Class, Order, Withdrawals};
 use crate::catalog::ChangeKind;
@@ -52,7 +52,7 @@ impl Withdrawals {
         };
         let page = catalog.changes(after, FEED_PAGE)?;
         let stored = page.items.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
-        let mut own = stored.filter(|record| record.standing == ObjectStanding::Own);
+        let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
         let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
         own.try_for_each(|record| self.examine(record))?;
         if page.next != after {
@@ -64,7 +64,7 @@ impl Withdrawals {
     fn examine(&self, new: &ObjectRecord) -> Result<(), ServiceError> {
         let (uuid, version) = (new.object.uuid, new.object.version);
         let mut earlier = own_versions(&self.publisher.catalog, &uuid)?;
-        earlier.retain(|record| record.object.version < version && record.standing == ObjectStanding::Own);
+        earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
         let previous = earlier.last().map(|record| record.object.version);
         let mut hubs = BTreeSet::new();
         for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {

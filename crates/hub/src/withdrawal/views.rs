@@ -58,17 +58,17 @@ impl Withdrawals {
             hubs: hubs.into_iter().collect(),
             envelope: (index != at || record.header.is_some()).then_some(HeaderDigest(leaf.binding.0)),
         };
-        let release = self.store.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
+        let release = self.store.logs.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
         let count = release.map_or(0, |release| u64::from(release.views));
         if count == 0 {
-            return Ok(vec![view(at, &self.store.entry(&log, at)?.leaf, Vec::new())]);
+            return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, Vec::new())]);
         }
         // The views follow in the order of their recipients, each perhaps after the grant of its key.
         let table = release_table(&self.publisher.catalog, record)?;
         let mut recipients: Vec<_> =
             table.iter().flat_map(|table| table.groups_of_recipients().into_values()).collect();
         recipients.sort();
-        let entries = self.store.entries(&log, at.0 + 1..at.0 + 1 + 2 * count)?;
+        let entries = self.store.logs.entries(&log, at.0 + 1..at.0 + 1 + 2 * count)?;
         let leaves =
             (at.0 + 1..).map(LeafIndex).zip(entries).filter(|(_, entry)| entry.leaf.kind != LeafKind::KeyGrant);
         let recipients = recipients.into_iter().chain(std::iter::repeat(Vec::new()));

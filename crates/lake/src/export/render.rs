@@ -104,7 +104,7 @@ impl Renderer<'_> {
             return Ok(version);
         };
         let index = object.index.0;
-        version.leaf = self.store.entries(&object.log, index..index + 1)?.first().map(|entry| Leaf {
+        version.leaf = self.store.logs.entries(&object.log, index..index + 1)?.first().map(|entry| Leaf {
             hub: hub.domain.clone(),
             country: hub.country.to_string(),
             log: log.origin.clone(),

@@ -106,11 +106,11 @@ fn write(dir: &Path, leaves: u64) -> f64 {
     for first in (0..leaves).step_by(BATCH as usize) {
         let entries: Vec<Entry> = (first..leaves.min(first + BATCH)).map(entry).collect();
         let begun = Instant::now();
-        store.commit_mirror(&LOG, LeafIndex(first), &entries, None, &[]).unwrap();
+        store.logs.commit_mirror(&LOG, LeafIndex(first), &entries, None, &[]).unwrap();
         seconds += begun.elapsed().as_secs_f64();
     }
-    let head = Head { size: TreeSize(leaves), root: store.frontier(&LOG).unwrap().root() };
-    store.commit_head(&LOG, &StoredHead { head, timestamp: UnixSeconds(1), note: String::new() }).unwrap();
+    let head = Head { size: TreeSize(leaves), root: store.logs.frontier(&LOG).unwrap().root() };
+    store.logs.commit_head(&LOG, &StoredHead { head, timestamp: UnixSeconds(1), note: String::new() }).unwrap();
     seconds
 }
 
@@ -145,7 +145,7 @@ fn prove(store: &Store, leaves: u64) -> f64 {
     let begun = Instant::now();
     for n in 0..PROOFS {
         // A tree of its own for each proof: nothing is remembered from the one before.
-        let tree = store.tree(&LOG).unwrap();
+        let tree = store.logs.tree(&LOG).unwrap();
         let index = LeafIndex(n.wrapping_mul(0x9e37_79b9_7f4a_7c15) % leaves);
         black_box(prove_inclusion(&tree, index, TreeSize(leaves)).unwrap());
     }

@@ -50,11 +50,11 @@ fn entry(index: u64) -> Entry {
 fn mirror() -> (tempfile::TempDir, Arc<Store>) {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path());
-    store.register_log(&MIRROR, "lu.example/prov/1", b"manifest").unwrap();
+    store.logs.register_log(&MIRROR, "lu.example/prov/1", b"manifest").unwrap();
     let entries: Vec<Entry> = (0..=ENVELOPE.0).map(entry).collect();
-    store.commit_mirror(&MIRROR, LeafIndex(0), &entries, None, &[ENVELOPE]).unwrap();
+    store.logs.commit_mirror(&MIRROR, LeafIndex(0), &entries, None, &[ENVELOPE]).unwrap();
     let info = AudienceKeyInfo { serial: GrantSerial(5), granted: UnixSeconds(0), destroy_after: None };
-    store.put_audience_key(&MIRROR, &AUDIENCE, &[7; 32], info).unwrap();
+    store.keys.put_audience_key(&MIRROR, &AUDIENCE, &[7; 32], info).unwrap();
     (dir, store)
 }
 
@@ -66,11 +66,11 @@ fn expire(store: &Store, followed: u64, now: u64) -> usize {
 fn a_key_goes_after_its_grace_period_once_everything_under_it_is_dealt_with() {
     let (_dir, store) = mirror();
     assert_eq!(expire(&store, DUE, DUE), 0, "an envelope waits");
-    store.remove_inbox(&MIRROR, ENVELOPE).unwrap();
+    store.queues.remove_inbox(&MIRROR, ENVELOPE).unwrap();
     assert_eq!(expire(&store, AUDIENCE_LIFE_S - 1, 10 * DUE), 0, "the log is not followed up to the rotation");
     assert_eq!(expire(&store, DUE - 1, DUE - 1), 0, "the grace period is not over");
     assert_eq!(expire(&store, AUDIENCE_LIFE_S, DUE), 1);
-    assert!(store.audience_key(&MIRROR, &AUDIENCE).unwrap().is_none());
+    assert!(store.keys.audience_key(&MIRROR, &AUDIENCE).unwrap().is_none());
     assert_eq!(store.highest_grant_serial(&MIRROR).unwrap(), GrantSerial(5));
 }
 
@@ -79,10 +79,10 @@ fn a_late_envelope_has_its_grant_opened_again() {
     let (_dir, store) = mirror();
     let is_reopened = || {
         store.reopen_grant(&CONSORTIUM, &MIRROR, &AUDIENCE, ENVELOPE).unwrap();
-        store.inbox_entry(&MIRROR, GRANT).unwrap().is_some()
+        store.queues.inbox_entry(&MIRROR, GRANT).unwrap().is_some()
     };
     assert!(!is_reopened(), "the key is still here");
-    store.remove_inbox(&MIRROR, ENVELOPE).unwrap();
+    store.queues.remove_inbox(&MIRROR, ENVELOPE).unwrap();
     assert_eq!(expire(&store, DUE, DUE), 1);
     assert!(is_reopened());
 }

@@ -36,8 +36,8 @@ fn backed_up() -> (tempfile::TempDir, PathBuf) {
 
 fn leaves(data_dir: &Path) -> u64 {
     let store = Store::open(&data_dir.join("db"), &StoreOptions::default()).unwrap();
-    let size = store.log_size(&LOG).unwrap().0;
-    assert_eq!(store.entry(&LOG, LeafIndex(size - 1)).unwrap(), private(size - 1));
+    let size = store.logs.log_size(&LOG).unwrap().0;
+    assert_eq!(store.logs.entry(&LOG, LeafIndex(size - 1)).unwrap(), private(size - 1));
     size
 }
 

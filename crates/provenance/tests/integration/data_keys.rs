@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::backup::{Restored, Staged, other_key_copies};
-use cresset_provenance::desk::{Desk, NewEntry};
 use cresset_provenance::fsck::{Fault, Fsck, Part};
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::queues::{NewEntry, Queue};
 use cresset_provenance::unreadable::{KeyAccess, Unreadable};
 use cresset_provenance::{Reception, Store, StoreError, StoreOptions};
 use zeroize::Zeroizing;
@@ -27,7 +27,7 @@ impl Disk {
         add(&store, 1);
         add(&store, 2);
         let draft = NewEntry { entry: vec![1], document: Zeroizing::new(b"draft".to_vec()).into() };
-        store.put_on_desk(Desk::Contribution, vec![draft]).unwrap();
+        store.queues.enqueue(Queue::Contribution, vec![draft]).unwrap();
         fs::create_dir(disk.path("national")).unwrap();
         fs::write(disk.path("national/accounts.cbor"), "accounts").unwrap();
         disk.back_up(&store, "1");
@@ -65,7 +65,7 @@ fn add(store: &Store, n: u8) {
     let record = ObjectRecord {
         object: object(n),
         origin: HUB,
-        standing: ObjectStanding::Own,
+        standing: ObjectStatus::Own,
         stored: UnixSeconds(1),
         object_root: ObjectRoot([n; 32]),
         header: None,
@@ -82,7 +82,7 @@ fn add(store: &Store, n: u8) {
 }
 
 fn reads(store: &Store, n: u8) -> bool {
-    store.payload(&object(n)).is_ok_and(|payload| payload.is_some_and(|payload| *payload == [n; 9]))
+    store.objects.payload(&object(n)).is_ok_and(|payload| payload.is_some_and(|payload| *payload == [n; 9]))
 }
 
 fn unreadable(store: &Store) -> (u64, u64) {
@@ -117,18 +117,18 @@ fn a_backup_restores_objects_drafts_and_accounts_on_an_empty_disk() {
 #[test]
 fn an_erasure_reaches_older_backups_with_the_next_one() {
     let (disk, store) = Disk::new();
-    store.erase_object(&object(1)).unwrap();
+    store.objects.erase_object(&object(1)).unwrap();
     disk.back_up(&store, "2");
     disk.lose(store, &["db", "erase"]);
     let (_, store) = disk.restore("1");
-    assert!(matches!(store.payload(&object(1)), Err(StoreError::Erased)) && reads(&store, 2));
+    assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::Erased)) && reads(&store, 2));
     assert_eq!(unreadable(&store), (0, 0));
 }
 
 #[test]
 fn what_survived_on_the_disk_is_not_rolled_back() {
     let (disk, store) = Disk::new();
-    store.erase_object(&object(1)).unwrap();
+    store.objects.erase_object(&object(1)).unwrap();
     fs::write(disk.path("national/accounts.cbor"), "one is disabled").unwrap();
     disk.lose(store, &["db"]);
     let (restored, store) = disk.restore("1");
@@ -168,7 +168,7 @@ fn a_damaged_key_file_of_a_backup_costs_one_object_and_is_named() {
 fn a_damaged_key_file_of_a_backup_does_not_replace_an_intact_one() {
     let (disk, store) = Disk::new();
     flip(&disk.path("backups/data-keys/1/00000000"), 40);
-    store.erase_object(&object(2)).unwrap();
+    store.objects.erase_object(&object(2)).unwrap();
     disk.lose(store, &["db"]);
     let (restored, store) = disk.restore("1");
     assert!(!restored.data_keys && restored.replaced_keys.is_none());
@@ -184,13 +184,13 @@ fn lost_keys_are_counted_also_where_their_slots_were_used_again() {
     // Takes the slot of object 1.
     add(&store, 3);
     assert_eq!(unreadable(&store), (2, 1));
-    store.erase_object(&object(1)).unwrap();
+    store.objects.erase_object(&object(1)).unwrap();
     assert!(reads(&store, 3));
     // A new copy ends the loss.
     add(&store, 2);
     assert_eq!(store.recheck_unreadable().unwrap(), Unreadable { objects: 0, documents: 1 });
     store.discard_unreadable().unwrap();
-    assert_eq!((unreadable(&store), store.desk_len(Desk::Contribution, 9).unwrap()), ((0, 0), 0));
+    assert_eq!((unreadable(&store), store.queues.count(Queue::Contribution, 9).unwrap()), ((0, 0), 0));
 }
 
 #[test]

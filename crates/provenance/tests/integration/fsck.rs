@@ -58,8 +58,8 @@ impl Pair {
         }
         let own = Store::open(&at.join("db"), &StoreOptions::default()).unwrap();
         let mirror = Store::open(&mirror_at, &StoreOptions::default()).unwrap();
-        let entries = own.entries(&LOG, 0..LEAVES).unwrap();
-        assert_eq!(mirror.entries(&LOG, 0..LEAVES).unwrap(), entries);
+        let entries = own.logs.entries(&LOG, 0..LEAVES).unwrap();
+        assert_eq!(mirror.logs.entries(&LOG, 0..LEAVES).unwrap(), entries);
         Self { dir, entries }
     }
 
@@ -94,8 +94,8 @@ impl Pair {
 
     /// Whatever is answered is right; how many leaves are refused.
     fn refused(&self, store: &Store) -> usize {
-        let size = store.log_size(&LOG).unwrap_or_default().0;
-        let wrong = |index: &u64| match store.entry(&LOG, LeafIndex(*index)) {
+        let size = store.logs.log_size(&LOG).unwrap_or_default().0;
+        let wrong = |index: &u64| match store.logs.entry(&LOG, LeafIndex(*index)) {
             Ok(entry) => {
                 assert_eq!(entry, self.entries[*index as usize], "a wrong answer for leaf {index}");
                 false
@@ -119,14 +119,14 @@ impl Pair {
             let (store, repair) = self.repair(&db, own);
             let refused = self.refused(&store);
             let peer = Store::open(&self.db(helper), &StoreOptions::default()).unwrap();
-            let gaps = store.gaps().unwrap();
+            let gaps = store.logs.gaps().unwrap();
             for (log, range) in &gaps {
-                store.fill_gap(log, range.clone(), &peer.entries(log, range.clone()).unwrap()).unwrap();
+                store.logs.fill_gap(log, range.clone(), &peer.logs.entries(log, range.clone()).unwrap()).unwrap();
             }
             catch_up(&store, &peer);
             let context = format!("seed {seed}, {hub}: {refused} refused, {gaps:?}, {repair:?}");
             assert_eq!(self.refused(&store), 0, "{context}");
-            assert_eq!(store.frontier(&LOG).unwrap(), peer.frontier(&LOG).unwrap(), "{context}");
+            assert_eq!(store.logs.frontier(&LOG).unwrap(), peer.logs.frontier(&LOG).unwrap(), "{context}");
             let left = self.look(&store, own);
             // The mirror of these tests holds no envelopes to give back, and no writer signs a pending head here.
             let is_left = |finding: &&Finding| {
@@ -142,14 +142,14 @@ impl Pair {
 
 /// What replication does with everything that a peer has more.
 fn catch_up(store: &Store, peer: &Store) {
-    if store.log(&LOG).is_err() {
-        store.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
+    if store.logs.log(&LOG).is_err() {
+        store.logs.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
     }
-    for head in peer.checkpoints(&LOG, TreeSize(0), usize::MAX).unwrap() {
-        let (size, end) = (store.log_size(&LOG).unwrap().0, head.head.size.0);
+    for head in peer.logs.checkpoints(&LOG, TreeSize(0), usize::MAX).unwrap() {
+        let (size, end) = (store.logs.log_size(&LOG).unwrap().0, head.head.size.0);
         if size < end {
-            let entries = peer.entries(&LOG, size..end).unwrap();
-            store.commit_mirror(&LOG, LeafIndex(size), &entries, Some(&head), &[]).unwrap();
+            let entries = peer.logs.entries(&LOG, size..end).unwrap();
+            store.logs.commit_mirror(&LOG, LeafIndex(size), &entries, Some(&head), &[]).unwrap();
         }
     }
 }
@@ -236,17 +236,17 @@ fn a_gap_takes_only_the_leaves_that_were_there() {
     std::fs::write(&file, content).unwrap();
     let (store, repair) = pair.repair(&db, ELSEWHERE);
     assert!(repair.found.findings.iter().any(|finding| finding.part == Part::Leaves), "{repair:?}");
-    let gaps = store.gaps().unwrap();
+    let gaps = store.logs.gaps().unwrap();
     let (log, range) = gaps.first().unwrap_or_else(|| panic!("no gap: {repair:?}"));
-    let asked = store.entry(log, LeafIndex(range.start));
+    let asked = store.logs.entry(log, LeafIndex(range.start));
     assert!(matches!(asked, Err(StoreError::Gap { .. })), "{asked:?}");
     let mut others = pair.entries[range.start as usize..range.end as usize].to_vec();
     others.swap(3, 7);
-    assert!(matches!(store.fill_gap(log, range.clone(), &others), Err(StoreError::Refilled { .. })));
+    assert!(matches!(store.logs.fill_gap(log, range.clone(), &others), Err(StoreError::Refilled { .. })));
     others.swap(3, 7);
-    assert!(matches!(store.fill_gap(log, range.clone(), &others[1..]), Err(StoreError::Refilled { .. })));
-    store.fill_gap(log, range.clone(), &others).unwrap();
-    assert_eq!(store.entries(log, range.clone()).unwrap(), others);
+    assert!(matches!(store.logs.fill_gap(log, range.clone(), &others[1..]), Err(StoreError::Refilled { .. })));
+    store.logs.fill_gap(log, range.clone(), &others).unwrap();
+    assert_eq!(store.logs.entries(log, range.clone()).unwrap(), others);
 }
 
 /// The table that holds the bundles: leaves begin with these octets.

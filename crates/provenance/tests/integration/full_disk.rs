@@ -51,7 +51,7 @@ fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
     };
     let store = Store::create(&disk.0.join("db"), &StoreOptions::default()).unwrap();
     for _ in 0..3 {
-        let mut spool = store.spool().unwrap();
+        let mut spool = store.envelopes.spool().unwrap();
         let refused = (0..200).find_map(|_| spool.write_all(&[7; 1 << 20]).err()).expect("the disk has an end");
         assert!(matches!(StoreError::of_stream(refused), StoreError::DiskFull { .. }));
         assert!(store.try_writing().is_err());
@@ -69,10 +69,10 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let (db, ballast) = (disk.0.join("db"), disk.0.join("ballast"));
     std::fs::write(&ballast, vec![1; 40 << 20]).unwrap();
     let store = Store::create(&db, &StoreOptions::default()).unwrap();
-    store.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
+    store.logs.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
     let commit = |first: u64| {
         let entries: Vec<_> = (first..first + 100).map(private).collect();
-        store.commit_mirror(&LOG, LeafIndex(first), &entries, None, &[])
+        store.logs.commit_mirror(&LOG, LeafIndex(first), &entries, None, &[])
     };
     commit(0).unwrap();
     let fill = |n: u32| {
@@ -86,7 +86,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     assert!(matches!(refused, StoreError::DiskFull { .. }), "{refused:?}");
     assert_eq!(store.trouble(), Some(DiskTrouble::Full));
     assert!(commit(100).is_err());
-    assert_eq!(store.entry(&LOG, LeafIndex(42)).unwrap(), private(42));
+    assert_eq!(store.logs.entry(&LOG, LeafIndex(42)).unwrap(), private(42));
 
     std::fs::remove_file(&ballast).unwrap();
     wait_until_writable(&store);
@@ -94,5 +94,5 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     assert_eq!(commit(100).unwrap(), TreeSize(200));
     drop(store);
     let store = Store::open(&db, &StoreOptions::default()).unwrap();
-    assert_eq!(store.entry(&LOG, LeafIndex(199)).unwrap(), private(199));
+    assert_eq!(store.logs.entry(&LOG, LeafIndex(199)).unwrap(), private(199));
 }

@@ -35,7 +35,7 @@ fn append(writer: &LogWriter, n: u64) -> AppendAnswer {
 
 /// Whether the newest stored note is signed with these keys.
 fn is_signed_with(store: &Store, keys: &LogKeys) -> bool {
-    let head = store.head(&crate::support::LOG).unwrap().unwrap();
+    let head = store.logs.head(&crate::support::LOG).unwrap().unwrap();
     SignedCheckpoint::open(&head.note, &crate::support::origin(), keys, &Verifier).is_ok()
 }
 
@@ -89,7 +89,7 @@ fn each_time_has_its_keys_and_the_old_ones_are_not_missed() {
     writer.append(vec![NewLeaf::bare(crate::support::private(5))], Lane::Urgent, Box::new(drop));
     let told = events.iter().find(|event| matches!(event, WriterEvent::NoKeys { .. }));
     assert!(matches!(told, Some(WriterEvent::NoKeys { at }) if at.0 == CHANGEOVER));
-    assert_eq!(store.head(&crate::support::LOG).unwrap().unwrap().head.size.0, 5);
+    assert_eq!(store.logs.head(&crate::support::LOG).unwrap().unwrap().head.size.0, 5);
     // And goes on once the roster is right again.
     writer.roster_changed(vec![period(1, CHANGEOVER, None)], 1);
     assert!(matches!(append(&writer, 6), AppendAnswer::Signed { size, .. } if size.0 == 7));

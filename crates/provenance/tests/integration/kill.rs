@@ -78,11 +78,11 @@ fn kills_lose_nothing_acknowledged_and_never_fork() {
 fn check(dir: &Path, acknowledged: &BTreeMap<u64, u64>) {
     let store = store(dir);
     for (index, n) in acknowledged {
-        assert_eq!(store.entry(&LOG, LeafIndex(*index)).unwrap(), private(*n), "acknowledged leaf {index}");
+        assert_eq!(store.logs.entry(&LOG, LeafIndex(*index)).unwrap(), private(*n), "acknowledged leaf {index}");
     }
-    let tree = store.tree(&LOG).unwrap();
+    let tree = store.logs.tree(&LOG).unwrap();
     let (_, log_keys) = keys(dir);
-    for head in store.checkpoints(&LOG, TreeSize(0), usize::MAX).unwrap() {
+    for head in store.logs.checkpoints(&LOG, TreeSize(0), usize::MAX).unwrap() {
         let note = SignedCheckpoint::open(&head.note, &origin(), &log_keys, &cresset_crypto::Verifier).unwrap();
         let root = tree.frontier_at(note.checkpoint.size).unwrap().root();
         assert_eq!(note.checkpoint.root, root, "two roots for size {}", note.checkpoint.size);

@@ -9,7 +9,7 @@ use cresset_protocol::ids::{HeaderDigest, LeafIndex, ObjectRoot, ObjectUuid, Obj
 use cresset_protocol::log::record::{AuditPart, Blinding};
 use cresset_protocol::log::writer::Pace;
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendAnswer, NewLeaf, Store};
 
@@ -26,14 +26,14 @@ fn bytes(seed: u8) -> Vec<u8> {
 /// A publish with an envelope and an own copy that are both large.
 fn large(store: &Store, n: u64) -> NewLeaf {
     let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(n), log: LOG, index: LeafIndex(0) };
-    let mut payload = store.payload_writer(&object).unwrap();
+    let mut payload = store.objects.payload_writer(&object).unwrap();
     payload.write_all(&bytes(1)).unwrap();
-    let mut envelope = store.spool().unwrap();
+    let mut envelope = store.envelopes.spool().unwrap();
     envelope.write_all(&bytes(2)).unwrap();
     let record = ObjectRecord {
         object,
         origin: HUB,
-        standing: ObjectStanding::Own,
+        standing: ObjectStatus::Own,
         stored: UnixSeconds(5),
         object_root: ObjectRoot([3; 32]),
         header: None,
@@ -57,8 +57,8 @@ fn large(store: &Store, n: u64) -> NewLeaf {
 
 fn assert_is_at(store: &Store, index: u64, n: u64) {
     let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(n), log: LOG, index: LeafIndex(index) };
-    assert!(*store.payload(&object).unwrap().unwrap() == bytes(1));
-    assert!(store.envelope(&HeaderDigest(publish(n).leaf.binding.0)).unwrap().unwrap() == bytes(2));
+    assert!(*store.objects.payload(&object).unwrap().unwrap() == bytes(1));
+    assert!(store.envelopes.envelope(&HeaderDigest(publish(n).leaf.binding.0)).unwrap().unwrap() == bytes(2));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn what_is_set_aside_keeps_its_pieces() {
     assert_eq!(store_again.set_aside_unsigned(&LOG).unwrap(), 2);
     drop(store_again);
     let store = store(dir.path());
-    store.commit_mirror(&LOG, LeafIndex(0), &[private(3), private(1)], None, &[]).unwrap();
+    store.logs.commit_mirror(&LOG, LeafIndex(0), &[private(3), private(1)], None, &[]).unwrap();
     store.settle_queue(&LOG).unwrap();
     store.close_generation(&LOG, TreeSize(0)).unwrap();
     let closed = store.closed_publishes().unwrap();

@@ -36,10 +36,10 @@ fn leaves(range: std::ops::Range<u64>) -> Vec<NewLeaf> {
 /// The newest note verifies with both keys and signs the tree on disk.
 fn check_log(dir: &Path, store: &Store) {
     let (_, keys) = keys(dir);
-    let head = store.head(&LOG).unwrap().unwrap();
+    let head = store.logs.head(&LOG).unwrap().unwrap();
     let note = SignedCheckpoint::open(&head.note, &origin(), &keys, &cresset_crypto::Verifier).unwrap();
     assert_eq!((note.checkpoint.size, note.checkpoint.root), (head.head.size, head.head.root));
-    assert_eq!(store.frontier(&LOG).unwrap().root(), head.head.root);
+    assert_eq!(store.logs.frontier(&LOG).unwrap().root(), head.head.root);
 }
 
 #[test]
@@ -65,15 +65,15 @@ fn an_append_is_signed_stored_provable_and_announced() {
     let AppendAnswer::Signed { first, size } = writer.append_and_wait(batch, Lane::Urgent) else { panic!() };
     assert_eq!((first, size), (LeafIndex(0), TreeSize(5)));
     check_log(dir.path(), &store);
-    let tree = store.tree(&LOG).unwrap();
+    let tree = store.logs.tree(&LOG).unwrap();
     let proof = prove_inclusion(&tree, LeafIndex(4), size).unwrap();
-    let root = store.head(&LOG).unwrap().unwrap().head.root;
+    let root = store.logs.head(&LOG).unwrap().unwrap().head.root;
     verify_inclusion(&publish(4).leaf.hash(), LeafIndex(4), size, &proof, &root).unwrap();
-    assert_eq!(store.opening(&LOG, LeafIndex(4)).unwrap(), Some(opening(4)));
-    assert_eq!(store.audit_part(&LOG, LeafIndex(4)).unwrap().unwrap().audit, b"why");
+    assert_eq!(store.logs.opening(&LOG, LeafIndex(4)).unwrap(), Some(opening(4)));
+    assert_eq!(store.logs.audit_part(&LOG, LeafIndex(4)).unwrap().unwrap().audit, b"why");
     let header = publish(4).leaf.binding.0.into();
-    assert_eq!(store.envelope(&header).unwrap().unwrap(), vec![8; 600]);
-    assert_eq!(store.deliveries(9).unwrap()[0].1.index, Some(LeafIndex(4)));
+    assert_eq!(store.envelopes.envelope(&header).unwrap().unwrap(), vec![8; 600]);
+    assert_eq!(store.queues.deliveries(9).unwrap()[0].1.index, Some(LeafIndex(4)));
     let flush = events.iter().find_map(|event| match event {
         WriterEvent::FlushSigned(flush) => Some(flush),
         _ => None,
@@ -93,7 +93,7 @@ fn a_repeated_publish_is_answered_with_the_first_index() {
     assert!(matches!(first, AppendAnswer::Signed { first: LeafIndex(0), .. }));
     let again = writer.append_and_wait(keyed(), Lane::Urgent);
     assert!(matches!(again, AppendAnswer::Repeated { first: Some(LeafIndex(0)) }), "{again:?}");
-    assert_eq!(store.log_size(&LOG).unwrap(), TreeSize(1));
+    assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(1));
 }
 
 /// The gate is closed, so the first append is told that it waits; whoever repeats it must hear that too.
@@ -140,7 +140,7 @@ fn while_gated_a_publish_is_durable_and_signed_after_the_gate_opens_in_the_next_
         let keyed = vec![NewLeaf { publish_key: Some(PublishKey([1; 32])), ..NewLeaf::bare(private(1)) }];
         assert!(matches!(writer.append_and_wait(keyed, Lane::Urgent), AppendAnswer::Queued));
         assert_eq!(store.publish_state(&PublishKey([1; 32])).unwrap().unwrap().index, None);
-        assert_eq!(store.log_size(&LOG).unwrap(), TreeSize(0));
+        assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(0));
     }
     let store = store(dir.path());
     let (writer, events) = writer(dir.path(), &store, 3);
@@ -168,7 +168,7 @@ fn a_heads_leaf_is_said_to_wait_until_it_has_its_place() {
     writer.peer_head(HubId([9; 16]), PeerView::Nothing);
     writer.peers_asked();
     assert!(events.iter().any(|event| matches!(event, WriterEvent::FlushSigned(_))));
-    assert_eq!(store.log_size(&LOG).unwrap(), TreeSize(2));
+    assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(2));
     assert!(!writer.status().heads_wait);
 }
 
@@ -259,7 +259,10 @@ fn concurrent_callers_share_flushes() {
     firsts.sort_unstable();
     assert_eq!(firsts, (0..80).map(|n| n * 3).collect::<Vec<_>>());
     check_log(dir.path(), &store);
-    assert!(store.checkpoints(&LOG, TreeSize(0), 1_000).unwrap().len() < 80, "every call had a signature of its own");
+    assert!(
+        store.logs.checkpoints(&LOG, TreeSize(0), 1_000).unwrap().len() < 80,
+        "every call had a signature of its own"
+    );
 }
 
 fn scope(openings: OpeningSelection) -> BundleScope {
@@ -369,6 +372,6 @@ fn a_close_leaf_ends_the_log() {
     refused(&log);
     drop(log);
     refused(&writer(dir.path(), &store, 1).0);
-    assert_eq!(store.log_size(&LOG).unwrap(), TreeSize(52));
+    assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(52));
     check_log(dir.path(), &store);
 }

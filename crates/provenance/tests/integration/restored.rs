@@ -10,7 +10,7 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, Obj
 use cresset_protocol::log::record::{AuditPart, Blinding};
 use cresset_protocol::log::writer::Pace;
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
 use cresset_provenance::restored::Settled;
@@ -29,7 +29,7 @@ fn full(n: u64) -> NewLeaf {
     let record = ObjectRecord {
         object,
         origin: HUB,
-        standing: ObjectStanding::Own,
+        standing: ObjectStatus::Own,
         stored: UnixSeconds(5),
         object_root: ObjectRoot([3; 32]),
         header: None,
@@ -69,14 +69,14 @@ fn unsigned(dir: &Path, store: &Arc<Store>) -> LogWriter {
 /// Everything of the publish stands at an index and can be found from there.
 fn assert_is_at(store: &Store, index: u64, n: u64) {
     let index = LeafIndex(index);
-    assert_eq!(store.entry(&LOG, index).unwrap(), publish(n));
-    assert_eq!(store.opening(&LOG, index).unwrap(), Some(opening(n)));
+    assert_eq!(store.logs.entry(&LOG, index).unwrap(), publish(n));
+    assert_eq!(store.logs.opening(&LOG, index).unwrap(), Some(opening(n)));
     assert_eq!(store.publish_state(&KEY).unwrap().unwrap().index, Some(index));
-    assert_eq!(store.locate_header(&publish(n).leaf.binding.0.into()).unwrap(), Some((LOG, index)));
-    assert_eq!(store.deliveries(9).unwrap().iter().map(|(_, d)| d.index).collect::<Vec<_>>(), [Some(index)]);
+    assert_eq!(store.logs.locate_header(&publish(n).leaf.binding.0.into()).unwrap(), Some((LOG, index)));
+    assert_eq!(store.queues.deliveries(9).unwrap().iter().map(|(_, d)| d.index).collect::<Vec<_>>(), [Some(index)]);
     let found = store.search("198.51.100.7", 9).unwrap();
     assert_eq!(found.iter().map(|(_, record)| record.object.index).collect::<Vec<_>>(), [index]);
-    assert_eq!(store.payload(&found[0].1.object).unwrap().unwrap().as_slice(), b"payload");
+    assert_eq!(store.objects.payload(&found[0].1.object).unwrap().unwrap().as_slice(), b"payload");
 }
 
 /// For tails within a bundle and across several: the log is as it was, and the leaves come again behind what was added.
@@ -89,7 +89,7 @@ fn what_was_never_signed_is_cut_and_queued_again() {
             let (writer, _events) = writer(dir.path(), &store, 1);
             writer.append_and_wait((0..signed).map(|n| NewLeaf::bare(private(n))).collect(), Lane::Urgent);
         }
-        let before = store.frontier(&LOG).unwrap();
+        let before = store.logs.frontier(&LOG).unwrap();
         let mut tail: Vec<_> = (0..pending - 1).map(|n| NewLeaf::bare(private(10_000 + n))).collect();
         tail.push(full(7));
         let answer = unsigned(dir.path(), &store).append_and_wait(tail, Lane::Urgent);
@@ -97,15 +97,15 @@ fn what_was_never_signed_is_cut_and_queued_again() {
         assert_is_at(&store, signed + pending - 1, 7);
 
         assert_eq!(store.set_aside_unsigned(&LOG).unwrap(), pending);
-        assert_eq!(store.frontier(&LOG).unwrap(), before, "{signed} signed, {pending} pending");
-        assert_eq!(store.entries(&LOG, 0..2_000).unwrap().len() as u64, signed);
+        assert_eq!(store.logs.frontier(&LOG).unwrap(), before, "{signed} signed, {pending} pending");
+        assert_eq!(store.logs.entries(&LOG, 0..2_000).unwrap().len() as u64, signed);
         assert_eq!(store.publish_state(&KEY).unwrap().unwrap().index, None);
-        assert!(store.deliveries(9).unwrap().is_empty() && store.search("198.51.100.7", 9).unwrap().is_empty());
+        assert!(store.queues.deliveries(9).unwrap().is_empty() && store.search("198.51.100.7", 9).unwrap().is_empty());
         assert!(!store.is_incomplete(&LOG).unwrap());
         assert_eq!(store.set_aside_unsigned(&LOG).unwrap(), 0);
 
         // A leaf that a peer knew comes first; then the queue follows.
-        store.commit_mirror(&LOG, LeafIndex(signed), &[private(77)], None, &[]).unwrap();
+        store.logs.commit_mirror(&LOG, LeafIndex(signed), &[private(77)], None, &[]).unwrap();
         assert!(store.is_incomplete(&LOG).unwrap());
         assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 0, waiting: 1 });
     }
@@ -119,7 +119,7 @@ fn leaves_that_the_recovered_log_holds_are_not_written_again() {
     let answer = unsigned(dir.path(), &store).append_and_wait(vec![NewLeaf::bare(private(1)), full(7)], Lane::Urgent);
     assert!(matches!(answer, AppendAnswer::Pending { .. }), "{answer:?}");
     store.set_aside_unsigned(&LOG).unwrap();
-    store.commit_mirror(&LOG, LeafIndex(0), &[private(1), publish(7), private(2)], None, &[]).unwrap();
+    store.logs.commit_mirror(&LOG, LeafIndex(0), &[private(1), publish(7), private(2)], None, &[]).unwrap();
     assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 1, waiting: 0 });
     assert_is_at(&store, 1, 7);
 }
@@ -132,7 +132,7 @@ fn what_another_node_wrote_takes_nothing_else_out_of_the_queue() {
     let answer = unsigned(dir.path(), &store).append_and_wait(vec![NewLeaf::bare(private(1)), full(7)], Lane::Urgent);
     assert!(matches!(answer, AppendAnswer::Pending { .. }), "{answer:?}");
     store.set_aside_unsigned(&LOG).unwrap();
-    store.commit_mirror(&LOG, LeafIndex(0), &[private(1), private(2)], None, &[]).unwrap();
+    store.logs.commit_mirror(&LOG, LeafIndex(0), &[private(1), private(2)], None, &[]).unwrap();
     assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 1, waiting: 1 });
     assert_eq!(store.publish_state(&KEY).unwrap().unwrap().index, None);
     assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 0, waiting: 1 });
@@ -165,7 +165,7 @@ fn a_paused_writer_queues_and_a_resumed_one_signs() {
         panic!("not signed")
     };
     assert_eq!(first, LeafIndex(2));
-    assert_eq!(store.log_size(&LOG).unwrap(), TreeSize(3));
+    assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(3));
     assert_is_at(&store, 0, 7);
 }
 
@@ -177,7 +177,7 @@ fn a_closed_generation_gives_back_what_it_did_not_keep() {
     let frontier = {
         let (writer, _events) = writer(dir.path(), &store, 1);
         writer.append_and_wait((0..300).map(|n| NewLeaf::bare(private(n))).collect(), Lane::Urgent);
-        let frontier = store.frontier(&LOG).unwrap();
+        let frontier = store.logs.frontier(&LOG).unwrap();
         writer.append_and_wait(vec![NewLeaf::bare(private(900)), full(7)], Lane::Urgent);
         writer.pause();
         let queued = NewLeaf { publish_key: Some(PublishKey([2; 32])), ..full(8) };
@@ -186,9 +186,9 @@ fn a_closed_generation_gives_back_what_it_did_not_keep() {
     };
     for cut in [2, 0] {
         assert_eq!(store.close_generation(&LOG, TreeSize(300)).unwrap(), cut);
-        assert_eq!(store.frontier(&LOG).unwrap(), frontier);
-        assert_eq!(store.head(&LOG).unwrap().unwrap().head.size, TreeSize(300));
-        assert!(store.deliveries(9).unwrap().is_empty() && store.search("198.51.100.7", 9).unwrap().is_empty());
+        assert_eq!(store.logs.frontier(&LOG).unwrap(), frontier);
+        assert_eq!(store.logs.head(&LOG).unwrap().unwrap().head.size, TreeSize(300));
+        assert!(store.queues.deliveries(9).unwrap().is_empty() && store.search("198.51.100.7", 9).unwrap().is_empty());
         assert!(store.publish_state(&KEY).unwrap().is_none());
     }
     let numbers = store.closed_publishes().unwrap();
@@ -224,7 +224,7 @@ fn a_queued_publish_that_does_not_stand_is_made_again_and_no_other() {
     writer.resume().unwrap();
     let answer = writer.append_and_wait(vec![NewLeaf::bare(private(2))], Lane::Normal);
     assert!(matches!(answer, AppendAnswer::Signed { first: LeafIndex(2), .. }), "{answer:?}");
-    assert_eq!(store.entries(&LOG, 0..9).unwrap(), [publish(8), private(1), private(2)]);
+    assert_eq!(store.logs.entries(&LOG, 0..9).unwrap(), [publish(8), private(1), private(2)]);
 }
 
 /// Both generations of a log have a leaf with this index. What the first one still owes to others stays.
@@ -235,10 +235,10 @@ fn closing_one_generation_keeps_the_deliveries_of_another() {
     let (writer, _events) = writer(dir.path(), &store, 1);
     writer.append_and_wait(vec![full(7)], Lane::Urgent);
     let next = LogId([9; 32]);
-    store.register_log(&next, "at.example/prov/2", b"next").unwrap();
+    store.logs.register_log(&next, "at.example/prov/2", b"next").unwrap();
     store.close_generation(&next, TreeSize(0)).unwrap();
-    assert_eq!(store.deliveries(9).unwrap().len(), 1);
+    assert_eq!(store.queues.deliveries(9).unwrap().len(), 1);
     writer.pause();
     store.close_generation(&LOG, TreeSize(0)).unwrap();
-    assert!(store.deliveries(9).unwrap().is_empty());
+    assert!(store.queues.deliveries(9).unwrap().is_empty());
 }

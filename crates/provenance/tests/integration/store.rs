@@ -12,14 +12,13 @@ use cresset_protocol::log::merkle::{
     MemoryTree, prove_consistency, prove_inclusion, verify_consistency, verify_inclusion,
 };
 use cresset_protocol::log::writer::Head;
-use cresset_provenance::desk::Desk;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::foreign::Fate;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
-use cresset_provenance::peers::Observation;
-use cresset_provenance::queues::{Awaits, Delivery, InboxEntry};
+use cresset_provenance::logs::peers::Observation;
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::queues::{Awaits, Delivery, InboxEntry, Queue};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::store::Identity;
 use cresset_provenance::{Reception, Store, StoreError, StoreOptions};
@@ -50,32 +49,32 @@ fn mirrored_leaves_read_back_and_prove_after_a_reopen() {
     let mut all = Vec::new();
     {
         let store = store(dir.path());
-        store.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
+        store.logs.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
         let mut at = 0u64;
         for portion in [1u64, 2, 250, 3, 1, 255, 256, 700, 512, 20] {
             let entries: Vec<_> = (at..at + portion).map(mixed).collect();
             entries.iter().for_each(|entry| memory.append(entry.leaf.hash()));
             let head = stored_head(&memory, at + portion);
-            let size = store.commit_mirror(&MIRROR, LeafIndex(at), &entries, Some(&head), &[]).unwrap();
+            let size = store.logs.commit_mirror(&MIRROR, LeafIndex(at), &entries, Some(&head), &[]).unwrap();
             assert_eq!(size, TreeSize(at + portion));
-            assert_eq!(store.frontier(&MIRROR).unwrap().root(), head.head.root);
+            assert_eq!(store.logs.frontier(&MIRROR).unwrap().root(), head.head.root);
             all.extend(entries);
             at += portion;
         }
     }
     let store = store(dir.path());
     let size = TreeSize(all.len() as u64);
-    assert_eq!(store.log_size(&MIRROR).unwrap(), size);
-    assert_eq!(store.entries(&MIRROR, 0..size.0).unwrap(), all);
-    assert_eq!(store.entries(&MIRROR, 200..600).unwrap(), all[200..600]);
-    assert_eq!(store.entries(&MIRROR, size.0 - 1..size.0 + 9).unwrap().len(), 1);
-    let tree = store.tree(&MIRROR).unwrap();
-    let root = store.head(&MIRROR).unwrap().unwrap().head.root;
+    assert_eq!(store.logs.log_size(&MIRROR).unwrap(), size);
+    assert_eq!(store.logs.entries(&MIRROR, 0..size.0).unwrap(), all);
+    assert_eq!(store.logs.entries(&MIRROR, 200..600).unwrap(), all[200..600]);
+    assert_eq!(store.logs.entries(&MIRROR, size.0 - 1..size.0 + 9).unwrap().len(), 1);
+    let tree = store.logs.tree(&MIRROR).unwrap();
+    let root = store.logs.head(&MIRROR).unwrap().unwrap().head.root;
     for index in [0, 255, 256, 511, 1_023, 1_024, size.0 - 1] {
         let hash = all[index as usize].leaf.hash();
         let proof = prove_inclusion(&tree, LeafIndex(index), size).unwrap();
         verify_inclusion(&hash, LeafIndex(index), size, &proof, &root).unwrap();
-        assert_eq!(store.index_of(&MIRROR, &hash).unwrap(), Some(LeafIndex(index)));
+        assert_eq!(store.logs.index_of(&MIRROR, &hash).unwrap(), Some(LeafIndex(index)));
         let old = TreeSize(index + 1);
         let proof = prove_consistency(&tree, old, size).unwrap();
         let old_root = stored_head(&memory, old.0).head.root;
@@ -83,19 +82,19 @@ fn mirrored_leaves_read_back_and_prove_after_a_reopen() {
         assert_eq!(tree.frontier_at(old).unwrap().root(), old_root);
     }
     let header = HeaderDigest(publish(2).leaf.binding.0);
-    assert_eq!(store.locate_header(&header).unwrap(), Some((MIRROR, LeafIndex(2))));
-    assert_eq!(store.checkpoints(&MIRROR, TreeSize(0), 100).unwrap().len(), 10);
-    assert_eq!(store.checkpoint(&MIRROR, TreeSize(3)).unwrap().unwrap().note, "note 3");
-    assert_eq!(store.checkpoint(&MIRROR, TreeSize(4)).unwrap(), None);
+    assert_eq!(store.logs.locate_header(&header).unwrap(), Some((MIRROR, LeafIndex(2))));
+    assert_eq!(store.logs.checkpoints(&MIRROR, TreeSize(0), 100).unwrap().len(), 10);
+    assert_eq!(store.logs.checkpoint(&MIRROR, TreeSize(3)).unwrap().unwrap().note, "note 3");
+    assert_eq!(store.logs.checkpoint(&MIRROR, TreeSize(4)).unwrap(), None);
 }
 
 #[test]
 fn a_mirror_refuses_gaps_repetitions_and_wrong_roots() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path());
-    store.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
+    store.logs.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
     let commit = |first: u64, head: Option<&StoredHead>| {
-        store.commit_mirror(&MIRROR, LeafIndex(first), &[private(first)], head, &[])
+        store.logs.commit_mirror(&MIRROR, LeafIndex(first), &[private(first)], head, &[])
     };
     assert!(matches!(commit(1, None), Err(StoreError::NotContiguous { .. })));
     let wrong = StoredHead {
@@ -104,29 +103,29 @@ fn a_mirror_refuses_gaps_repetitions_and_wrong_roots() {
         note: String::new(),
     };
     assert!(matches!(commit(0, Some(&wrong)), Err(StoreError::RootMismatch { .. })));
-    assert_eq!(store.log_size(&MIRROR).unwrap(), TreeSize(0));
+    assert_eq!(store.logs.log_size(&MIRROR).unwrap(), TreeSize(0));
     commit(0, None).unwrap();
     assert!(matches!(commit(0, None), Err(StoreError::NotContiguous { .. })));
-    let unknown = store.log_size(&LogId([77; 32]));
+    let unknown = store.logs.log_size(&LogId([77; 32]));
     assert!(matches!(unknown, Err(StoreError::UnknownLog { .. })));
-    let other = store.register_log(&MIRROR, "lu.example/prov/1", b"other");
+    let other = store.logs.register_log(&MIRROR, "lu.example/prov/1", b"other");
     assert!(matches!(other, Err(StoreError::Foreign { .. })));
-    assert!(matches!(store.entry(&MIRROR, LeafIndex(1)), Err(StoreError::OutOfRange { .. })));
+    assert!(matches!(store.logs.entry(&MIRROR, LeafIndex(1)), Err(StoreError::OutOfRange { .. })));
 }
 
 #[test]
 fn a_head_never_goes_back() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path());
-    store.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
+    store.logs.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
     let head = |size: u64| StoredHead {
         head: Head { size: TreeSize(size), root: NodeHash([size as u8; 32]) },
         timestamp: UnixSeconds(0),
         note: String::new(),
     };
-    store.commit_head(&MIRROR, &head(5)).unwrap();
-    store.commit_head(&MIRROR, &head(4)).unwrap();
-    assert_eq!(store.head(&MIRROR).unwrap(), Some(head(5)));
+    store.logs.commit_head(&MIRROR, &head(5)).unwrap();
+    store.logs.commit_head(&MIRROR, &head(4)).unwrap();
+    assert_eq!(store.logs.head(&MIRROR).unwrap(), Some(head(5)));
 }
 
 #[test]
@@ -148,8 +147,8 @@ fn a_damaged_file_is_reported() {
     {
         let store = store(dir.path());
         let entries: Vec<_> = (0..3_000).map(private).collect();
-        store.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
-        store.commit_mirror(&MIRROR, LeafIndex(0), &entries, None, &[]).unwrap();
+        store.logs.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
+        store.logs.commit_mirror(&MIRROR, LeafIndex(0), &entries, None, &[]).unwrap();
     }
     // A clean reopen moves the write-ahead log into table files.
     drop(store(dir.path()));
@@ -166,7 +165,7 @@ fn a_damaged_file_is_reported() {
     }
     assert!(flipped > 0);
     let outcome = Store::open(&dir.path().join("db"), &StoreOptions::default())
-        .and_then(|store| store.entries(&MIRROR, 0..3_000).map(drop));
+        .and_then(|store| store.logs.entries(&MIRROR, 0..3_000).map(drop));
     assert!(matches!(outcome, Err(StoreError::Damaged { .. })), "{outcome:?}");
 }
 
@@ -174,7 +173,7 @@ fn object(n: u64) -> NewObject {
     let record = ObjectRecord {
         object: ObjectRef { uuid: ObjectUuid([n as u8; 16]), version: ObjectVersion(1), log: LOG, index: LeafIndex(n) },
         origin: HUB,
-        standing: ObjectStanding::Admitted,
+        standing: ObjectStatus::Admitted,
         stored: UnixSeconds(100 + n),
         object_root: ObjectRoot([1; 32]),
         header: None,
@@ -202,32 +201,32 @@ fn objects_are_found_opened_and_erased_for_good() {
         let store = store(dir.path());
         let with_object = |n| Reception { object: Some(object(n)), ..Reception::nothing(LOG, LeafIndex(n)) };
         store.receive((0..5).map(with_object).collect()).unwrap();
-        assert_eq!(store.payload(&name_of(3)).unwrap().unwrap().as_slice(), b"canary-payload-3");
+        assert_eq!(store.objects.payload(&name_of(3)).unwrap().unwrap().as_slice(), b"canary-payload-3");
         assert_eq!(store.search("198.51.100.", 10).unwrap().len(), 5);
         assert_eq!(store.search("198.51.100.2", 10).unwrap()[0].1.title, "canary-title-2");
         assert_eq!(store.search("beacon.example.org", 3).unwrap().len(), 3);
-        assert_eq!(store.objects_since(UnixSeconds(103), 10).unwrap().len(), 2);
-        store.set_object_standing(&name_of(1), ObjectStanding::Held).unwrap();
-        assert_eq!(store.object_versions(&ObjectUuid([1; 16])).unwrap()[0].standing, ObjectStanding::Held);
+        assert_eq!(store.objects.objects_since(UnixSeconds(103), 10).unwrap().len(), 2);
+        store.objects.set_status(&name_of(1), ObjectStatus::Held).unwrap();
+        assert_eq!(store.objects.object_versions(&ObjectUuid([1; 16])).unwrap()[0].standing, ObjectStatus::Held);
         // What stands behind a fork of its log counts no more, wherever it is looked up.
-        store.put_evidence(&LOG, TreeSize(4), b"shallow").unwrap();
-        store.put_evidence(&LOG, TreeSize(2), b"deep").unwrap();
-        store.put_evidence(&LOG, TreeSize(3), b"between").unwrap();
-        assert_eq!(store.evidence(&LOG).unwrap(), [(TreeSize(2), b"deep".to_vec())]);
+        store.logs.put_evidence(&LOG, TreeSize(4), b"shallow").unwrap();
+        store.logs.put_evidence(&LOG, TreeSize(2), b"deep").unwrap();
+        store.logs.put_evidence(&LOG, TreeSize(3), b"between").unwrap();
+        assert_eq!(store.logs.evidence(&LOG).unwrap(), [(TreeSize(2), b"deep".to_vec())]);
         let standings = store.search("198.51.100.", 10).unwrap().into_iter().map(|(_, record)| record.standing);
-        let [admitted, held] = [ObjectStanding::Admitted, ObjectStanding::Held];
+        let [admitted, held] = [ObjectStatus::Admitted, ObjectStatus::Held];
         assert_eq!(standings.collect::<Vec<_>>(), [admitted, held, held, held, held]);
-        assert_eq!(store.object(&name_of(2)).unwrap().unwrap().standing, held);
-        assert_eq!(store.object_versions(&ObjectUuid([0; 16])).unwrap()[0].standing, admitted);
-        store.erase_object(&name_of(3)).unwrap();
-        store.erase_object(&name_of(3)).unwrap();
-        assert!(matches!(store.payload(&name_of(3)), Err(StoreError::Erased)));
+        assert_eq!(store.objects.object(&name_of(2)).unwrap().unwrap().standing, held);
+        assert_eq!(store.objects.object_versions(&ObjectUuid([0; 16])).unwrap()[0].standing, admitted);
+        store.objects.erase_object(&name_of(3)).unwrap();
+        store.objects.erase_object(&name_of(3)).unwrap();
+        assert!(matches!(store.objects.payload(&name_of(3)), Err(StoreError::Erased)));
         assert_eq!(store.search("198.51.100.3", 10).unwrap().len(), 0);
-        assert_eq!(store.object(&name_of(3)).unwrap().unwrap().title, "");
+        assert_eq!(store.objects.object(&name_of(3)).unwrap().unwrap().title, "");
     }
     let store = store(dir.path());
-    assert_eq!(store.payload(&name_of(4)).unwrap().unwrap().as_slice(), b"canary-payload-4");
-    assert!(matches!(store.payload(&name_of(3)), Err(StoreError::Erased)));
+    assert_eq!(store.objects.payload(&name_of(4)).unwrap().unwrap().as_slice(), b"canary-payload-4");
+    assert!(matches!(store.objects.payload(&name_of(3)), Err(StoreError::Erased)));
     // Payloads are never on disk in the clear.
     for file in std::fs::read_dir(dir.path().join("db")).unwrap() {
         let bytes = std::fs::read(file.unwrap().path()).unwrap();
@@ -322,15 +321,15 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
         store.receive(vec![reception]).unwrap();
     };
     (1..=4).for_each(|n| receive(n, vec![n; 10_000]));
-    assert_eq!(store.expire_envelopes(UnixSeconds(2), u64::MAX, 100).unwrap(), 2);
-    assert_eq!(store.envelope(&digest(2)).unwrap(), None);
-    assert_eq!(store.envelope(&digest(3)).unwrap().unwrap(), vec![3; 10_000]);
-    store.erase_envelope(&digest(3)).unwrap();
-    store.erase_envelope(&digest(9)).unwrap();
+    assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(2), u64::MAX, 100).unwrap(), 2);
+    assert_eq!(store.envelopes.envelope(&digest(2)).unwrap(), None);
+    assert_eq!(store.envelopes.envelope(&digest(3)).unwrap().unwrap(), vec![3; 10_000]);
+    store.envelopes.erase_envelope(&digest(3)).unwrap();
+    store.envelopes.erase_envelope(&digest(9)).unwrap();
     for n in [3, 9] {
         receive(n, vec![1]);
-        assert_eq!(store.envelope(&digest(n)).unwrap(), None);
-        assert_eq!(store.envelope_standing(&digest(n)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
+        assert_eq!(store.envelopes.envelope(&digest(n)).unwrap(), None);
+        assert_eq!(store.envelopes.status(&digest(n)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
     }
     // One that must not be here stays away, also when another leaf of the same batch brings it.
     let envelope = |n: u8| Some(ForeignEnvelope { digest: digest(n), bytes: vec![n].into(), expires: UnixSeconds(9) });
@@ -338,9 +337,9 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
     let beside = Reception { envelope: envelope(5), ..Reception::nothing(LOG, LeafIndex(6)) };
     store.receive(vec![unwanted, beside]).unwrap();
     receive(5, vec![1]);
-    assert_eq!(store.envelope(&digest(5)).unwrap(), None);
-    assert_eq!(store.expire_envelopes(UnixSeconds(99), u64::MAX, 100).unwrap(), 1);
-    assert_eq!(store.envelope_standing(&digest(3)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
+    assert_eq!(store.envelopes.envelope(&digest(5)).unwrap(), None);
+    assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(99), u64::MAX, 100).unwrap(), 1);
+    assert_eq!(store.envelopes.status(&digest(3)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
 }
 
 #[test]
@@ -356,10 +355,10 @@ fn queues_keys_and_marks_survive_a_reopen() {
     };
     {
         let store = store(dir.path());
-        store.put_audience_key(&LOG, &AudienceId([1; 32]), &[42; 32], info).unwrap();
-        store.put_audience_key(&LOG, &AudienceId([2; 32]), &[43; 32], info).unwrap();
-        store.retire_audience_key(&LOG, &AudienceId([2; 32]), UnixSeconds(9)).unwrap();
-        store.put_delivery(&delivery).unwrap();
+        store.keys.put_audience_key(&LOG, &AudienceId([1; 32]), &[42; 32], info).unwrap();
+        store.keys.put_audience_key(&LOG, &AudienceId([2; 32]), &[43; 32], info).unwrap();
+        store.keys.retire_audience_key(&LOG, &AudienceId([2; 32]), UnixSeconds(9)).unwrap();
+        store.queues.put_delivery(&delivery).unwrap();
         let awaits = InboxEntry { awaits: Awaits::Key, attempts: 0, next_try: UnixSeconds(10) };
         let reception = Reception {
             statement: Some(b"s".to_vec()),
@@ -369,35 +368,35 @@ fn queues_keys_and_marks_survive_a_reopen() {
         };
         let second = Reception { statement: Some(b"t".to_vec()), ..Reception::nothing(LOG, LeafIndex(6)) };
         store.receive(vec![reception, second]).unwrap();
-        store.set_cursor("c", b"1").unwrap();
-        store.put_observation(&HubId([4; 16]), &LOG, &observation).unwrap();
-        store.put_evidence(&LOG, TreeSize(3), b"first").unwrap();
-        store.put_evidence(&LOG, TreeSize(3), b"second").unwrap();
-        store.put_access(b"a").unwrap();
+        store.cursors.set_cursor("c", b"1").unwrap();
+        store.logs.put_observation(&HubId([4; 16]), &LOG, &observation).unwrap();
+        store.logs.put_evidence(&LOG, TreeSize(3), b"first").unwrap();
+        store.logs.put_evidence(&LOG, TreeSize(3), b"second").unwrap();
+        store.policies.put_access(b"a").unwrap();
     }
     let store = store(dir.path());
-    assert_eq!(*store.audience_key(&LOG, &AudienceId([1; 32])).unwrap().unwrap().0, [42; 32]);
-    assert!(store.audience_key(&LogId([8; 32]), &AudienceId([1; 32])).unwrap().is_none());
-    assert_eq!(store.audiences(&LOG).unwrap()[1].1.destroy_after, Some(UnixSeconds(9)));
-    store.destroy_audience_key(&LOG, &AudienceId([1; 32])).unwrap();
-    assert_eq!(store.audiences(&LOG).unwrap().len(), 1);
-    let (number, found) = store.deliveries_to(&HubId([4; 16]), 10).unwrap().remove(0);
+    assert_eq!(*store.keys.audience_key(&LOG, &AudienceId([1; 32])).unwrap().unwrap().0, [42; 32]);
+    assert!(store.keys.audience_key(&LogId([8; 32]), &AudienceId([1; 32])).unwrap().is_none());
+    assert_eq!(store.keys.audiences(&LOG).unwrap()[1].1.destroy_after, Some(UnixSeconds(9)));
+    store.keys.destroy_audience_key(&LOG, &AudienceId([1; 32])).unwrap();
+    assert_eq!(store.keys.audiences(&LOG).unwrap().len(), 1);
+    let (number, found) = store.queues.deliveries_to(&HubId([4; 16]), 10).unwrap().remove(0);
     assert_eq!(found, delivery);
-    store.finish_delivery(&HubId([4; 16]), number).unwrap();
-    assert!(store.deliveries(10).unwrap().is_empty());
-    assert!(store.due_inbox(UnixSeconds(9), 10).unwrap().is_empty());
-    assert_eq!(store.due_inbox(UnixSeconds(10), 10).unwrap()[0].1, LeafIndex(5));
-    store.remove_inbox(&LOG, LeafIndex(5)).unwrap();
-    assert!(store.due_inbox(UnixSeconds(10), 10).unwrap().is_empty());
-    let statements = store.statements(10).unwrap();
+    store.queues.finish_delivery(&HubId([4; 16]), number).unwrap();
+    assert!(store.queues.deliveries(10).unwrap().is_empty());
+    assert!(store.queues.due_inbox(UnixSeconds(9), 10).unwrap().is_empty());
+    assert_eq!(store.queues.due_inbox(UnixSeconds(10), 10).unwrap()[0].1, LeafIndex(5));
+    store.queues.remove_inbox(&LOG, LeafIndex(5)).unwrap();
+    assert!(store.queues.due_inbox(UnixSeconds(10), 10).unwrap().is_empty());
+    let statements = store.queues.statements(10).unwrap();
     assert_eq!(statements.iter().map(|(_, bytes)| bytes.as_slice()).collect::<Vec<_>>(), [b"s", b"t"]);
-    store.remove_statements(&[statements[0].0, statements[1].0]).unwrap();
-    assert!(store.statements(10).unwrap().is_empty());
-    assert_eq!(store.on_desk(Desk::Review, 10).unwrap()[0].1, b"r");
-    assert_eq!(store.cursor("c").unwrap().unwrap(), b"1");
-    assert_eq!(store.observations(&LOG).unwrap(), [(HubId([4; 16]), observation)]);
-    assert_eq!(store.evidence(&LOG).unwrap(), [(TreeSize(3), b"first".to_vec())]);
-    assert_eq!(store.accesses(0, 10).unwrap().len(), 1);
+    store.queues.remove_statements(&[statements[0].0, statements[1].0]).unwrap();
+    assert!(store.queues.statements(10).unwrap().is_empty());
+    assert_eq!(store.queues.list(Queue::Review, 10).unwrap()[0].1, b"r");
+    assert_eq!(store.cursors.cursor("c").unwrap().unwrap(), b"1");
+    assert_eq!(store.logs.observations(&LOG).unwrap(), [(HubId([4; 16]), observation)]);
+    assert_eq!(store.logs.evidence(&LOG).unwrap(), [(TreeSize(3), b"first".to_vec())]);
+    assert_eq!(store.policies.accesses(0, 10).unwrap().len(), 1);
 }
 
 /// Room for three of ten: the seven that came first go, though none of them has expired.
@@ -413,9 +412,9 @@ fn the_oldest_envelopes_of_others_make_room() {
     store(dir.path()).receive((10..20).map(receive).collect()).unwrap();
     // A start moves them out of the write-ahead log: room is counted in files.
     let store = store(dir.path());
-    assert_eq!(store.expire_envelopes(UnixSeconds(0), 200_000, 100).unwrap(), 0);
-    assert_eq!(store.expire_envelopes(UnixSeconds(0), 30_000, 100).unwrap(), 7);
-    let held: Vec<u8> = (10..20).filter(|n| store.envelope(&digest(*n)).unwrap().is_some()).collect();
+    assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(0), 200_000, 100).unwrap(), 0);
+    assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(0), 30_000, 100).unwrap(), 7);
+    let held: Vec<u8> = (10..20).filter(|n| store.envelopes.envelope(&digest(*n)).unwrap().is_some()).collect();
     assert_eq!(held, [17, 18, 19]);
 }
 
@@ -424,9 +423,9 @@ fn the_oldest_envelopes_of_others_make_room() {
 fn what_is_held_of_others_is_destroyed_and_stated() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path());
-    store.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
+    store.logs.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
     let entries: Vec<_> = (0..6).map(mixed).collect();
-    store.commit_mirror(&MIRROR, LeafIndex(0), &entries, None, &[LeafIndex(2)]).unwrap();
+    store.logs.commit_mirror(&MIRROR, LeafIndex(0), &entries, None, &[LeafIndex(2)]).unwrap();
     let (me, other) = (HUB, HubId([8; 16]));
     let received = |index: u64, uuid: u8| {
         let object =
@@ -437,7 +436,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
             record: ObjectRecord {
                 object,
                 origin: if uuid == 3 { me } else { other },
-                standing: ObjectStanding::Admitted,
+                standing: ObjectStatus::Admitted,
                 stored: UnixSeconds(7),
                 object_root: ObjectRoot([0; 32]),
                 header: None,
@@ -459,7 +458,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     store.receive(vec![received(0, 1), received(2, 2), received(3, 3)]).unwrap();
     let info = AudienceKeyInfo { serial: GrantSerial(1), granted: UnixSeconds(1), destroy_after: None };
     for log in [MIRROR, LOG] {
-        store.put_audience_key(&log, &AudienceId([1; 32]), &[5; 32], info).unwrap();
+        store.keys.put_audience_key(&log, &AudienceId([1; 32]), &[5; 32], info).unwrap();
     }
     let own = std::collections::BTreeSet::from([LOG]);
     let held = store.foreign_holdings(&me, &own).unwrap();
@@ -472,25 +471,25 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     };
     assert_eq!(store.destroy_foreign_objects(&me, fate).unwrap(), 1);
     store.destroy_foreign_envelopes(&me, &own).unwrap();
-    assert!(matches!(store.payload(&refs[0]), Err(StoreError::Erased)));
-    assert!(store.object(&refs[0]).unwrap().unwrap().title.is_empty());
-    assert!([1, 2].iter().all(|at| store.payload(&refs[*at]).unwrap().is_some()));
+    assert!(matches!(store.objects.payload(&refs[0]), Err(StoreError::Erased)));
+    assert!(store.objects.object(&refs[0]).unwrap().unwrap().title.is_empty());
+    assert!([1, 2].iter().all(|at| store.objects.payload(&refs[*at]).unwrap().is_some()));
     assert_eq!(store.search("192.0.2.7", 9).unwrap().len(), 2);
-    assert!(store.audience_key(&MIRROR, &AudienceId([1; 32])).unwrap().is_none());
-    assert!(store.audience_key(&LOG, &AudienceId([1; 32])).unwrap().is_some());
-    assert!(store.envelope(&HeaderDigest([1; 32])).unwrap().is_none());
-    assert!(store.inbox_entry(&MIRROR, LeafIndex(2)).unwrap().is_none());
-    let left = store.entries(&MIRROR, 0..6).unwrap();
+    assert!(store.keys.audience_key(&MIRROR, &AudienceId([1; 32])).unwrap().is_none());
+    assert!(store.keys.audience_key(&LOG, &AudienceId([1; 32])).unwrap().is_some());
+    assert!(store.envelopes.envelope(&HeaderDigest([1; 32])).unwrap().is_none());
+    assert!(store.queues.inbox_entry(&MIRROR, LeafIndex(2)).unwrap().is_none());
+    let left = store.logs.entries(&MIRROR, 0..6).unwrap();
     assert!(left.iter().zip(&entries).all(|(left, entry)| left.leaf == entry.leaf), "the log is whole");
-    let opened: Vec<u64> = (0..6).filter(|at| store.opening(&MIRROR, LeafIndex(*at)).unwrap().is_some()).collect();
+    let opened: Vec<u64> = (0..6).filter(|at| store.logs.opening(&MIRROR, LeafIndex(*at)).unwrap().is_some()).collect();
     assert_eq!(opened, [1, 2, 4], "public openings, and that of the object that is kept");
 
     // After a crash everything is done again: what is gone is not stated a second time.
     assert_eq!(store.destroy_foreign_objects(&me, fate).unwrap(), 0);
-    let statements: Vec<Vec<u8>> = store.statements(9).unwrap().into_iter().map(|(_, bytes)| bytes).collect();
+    let statements: Vec<Vec<u8>> = store.queues.statements(9).unwrap().into_iter().map(|(_, bytes)| bytes).collect();
     assert_eq!(statements, [vec![1], vec![2], vec![2]]);
     assert_eq!(store.destroy_foreign_objects(&me, |_, _| Fate::Stated).unwrap(), 0);
-    assert_eq!(store.statements(9).unwrap().len(), 3);
+    assert_eq!(store.queues.statements(9).unwrap().len(), 3);
     let held = store.foreign_holdings(&me, &own).unwrap();
     assert_eq!((held.objects.values().sum::<u64>(), held.envelopes, held.audience_keys), (1, 0, 0));
 }
@@ -499,12 +498,13 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
 fn nothing_follows_a_close() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path());
-    store.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
+    store.logs.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
     let mut close = public(1);
     close.leaf.kind = LeafKind::Close;
-    let commit = |first: u64, entries: &[Entry]| store.commit_mirror(&MIRROR, LeafIndex(first), entries, None, &[]);
+    let commit =
+        |first: u64, entries: &[Entry]| store.logs.commit_mirror(&MIRROR, LeafIndex(first), entries, None, &[]);
     assert!(matches!(commit(0, &[close.clone(), private(2)]), Err(StoreError::Closed)));
     commit(0, &[private(0), close]).unwrap();
-    assert!(store.is_closed(&MIRROR).unwrap());
+    assert!(store.logs.is_closed(&MIRROR).unwrap());
     assert!(matches!(commit(2, &[private(2)]), Err(StoreError::Closed)));
 }

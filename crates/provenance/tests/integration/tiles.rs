@@ -112,9 +112,9 @@ fn an_interrupted_export_is_not_completed_with_another_log() {
     store.write_tiles(&LOG, &files).unwrap();
     std::fs::remove_file(files.join("checkpoint")).unwrap();
     let other = LogId([9; 32]);
-    store.register_log(&other, "lu.example/prov/1", b"manifest").unwrap();
-    let (entries, head) = (store.entries(&LOG, 0..3).unwrap(), store.head(&LOG).unwrap());
-    store.commit_mirror(&other, LeafIndex(0), &entries, head.as_ref(), &[]).unwrap();
+    store.logs.register_log(&other, "lu.example/prov/1", b"manifest").unwrap();
+    let (entries, head) = (store.logs.entries(&LOG, 0..3).unwrap(), store.logs.head(&LOG).unwrap());
+    store.logs.commit_mirror(&other, LeafIndex(0), &entries, head.as_ref(), &[]).unwrap();
     let mixed = store.write_tiles(&other, &files);
     assert!(matches!(mixed, Err(StoreError::Foreign { .. })), "{mixed:?}");
     assert_eq!(store.write_tiles(&LOG, &files).unwrap().written, 0);

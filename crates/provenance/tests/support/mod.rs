@@ -51,7 +51,7 @@ pub(crate) fn store(dir: &Path) -> Arc<Store> {
 
 /// Gives a store its log, its identity and its data keys.
 pub(crate) fn prepared(store: Store, dir: &Path) -> Arc<Store> {
-    store.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
+    store.logs.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
     store.bind(&Identity { consortium: CONSORTIUM, hub: HUB, log: LOG }).unwrap();
     let (keys, _) = keys(dir);
     store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &*keys, &name("wrap")).unwrap());

@@ -102,9 +102,9 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
     assert_eq!(server.values(), ["a.example", "b.example"]);
 
     let store = &hub.context.sightings.store;
-    for object in store.sighted_events().unwrap() {
+    for object in store.sightings.sighted_events().unwrap() {
         for reported in cresset_hub::sightings::of_event(store, &object).unwrap() {
-            store.remove_sighting(&reported.name()).unwrap();
+            store.sightings.remove_sighting(&reported.name()).unwrap();
         }
     }
     driven.settle().await.unwrap();

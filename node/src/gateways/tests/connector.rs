@@ -34,7 +34,7 @@ use cresset_protocol::ids::{
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_provenance::Reception;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_test_support::misp::{self, Role};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
@@ -479,7 +479,7 @@ async fn a_strangers_copy_blocks_no_event() {
 /// Puts an object of Estonia where admission puts what it holds for review.
 fn hold_copy(services: &Services, uuid: &str) {
     let log = LogId([1; 32]);
-    services.log.store.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
+    services.log.store.logs.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
     let leaf = Leaf {
         kind: LeafKind::Private,
         flags: LeafFlags::default(),
@@ -487,12 +487,12 @@ fn hold_copy(services: &Services, uuid: &str) {
         commitment: Commitment([1; 32]),
         binding: Binding([1; 32]),
     };
-    services.log.store.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
+    services.log.store.logs.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
     let uuid = ObjectUuid::parse_hyphenated(uuid).unwrap();
     let record = ObjectRecord {
         object: ObjectRef { uuid, version: ObjectVersion(1), log, index: LeafIndex(0) },
         origin: services.log.membership.snapshot().roster.find("EE").unwrap().id,
-        standing: ObjectStanding::Held,
+        standing: ObjectStatus::Held,
         stored: services.log.now(),
         object_root: ObjectRoot([1; 32]),
         header: None,

@@ -74,7 +74,7 @@ impl Catalog {
     }
 
     pub(crate) fn claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
-        Ok(self.store.cursor(&row_name(object))?.and_then(|row| {
+        Ok(self.store.cursors.cursor(&row_name(object))?.and_then(|row| {
             let (organisation, version) = row.split_first_chunk()?;
             let version = version.try_into().ok().map(|bytes| ObjectVersion(u64::from_be_bytes(bytes)));
             Some(Claimant { organisation: ObjectUuid(*organisation), version })
@@ -84,11 +84,11 @@ impl Catalog {
     /// Not synced: the publish that follows syncs it.
     pub(crate) fn set_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
-            return self.store.remove_cursor(&row_name(object));
+            return self.store.cursors.remove_cursor(&row_name(object));
         };
         let mut row = organisation.0.to_vec();
         row.extend(version.into_iter().flat_map(|version| version.0.to_be_bytes()));
-        self.store.set_cursor(&row_name(object), &row)
+        self.store.cursors.set_cursor(&row_name(object), &row)
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use cresset_interop::convert::to_stix;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
@@ -118,7 +118,7 @@ impl Comparison<'_> {
         let mut live: Vec<(ObjectRecord, Owner)> = Vec::new();
         for holder in holders {
             let Some(history) = self.seniority.history(holder)? else { continue };
-            let current = history.versions.last().filter(|record| record.standing != ObjectStanding::Withdrawn);
+            let current = history.versions.last().filter(|record| record.standing != ObjectStatus::Withdrawn);
             live.extend(current.map(|record| (record.clone(), history.owner)));
         }
         if live.iter().all(|(_, owner)| Some(*owner) == except) {

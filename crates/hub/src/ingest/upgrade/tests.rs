@@ -42,7 +42,7 @@ fn new_unit_kind(_: &mut Vec<u8>, payload: &mut Vec<u8>) {
 
 fn mirror(ingest: &Ingest, received: &Received) {
     let entry = Entry { leaf: received.leaf, header: Some(received.header.to_wire()), opening: None };
-    ingest.store.commit_mirror(&received.log, received.index, &[entry], None, &[]).unwrap();
+    ingest.store.logs.commit_mirror(&received.log, received.index, &[entry], None, &[]).unwrap();
 }
 
 /// Stores a readable object's leaf and envelope as a version would that cannot read it. With an outcome, it refused the object.
@@ -66,7 +66,7 @@ fn left_behind(ingest: &Ingest, index: u64, outcome: Option<Outcome>) -> LogId {
 
 fn is_stored(ingest: &Ingest, index: u64) -> bool {
     let uuid = ObjectUuid::parse_hyphenated(&format!("00000000-0000-4000-8000-{index:012x}")).unwrap();
-    !ingest.store.object_versions(&uuid).unwrap().is_empty()
+    !ingest.store.objects.object_versions(&uuid).unwrap().is_empty()
 }
 
 async fn until(condition: impl Fn() -> bool) {
@@ -95,46 +95,46 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
         mirror(ingest, &received);
         let (index, digest) = (received.index, received.digest());
         assert_eq!(take(ingest, received).unwrap(), Disposition::Deferred, "leaf {index}");
-        assert!(ingest.store.holds_envelope(&digest).unwrap() && !is_stored(ingest, index.0));
+        assert!(ingest.store.envelopes.holds_envelope(&digest).unwrap() && !is_stored(ingest, index.0));
     }
     let wire = vec![0xa1, 0x02, 0x18, 0x63];
     leaf.binding.0 = header_digest_of_wire(&wire, &ingest.log.consortium, &log).unwrap().0;
     let new_header = Entry { leaf, header: Some(wire), opening: None };
-    ingest.store.commit_mirror(&log, LeafIndex(4), &[new_header], None, &[LeafIndex(4)]).unwrap();
-    until(|| ingest.store.deferred_count(99).unwrap() == 5).await;
-    assert!(ingest.store.statements(99).unwrap().is_empty(), "no refusal is logged");
+    ingest.store.logs.commit_mirror(&log, LeafIndex(4), &[new_header], None, &[LeafIndex(4)]).unwrap();
+    until(|| ingest.store.queues.deferred_count(99).unwrap() == 5).await;
+    assert!(ingest.store.queues.statements(99).unwrap().is_empty(), "no refusal is logged");
 
     // Damage is still a refusal.
     let damaged = published_with(ingest, 5, "damaged", |_, payload| payload.push(0));
     assert_eq!(take(ingest, damaged).unwrap(), Disposition::Refused);
     // The same version still cannot read them.
     let hub = hub.restart().await;
-    until(|| hub.services.ingest.store.deferred_count(99).unwrap() == 5).await;
+    until(|| hub.services.ingest.store.queues.deferred_count(99).unwrap() == 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deferred_object_is_admitted_by_the_first_start_that_can_read_it() {
     let hub = TestHub::start(|_| ()).await;
     let ingest = &hub.services.ingest;
-    until(|| ingest.store.cursor(REVISITED).unwrap().is_some()).await;
+    until(|| ingest.store.cursors.cursor(REVISITED).unwrap().is_some()).await;
     let log = left_behind(ingest, 0, None);
     defer(ingest, &log, LeafIndex(0), Retry::Inbox, "test").unwrap();
     let delivered = Received { arrival: Arrival::Delivered, ..published_with(ingest, 1, "delivered", new_unit_kind) };
     assert_eq!(take(ingest, delivered).unwrap(), Disposition::Deferred);
-    assert_eq!((ingest.store.deferred_count(9).unwrap(), is_stored(ingest, 0)), (2, false));
+    assert_eq!((ingest.store.queues.deferred_count(9).unwrap(), is_stored(ingest, 0)), (2, false));
 
     let hub = hub.restart().await;
     let ingest = &hub.services.ingest;
     until(|| is_stored(ingest, 0)).await;
-    assert_eq!(ingest.store.deferred_count(9).unwrap(), 0);
-    assert_eq!(ingest.store.inbox_entry(&log, LeafIndex(1)).unwrap(), None, "its sender delivers it again");
+    assert_eq!(ingest.store.queues.deferred_count(9).unwrap(), 0);
+    assert_eq!(ingest.store.queues.inbox_entry(&log, LeafIndex(1)).unwrap(), None, "its sender delivers it again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_earlier_version_could_not_read_is_tried_again_and_what_policy_refused_is_not() {
     let hub = TestHub::start(|_| ()).await;
     let ingest = &hub.services.ingest;
-    until(|| ingest.store.cursor(REVISITED).unwrap().is_some()).await;
+    until(|| ingest.store.cursors.cursor(REVISITED).unwrap().is_some()).await;
     left_behind(ingest, 0, Some(Outcome::RefusedByPolicy));
     left_behind(ingest, 1, Some(Outcome::RefusedInvalid));
     // One refusal is in a slot leaf by now, the next is still queued.
@@ -142,7 +142,8 @@ async fn what_an_earlier_version_could_not_read_is_tried_again_and_what_policy_r
         crate::sync::heartbeat::HeartbeatWriter::resume(hub.services.sync.clone()).slot(ingest.log.now())
     })
     .unwrap();
-    until(|| ingest.store.statements(9).unwrap().is_empty() && ingest.log.writer.status().outstanding == 0).await;
+    until(|| ingest.store.queues.statements(9).unwrap().is_empty() && ingest.log.writer.status().outstanding == 0)
+        .await;
     left_behind(ingest, 2, Some(Outcome::RefusedInvalid));
     left_behind(ingest, 3, None);
     revisit(ingest).await.unwrap();
@@ -156,7 +157,7 @@ async fn a_delivery_that_was_refused_for_good_is_due_when_its_recipient_reconnec
     let ingest = &hub.services.ingest;
     let to = ingest.membership.snapshot().roster.find("EE").unwrap().id;
     let refused = Delivery { to, index: None, body: Vec::new(), attempts: 1, next_try: UnixSeconds(u64::MAX >> 1) };
-    ingest.store.put_delivery(&refused).unwrap();
+    ingest.store.queues.put_delivery(&refused).unwrap();
     crate::sync::deliver::make_due(&hub.services.sync, &to).unwrap();
-    assert!(ingest.store.deliveries_to(&to, 9).unwrap()[0].1.next_try <= ingest.log.now());
+    assert!(ingest.store.queues.deliveries_to(&to, 9).unwrap()[0].1.next_try <= ingest.log.now());
 }

@@ -37,7 +37,7 @@ impl Retired {
     }
 
     fn log_keys(&mut self, lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> Result<(), RenewalError> {
-        let newest = lifecycle.store.head(&lifecycle.log.id)?;
+        let newest = lifecycle.store.logs.head(&lifecycle.log.id)?;
         // The head must be signed with the keys of its time: a hub that learns late of a change keeps using the old
         // ones.
         let known = snapshot.directory.log(&lifecycle.log.id);
@@ -68,9 +68,10 @@ fn encryption_keys(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -
     for period in held.into_keys().filter(|period| is_succeeded(hub, *period, everywhere)) {
         // Grants and deliveries that were made with it may still be on their way.
         let name = format!("{FOLLOWED}/{period}");
-        let since = lifecycle.store.cursor(&name)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
+        let since =
+            lifecycle.store.cursors.cursor(&name)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
         match since {
-            None => lifecycle.store.set_cursor(&name, &everywhere.0.to_be_bytes())?,
+            None => lifecycle.store.cursors.set_cursor(&name, &everywhere.0.to_be_bytes())?,
             Some(since) if everywhere.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
             Some(_) => destroy(lifecycle, snapshot, period)?,
         }
@@ -92,12 +93,12 @@ fn destroy(lifecycle: &Lifecycle, snapshot: &Snapshot, period: KeyPeriod) -> Res
 fn followed_until(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<UnixSeconds, RenewalError> {
     let mut until = None;
     for (id, _) in snapshot.directory.logs().filter(|(id, log)| log.live && **id != lifecycle.log.id) {
-        let head = match lifecycle.store.head(id) {
+        let head = match lifecycle.store.logs.head(id) {
             // A hub that never wrote has used no key.
             Ok(None) | Err(StoreError::UnknownLog { .. }) => continue,
             head => head?,
         };
-        let size = lifecycle.store.log_size(id)?;
+        let size = lifecycle.store.logs.log_size(id)?;
         let followed = head.filter(|head| size >= head.head.size).map_or(UnixSeconds(0), |head| head.timestamp);
         until = Some(until.map_or(followed, |until: UnixSeconds| until.min(followed)));
     }

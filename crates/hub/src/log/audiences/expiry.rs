@@ -17,9 +17,9 @@ pub fn run(local: &LocalLog) {
 }
 
 fn expire(local: &LocalLog, log: &LogId, can_grow: bool) -> Result<usize, StoreError> {
-    let (now, size) = (local.now(), local.store.log_size(log)?);
+    let (now, size) = (local.now(), local.store.logs.log_size(log)?);
     // By the owner's clock, and only as far as its leaves are here: a hub that was away still has envelopes to fetch.
-    let followed = match local.store.head(log)? {
+    let followed = match local.store.logs.head(log)? {
         Some(head) if size < head.head.size => UnixSeconds(0),
         _ if *log == local.id || !can_grow => now,
         head => head.map_or(UnixSeconds(0), |head| head.timestamp.min(now)),
@@ -52,7 +52,7 @@ mod tests {
     fn keys(alone: &TestHub) -> Vec<(u64, bool)> {
         let local = &alone.services.log;
         super::run(local);
-        let held = local.store.audiences(&local.id).unwrap();
+        let held = local.store.keys.audiences(&local.id).unwrap();
         held.iter().map(|(_, info)| (info.serial.0, info.destroy_after.is_some())).collect()
     }
 
@@ -67,7 +67,8 @@ mod tests {
         assert_eq!(keys(&alone), []);
 
         let alone = alone.restart().await;
-        let stored = alone.services.log.store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
+        let stored =
+            alone.services.log.store.objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
         assert!(stored_view::open(&alone.services.catalog, &stored[0].object).unwrap().is_some());
         publish(&alone, "2").await;
         assert_eq!(keys(&alone), [(2, false)]);

@@ -12,7 +12,7 @@ use cresset_interop::stix::graph::{self, Change, Graph, Link, Node};
 use cresset_policy::{Addressing, Overrides};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::lookup::{Age, Content, Holder, Lookup, Visit, open, with_label};
 use crate::catalog::ownership::Owner;
@@ -129,7 +129,7 @@ pub(super) fn after_answer(
 }
 
 fn is_own_stix(record: &ObjectRecord) -> bool {
-    record.standing == ObjectStanding::Own && record.format == STIX_MEDIA_TYPE
+    record.standing == ObjectStatus::Own && record.format == STIX_MEDIA_TYPE
 }
 
 fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
@@ -199,7 +199,7 @@ fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option
     if related.progress.lock().has_seen(&document, index) {
         return Ok(None);
     }
-    let size = service.store.log_size(&service.log.id)?.0;
+    let size = service.store.logs.log_size(&service.log.id)?.0;
     let marked = mark_again(service, &document, &cause)?;
     let mut progress = related.progress.lock();
     progress.marked_at.insert(document, size);

@@ -231,7 +231,7 @@ pub(super) fn with_label(service: &Publisher, record: &ObjectRecord, graph: Grap
         return Ok(graph);
     }
     let object = record.object;
-    let audit = service.store.audit_part(&object.log, object.index)?;
+    let audit = service.store.logs.audit_part(&object.log, object.index)?;
     let label = audit.and_then(|audit| Overrides::of_record(&audit.audit)?.label);
     Ok(graph.with_label(label, &rows::self_marked(&service.store, &object.uuid, object.version)?))
 }

@@ -5,7 +5,7 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{self, Graph};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::units::Units;
-use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::objects::ObjectStatus;
 
 use super::lookup::open;
 use crate::order::Amendments;
@@ -52,7 +52,7 @@ fn renumber(
 ) -> Result<Option<(ObjectVersion, Vec<u8>)>, PublishError> {
     let Some(record) = service.catalog.current(&uuid)?.live() else { return Ok(None) };
     let newest = record.object.version;
-    if record.standing != ObjectStanding::Own || record.format != STIX_MEDIA_TYPE || newest < version {
+    if record.standing != ObjectStatus::Own || record.format != STIX_MEDIA_TYPE || newest < version {
         return Ok(None);
     }
     let Some(stored) = open(service, &record)? else { return Ok(None) };

@@ -18,12 +18,12 @@ fn self_marked_row(uuid: &ObjectUuid, version: ObjectVersion) -> String {
 }
 
 pub(super) fn answer(store: &Store, definition: &ObjectUuid) -> Result<Option<Tlp>, StoreError> {
-    let row = store.cursor(&answer_row(definition))?;
+    let row = store.cursors.cursor(&answer_row(definition))?;
     Ok(row.and_then(|row| Tlp::ALL.into_iter().find(|tlp| tlp.label().as_bytes() == row)))
 }
 
 pub(super) fn set_answer(store: &Store, definition: &ObjectUuid, tlp: Option<Tlp>) -> Result<(), StoreError> {
-    store.change_cursors([(answer_row(definition), tlp.map(|tlp| tlp.label().as_bytes().to_vec()))])
+    store.cursors.change_cursors([(answer_row(definition), tlp.map(|tlp| tlp.label().as_bytes().to_vec()))])
 }
 
 pub(super) fn self_marked(
@@ -31,7 +31,7 @@ pub(super) fn self_marked(
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<BTreeSet<u32>, StoreError> {
-    let row = store.cursor(&self_marked_row(uuid, version))?.unwrap_or_default();
+    let row = store.cursors.cursor(&self_marked_row(uuid, version))?.unwrap_or_default();
     Ok(row.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect())
 }
 
@@ -43,7 +43,7 @@ pub(in crate::publish) fn note_self_marked(store: &Store, native: &[u8]) -> Resu
     // A document that does not parse is refused when it is planned.
     for (uuid, version, positions) in graph::documents(native).into_iter().flatten().filter_map(graph::self_marked) {
         let row: Vec<u8> = positions.into_iter().flat_map(u32::to_be_bytes).collect();
-        store.set_cursor(&self_marked_row(&uuid, version), &row)?;
+        store.cursors.set_cursor(&self_marked_row(&uuid, version), &row)?;
     }
     Ok(())
 }

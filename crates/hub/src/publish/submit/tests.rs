@@ -66,7 +66,7 @@ async fn a_feed_is_logged_in_its_order_with_one_grant() {
     let indexes: Vec<u64> =
         report.objects.iter().map(|object| object.release.as_ref().unwrap().index.unwrap()).collect();
     assert!(indexes.is_sorted(), "{indexes:?}");
-    let entries = hub.store.entries(&hub.log.id, indexes[0]..*indexes.last().unwrap()).unwrap();
+    let entries = hub.store.logs.entries(&hub.log.id, indexes[0]..*indexes.last().unwrap()).unwrap();
     assert_eq!(entries.iter().filter(|entry| entry.leaf.kind == LeafKind::KeyGrant).count(), 1);
 
     let again = hub.publish(ALICE, feed.into_bytes(), PublishQuery::default()).await.unwrap();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
-use cresset_provenance::desk::Desk;
+use cresset_provenance::queues::Queue;
 
 use super::canaries::{has, stored};
 use super::documents::{Document, format_names};
@@ -28,7 +28,7 @@ async fn publish_and_answer(
     let Ok([(number, Case::Own(case))]) = <[_; 1]>::try_from(review::cases(queue).unwrap()) else {
         panic!("{format}: no case")
     };
-    let native = queue.store.desk_document(Desk::Review, number).unwrap().unwrap();
+    let native = queue.store.queues.document(Queue::Review, number).unwrap().unwrap();
     let of_case = publisher.format(case.order.media_type.as_deref());
     let parsed = read_with_warnings(publisher, of_case, &native).unwrap();
     let answered = review::answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();

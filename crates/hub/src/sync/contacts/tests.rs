@@ -20,7 +20,7 @@ async fn a_hub_that_releases_nothing_still_destroys_the_card_before() {
     put(sync, 0, b"call Alice");
     send(sync).unwrap();
     let sent = sent(sync).unwrap().envelopes;
-    let is_held = || sent.iter().any(|header| sync.store.holds_envelope(header).unwrap());
+    let is_held = || sent.iter().any(|header| sync.store.envelopes.holds_envelope(header).unwrap());
     assert!(is_held());
 
     let order = Order { uid: 1_000, at: sync.log.now(), reason: "odd traffic".into() };
@@ -41,7 +41,7 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
     send(sync).unwrap();
     // As if the others had joined since. The log ends, and takes nothing more.
     let nobody = Sent { to: BTreeSet::new(), ..sent(sync).unwrap() };
-    sync.store.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
+    sync.store.cursors.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
     let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
     let (kind, suite, reason) = (KindTag, Suite::Hybrid2026, EndReason::Planned);
     let close = PublicShare::Close(CloseShare { kind, suite, reason, successor: None, destruction: None });

@@ -12,15 +12,15 @@ async fn an_urgent_envelope_and_its_grant_do_not_queue_behind_bulk() {
         publish(&hub, number, "tlp:green", lane).await;
     }
     let (sync, log) = (hub.services.sync.clone(), &hub.services.log);
-    let entries = log.store.entries(&log.id, 0..u64::MAX).unwrap();
+    let entries = log.store.logs.entries(&log.id, 0..u64::MAX).unwrap();
     let directory = log.membership.snapshot().directory.clone();
     let known = directory.log(&log.id).unwrap();
-    let note = known.parse_note(&log.store.head(&log.id).unwrap().unwrap().note).unwrap();
+    let note = known.parse_note(&log.store.logs.head(&log.id).unwrap().unwrap().note).unwrap();
     let commit = Commit {
         log: log.id,
         first: LeafIndex(0),
         entries: entries.iter().map(|entry| entry.clone().check(&log.consortium, &log.id).unwrap()).collect(),
-        frontier: log.store.frontier(&log.id).unwrap(),
+        frontier: log.store.logs.frontier(&log.id).unwrap(),
         checkpoint: Arc::new(known.verify_note(note, &Verifier).unwrap()),
         inline: Vec::new(),
     };

@@ -33,8 +33,8 @@ impl Bench {
     /// What its owner does when an event is taken back, as far as this hub's disk shows it.
     fn erase(&self) {
         let store = &self.alone.node.services.log.store;
-        for record in store.object_versions(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap() {
-            store.erase_object(&record.object).unwrap();
+        for record in store.objects.object_versions(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap() {
+            store.objects.erase_object(&record.object).unwrap();
         }
     }
 }

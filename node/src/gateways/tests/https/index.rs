@@ -101,7 +101,7 @@ impl Bench {
     fn erase_newest(&self, number: usize) {
         let (catalog, uuid) =
             (&self.alone.node.services.catalog, ObjectUuid::parse_hyphenated(&event_uuid(number)).unwrap());
-        catalog.store.erase_object(&catalog.current(&uuid).unwrap().live().unwrap().object).unwrap();
+        catalog.store.objects.erase_object(&catalog.current(&uuid).unwrap().live().unwrap().object).unwrap();
     }
 }
 

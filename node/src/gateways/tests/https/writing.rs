@@ -5,8 +5,7 @@ use cresset_hub::publish::hold;
 use cresset_misp::contributions::{ContributionQueue, Entry, PublishContribution, RefuseContribution, Status};
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::desk::Desk;
-use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::queues::{Queue, QueueNumber};
 
 use super::*;
 
@@ -305,7 +304,7 @@ impl Bench {
 
     /// Titles of the versions that are out.
     fn out(&self) -> Vec<String> {
-        let versions = self.alone.node.services.log.store.object_versions(&uuid_of(DRAFT)).unwrap();
+        let versions = self.alone.node.services.log.store.objects.object_versions(&uuid_of(DRAFT)).unwrap();
         versions.into_iter().map(|record| record.title).collect()
     }
 
@@ -386,7 +385,7 @@ async fn a_draft_that_came_back_without_its_document_locks_no_event() {
     let (store, writer) = (&bench.alone.node.services.log.store, bench.account(AccountKind::Person, &["publishes"]));
     let lose_document = || {
         let known = bench.known().remove(0);
-        store.close_desk_entry(Desk::Contribution, known.number, &codec::encode(&known.contribution)).unwrap();
+        store.queues.close_entry(Queue::Contribution, known.number, &codec::encode(&known.contribution)).unwrap();
     };
     let mut event = event(DRAFT, "First", "tlp:green");
     event["published"] = json!(false);
@@ -431,7 +430,7 @@ async fn events_of_an_earlier_release_keep_their_owner() {
     let registered = owner();
     // Release 0.2.0 wrote neither row.
     for row in [&format!("submission-owner/{DRAFT}"), "misp/owners-registered"] {
-        node.services.log.store.remove_cursor(row).unwrap();
+        node.services.log.store.cursors.remove_cursor(row).unwrap();
     }
     assert_ne!(owner(), registered);
     node.contributions.register_owners().unwrap();

@@ -24,10 +24,10 @@ fn uuid_of(answer: &PublishAnswer) -> ObjectUuid {
 
 /// Leaves a document in the index by its format alone.
 fn remove_links(catalog: &Catalog, record: &ObjectRecord) {
-    let summary = catalog.store.details(record).unwrap().unwrap().summary().unwrap().to_vec();
+    let summary = catalog.store.catalog.details(record).unwrap().unwrap().summary().unwrap().to_vec();
     let mut entry = CatalogEntry::new(summary, 0);
-    entry.add(catalog.store.term_hasher().unwrap().term(37, STIX_MEDIA_TYPE.as_bytes()));
-    catalog.store.set_catalog_entry(&record.object, String::new(), entry).unwrap();
+    entry.add(catalog.store.catalog.term_hasher().unwrap().term(37, STIX_MEDIA_TYPE.as_bytes()));
+    catalog.store.catalog.set_catalog_entry(&record.object, String::new(), entry).unwrap();
 }
 
 impl Hubs {
@@ -219,7 +219,7 @@ async fn many_reports_with_terms_of_use_do_not_hide_a_stricter_one() {
             for record in Vec::from_iter(catalog.scan(&Query::default()).map(Result::unwrap)) {
                 remove_links(catalog, &record);
             }
-            catalog.store.remove_cursor("catalog/link-variants").unwrap();
+            catalog.store.cursors.remove_cursor("catalog/link-variants").unwrap();
             hubs = hubs.restart().await;
         }
         hubs.publish(std::slice::from_ref(&named), Some("green")).await;
@@ -395,7 +395,7 @@ async fn documents_that_were_stored_without_links_are_found() {
     // As release 0.2.0 left it: found by its format, without links, and without the row that says that all have them.
     let record = catalog.current(&uuid).unwrap().live().unwrap();
     remove_links(catalog, &record);
-    catalog.store.remove_cursor("catalog/linked-since").unwrap();
+    catalog.store.cursors.remove_cursor("catalog/linked-since").unwrap();
 
     let mut hubs = hubs.restart().await;
     hubs.publish(&[victim], None).await;

@@ -142,7 +142,7 @@ impl Hubs {
 
     fn replicate(&mut self) {
         let log = &self.origin.services.log;
-        let size = log.store.log_size(&log.id).unwrap().0;
+        let size = log.store.logs.log_size(&log.id).unwrap().0;
         block_in_place(|| replicate_since(&self.origin.services, &self.peer, self.replicated));
         self.replicated = size;
     }
