@@ -52,7 +52,7 @@ impl Node {
         let services = Services::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
         let node = Self::around(services, &drafts);
         // A hub must start on a full disk. Until this succeeds, changes to those events wait for an operator.
-        if let Err(error) = node.contributions.register_owners() {
+        if let Err(error) = node.contributions.register_owners(&Storage::new(node.services.log.store.clone())) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
         }
         Ok(node)

@@ -40,8 +40,8 @@ impl Contributions {
     }
 
     /// Registers the owners of the events that accounts published with a release up to 0.2.0, which kept them in this queue alone.
-    pub fn register_owners(&self) -> Result<(), ServiceError> {
-        let marks = Storage::new(self.publisher.store.clone()).key_values("misp/");
+    pub fn register_owners(&self, storage: &Storage) -> Result<(), ServiceError> {
+        let marks = storage.key_values("misp/");
         if marks.get(REGISTERED)?.is_some() {
             return Ok(());
         }

@@ -433,7 +433,7 @@ async fn events_of_an_earlier_release_keep_their_owner() {
         node.services.log.store.cursors.remove_cursor(row).unwrap();
     }
     assert_ne!(owner(), registered);
-    node.contributions.register_owners().unwrap();
+    node.contributions.register_owners(&Storage::new(node.services.log.store.clone())).unwrap();
     assert_eq!(owner(), registered);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
     assert_eq!(bench.out(), ["First", "Second"]);
