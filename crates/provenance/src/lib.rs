@@ -8,6 +8,8 @@
 //! Errors: every function that returns a [`StoreError`] can fail with a fault of the database. A section "Errors" appears where
 //! there is more to say.
 //!
+//! Every method that returns a `Result` can fail with the errors of the database. An `Errors` section names what it adds to those.
+//!
 //! Deliberately absent: verification of what peers send (done by `cresset_protocol` before it gets here), policy,
 //! networking, parsing of CTI. No type of RocksDB or of the PostgreSQL client appears in the public interface.
 

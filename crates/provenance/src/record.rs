@@ -132,7 +132,7 @@ pub(crate) enum Item {
     Document(Queue, QueueNumber),
 }
 
-/// Key of [`Cf::ObjectByTime`].
+/// Key of [`Cf::ObjectByTime`](crate::schema::Cf::ObjectByTime).
 pub(crate) fn time_key(key: &Key, record: &ObjectRecord) -> Key {
     Key::number(record.stored.0).then(key.as_ref())
 }

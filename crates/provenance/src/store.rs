@@ -172,7 +172,7 @@ impl Store {
         self.db.snapshot_to(path)
     }
 
-    /// Whether the store is in PostgreSQL. Snapshots and repair then fail with [`PostgresError::EmbeddedOnly`]'s message.
+    /// Whether the store is in PostgreSQL. Snapshots and repair then fail with [`PostgresError::EmbeddedOnly`](crate::error::PostgresError::EmbeddedOnly)'s message.
     pub fn is_postgres(&self) -> bool {
         self.db.databases().is_some()
     }

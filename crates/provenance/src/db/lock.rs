@@ -10,7 +10,7 @@ pub(crate) struct StoreLock(#[expect(dead_code, reason = "held, not read")] File
 
 impl StoreLock {
     /// # Errors
-    /// [`StoreError::Locked`] while another process, or another [`Store`] of this one, has the database.
+    /// [`StoreError::Locked`] while another process, or another [`Store`](crate::Store) of this one, has the database.
     pub(crate) fn take(path: &Path) -> Result<Self> {
         let lock_path = path.with_extension("lock");
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock_path);

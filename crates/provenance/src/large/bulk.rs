@@ -30,7 +30,7 @@ impl From<Vec<u8>> for Bulk {
     }
 }
 
-/// Takes ciphertext of any length and keeps at most [`MEMORY_BYTES_MAX`] of it in memory.
+/// Takes ciphertext of any length and keeps at most [`MEMORY_BYTES_MAX`](super::MEMORY_BYTES_MAX) of it in memory.
 ///
 /// An error of [`io::Write`] is one for [`StoreError::of_stream`](crate::StoreError::of_stream); what was not taken can be written again.
 pub struct SpoolWriter {
