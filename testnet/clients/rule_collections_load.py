@@ -26,6 +26,7 @@ MODULES = REPOSITORY / "crates/interop/src/files/yara/modules.txt"
 CORPUS = Path(os.environ.get("CRESSET_TEST_DATA", REPOSITORY.parent / "shared")) / "corpus"
 ACCOUNT = "scanner"
 VARIABLES = ["filename", "filepath", "extension", "filetype", "owner"]
+EXCLUDED_SHARE_MAX = 0.01
 ARGUMENTS = {"i": "1", "f": "1.0", "s": '"a"', "r": "/a/", "b": "true"}
 TESTS = {"integer": " % 2 == 1", "float": " > 1.5", "string": ' contains "a"', "boolean": " == 1"}
 # No other file may silence this rule, or be silenced by the global one.
@@ -108,12 +109,34 @@ def publish(hub: Hub, folder: Path, name: str, texts: list[str]) -> None:
         hub.run("publish", path, "--label", "green", codes=None)
 
 
+def loaded_alone(path: Path) -> list[str]:
+    """The names of a file's rules, if the tools load it."""
+    text = path.read_text(errors="replace")
+    try:
+        if path.suffix in (".yml", ".yaml"):
+            return [rule.title for rule in load_sigma(text).rules]
+        return [rule.identifier for rule in compile_yara(text, VARIABLES)[0]]
+    except Exception:  # noqa: BLE001 - pySigma raises many kinds
+        return []
+
+
+def check_exclusions(hub: Hub, files: list[Path]) -> None:
+    """The hub leaves out few real rules that the tools load."""
+    names = {name for path in files for name in loaded_alone(path)}
+    served = fetch(hub, f"yara?define={','.join(VARIABLES)}") + fetch(hub, "sigma")
+    notes = re.findall(r"^(?://|#) Left out: ((.+?) (?:does not load|is invalid|needs|filters)\b.*)", served, re.MULTILINE)
+    wrong = [note for note, name in notes if name in names]
+    print(f"Of {len(names)} real rules that the tools load, the hub leaves out {len(wrong)}.", *wrong, sep="\n  ")
+    check(len(wrong) <= len(names) * EXCLUDED_SHARE_MAX, "too many usable rules are left out")
+
+
 def fill(first: Hub, second: Hub, folder: Path) -> int:
     """Returns the number of real files. The second hub publishes some of them again, so that names and ids clash."""
     folders = [CORPUS / "yara", CORPUS / "sigma", *map(Path, filter(None, [os.environ.get("CRESSET_RULES")]))]
     files = sorted(path for one in folders for path in one.rglob("*") if path.suffix in (".yar", ".yara", ".yml", ".yaml"))
     for path in files:
         first.run("publish", path, "--label", "green", "--title", str(path), codes=None)
+    check_exclusions(first, files)
     for suffix, comment in ((".yar", "//"), (".yml", "#")):
         again = [f"{comment} A copy\n{path.read_text(errors='replace')}" for path in files if path.suffix == suffix]
         publish(second, folder, f"copy{suffix}", again[:20])
