@@ -14,7 +14,7 @@ use x509_cert::der::Decode;
 use super::RenewalError;
 use super::connection_keys::identity;
 use crate::lifecycle::Lifecycle;
-use crate::lifecycle::renewal::issuing_service::Queue;
+use crate::lifecycle::renewal::issuing_service::Desk;
 use crate::membership::revocation;
 use crate::text::{span, time};
 
@@ -51,7 +51,7 @@ impl Life {
 pub async fn run(lifecycle: Arc<Lifecycle>, desk: Option<String>) {
     let mut changes = lifecycle.membership.changes();
     let mut shown = Shown::default();
-    let mut desk = desk.map(Queue::new);
+    let mut desk = desk.map(Desk::new);
     loop {
         changes.borrow_and_update();
         tokio::task::block_in_place(|| shown.follow(&lifecycle));

@@ -144,7 +144,7 @@ fn a_repair_gives_up_what_lost_a_sector_and_nothing_else() {
         }
     }
     assert_eq!(lost, 1);
-    assert!(open(dir.path()).envelope(&digest(1)).is_err());
+    assert!(open(dir.path()).envelopes.envelope(&digest(1)).is_err());
 
     let plan = Fsck { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, repair) = Store::repair(&dir.path().join("db"), &StoreOptions::default(), &plan).unwrap();

@@ -76,7 +76,7 @@ fn a_backup_adds_only_what_changed_and_loses_erased_keys() {
     let (restored, is_marked) = restore_to(&settings, dir, "through");
     assert!(is_marked);
     assert_eq!([&erased, &kept, &later].map(|object| is_readable(&restored, object)), [false, true, false]);
-    assert_eq!(restored.cursor("large/50").unwrap(), Some(vec![50; 256 << 10]));
+    assert_eq!(restored.cursors.cursor("large/50").unwrap(), Some(vec![50; 256 << 10]));
 }
 
 #[test]

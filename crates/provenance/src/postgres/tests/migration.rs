@@ -87,7 +87,7 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
     check_and_extend(&open(&lease, dir), dir, 2);
 
     let other = dir.join("other");
-    Store::create(&other, &StoreOptions::default()).unwrap().register_log(&LOG, "lv.example/prov/1", b"").unwrap();
+    Store::create(&other, &StoreOptions::default()).unwrap().logs.register_log(&LOG, "lv.example/prov/1", b"").unwrap();
     let occupied = to_embedded(&lease, &Embedded { database: &other, ..embedded }, &mut drop);
     assert!(matches!(occupied, Err(MigrateError::TargetInUse)));
 

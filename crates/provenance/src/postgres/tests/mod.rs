@@ -58,7 +58,7 @@ fn a_replica_follows_the_writer_and_cannot_write() {
     assert!(replica.catch_up(WAIT_MAX));
     let [objects, files] = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
     let counters = (Arc::clone(&objects), Arc::clone(&files));
-    reader.on_change(move || _ = counters.0.fetch_add(1, Ordering::SeqCst));
+    reader.catalog.on_change(move || _ = counters.0.fetch_add(1, Ordering::SeqCst));
     replica.on_change(move |changes| _ = counters.1.fetch_add(usize::from(changes.files), Ordering::SeqCst));
     let counts = || replica.catch_up(WAIT_MAX).then(|| [&objects, &files].map(|count| count.load(Ordering::SeqCst)));
 
@@ -70,30 +70,33 @@ fn a_replica_follows_the_writer_and_cannot_write() {
     lease.files().delete("accounts/a").unwrap();
     assert_eq!(replica.files().list("accounts/").unwrap(), [("accounts/b".to_owned(), b"2".to_vec())]);
 
-    let (position, name) = (reader.sightings_position(), SightingName { event: uuid(1), uuid: uuid(2) });
-    writer.add_sightings(&[NewSighting { name, reporter: [0; 16], seen: UnixSeconds(1), sighting: vec![1] }]).unwrap();
+    let (position, name) = (reader.sightings.sightings_position(), SightingName { event: uuid(1), uuid: uuid(2) });
+    writer
+        .sightings
+        .add_sightings(&[NewSighting { name, reporter: [0; 16], seen: UnixSeconds(1), sighting: vec![1] }])
+        .unwrap();
     assert!(replica.catch_up(WAIT_MAX));
-    assert_eq!(reader.sightings_changed_since(position), Some(vec![uuid(1)]));
-    writer.remove_sightings().unwrap();
+    assert_eq!(reader.sightings.sightings_changed_since(position), Some(vec![uuid(1)]));
+    writer.sightings.remove_sightings().unwrap();
     assert!(replica.catch_up(WAIT_MAX));
-    assert_eq!(reader.sightings_changed_since(position), None);
+    assert_eq!(reader.sightings.sightings_changed_since(position), None);
 
     let later = LogId([9; 32]);
-    writer.register_log(&later, "lv.example/prov/1", b"manifest").unwrap();
-    assert_eq!(reader.log_size(&later).unwrap().0, 0);
-    writer.commit_mirror(&later, cresset_protocol::ids::LeafIndex(0), &[migration::leaf(1)], None, &[]).unwrap();
-    assert_eq!(reader.log_size(&later).unwrap().0, 1);
+    writer.logs.register_log(&later, "lv.example/prov/1", b"manifest").unwrap();
+    assert_eq!(reader.logs.log_size(&later).unwrap().0, 0);
+    writer.logs.commit_mirror(&later, cresset_protocol::ids::LeafIndex(0), &[migration::leaf(1)], None, &[]).unwrap();
+    assert_eq!(reader.logs.log_size(&later).unwrap().0, 1);
 
-    assert_eq!(reader.payload(&object).unwrap().unwrap().as_slice(), b"canary-payload");
-    assert_fails(reader.erase_object(&object), "only reads");
+    assert_eq!(reader.objects.payload(&object).unwrap().unwrap().as_slice(), b"canary-payload");
+    assert_fails(reader.objects.erase_object(&object), "only reads");
     assert_eq!(replica.files().put("roster", b""), Err(PostgresError::ReadOnly));
     assert_fails(writer.snapshot_to(dir.path()), "needs the embedded store");
 
     // The client would panic on a thread of a runtime.
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async move {
-        writer.erase_object(&object).unwrap();
-        assert!(matches!(reader.payload(&object), Err(StoreError::Erased) | Ok(None)));
+        writer.objects.erase_object(&object).unwrap();
+        assert!(matches!(reader.objects.payload(&object), Err(StoreError::Erased) | Ok(None)));
     });
 }
 

@@ -23,7 +23,7 @@ fn new(n: u8) -> NewEntry {
 #[test]
 fn what_waits_survives_a_restart_and_is_gone_when_dealt_with() {
     let dir = tempfile::tempdir().unwrap();
-    let numbers = store(dir.path()).put_on_desk(Queue::Hold, vec![new(1), new(2)]).unwrap();
+    let numbers = store(dir.path()).queues.enqueue(Queue::Hold, vec![new(1), new(2)]).unwrap();
     let store = store(dir.path());
     let [first, second] = numbers[..] else { panic!("{numbers:?}") };
     assert_eq!(store.queues.list(Queue::Hold, 9).unwrap(), [(first, vec![1]), (second, vec![2])]);
@@ -71,7 +71,7 @@ fn a_document_that_was_dealt_with_does_not_come_back_with_the_database() {
 #[test]
 fn what_a_restored_desk_names_by_an_old_number_is_not_destroyed() {
     let dir = tempfile::tempdir().unwrap();
-    let numbers = store(dir.path()).put_on_desk(Queue::Contribution, vec![new(1), new(2)]).unwrap();
+    let numbers = store(dir.path()).queues.enqueue(Queue::Contribution, vec![new(1), new(2)]).unwrap();
     std::fs::remove_dir_all(dir.path().join("erase")).unwrap();
     let store = store(dir.path());
     // Nothing was ever encrypted here.
