@@ -85,7 +85,8 @@ pub struct Scan<'a> {
 impl Catalog {
     /// Runs a query. The cost of a page depends on the page and on the rarest condition, not on the size of the store.
     pub fn scan(&self, query: Query) -> Result<Scan<'_>> {
-        let mut groups = query.terms.iter().map(|terms| Group::of_terms(self, terms)).collect::<Result<Vec<_>>>()?;
+        // Times come first, so that a poll that finds nothing ends before it reads on in a common term.
+        let mut groups = Vec::new();
         if query.stored != ANY_TIME {
             groups.push(Group::of_times(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end())?);
         }
@@ -93,6 +94,9 @@ impl Catalog {
         if since > 0 {
             let term = Term::modified_since(since);
             groups.push(Group::of_times(self, Cf::Index, term.first, term.last)?);
+        }
+        for terms in &query.terms {
+            groups.push(Group::of_terms(self, terms)?);
         }
         let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(*query.uuids.start());
         Ok(Scan {
