@@ -19,6 +19,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::{ReplicationStatus, Replicator};
 use crate::ingest::{self, Arrival, Body, Ingest, ReceiveError, Received};
+use crate::parallel;
 
 /// Capacity of the channel for responses, each at most a few megabytes.
 const ANSWERS_WAITING_MAX: usize = 4;
@@ -129,7 +130,7 @@ impl Envelopes {
                 batch.push(Received { log, index, leaf: entry.leaf, header, body, arrival: Arrival::Fetched });
             }
         }
-        let refused = take(&sync.ingest, batch)?;
+        let refused = take(&sync.ingest, batch, !self.has_inbox)?;
         if !refused.is_empty() {
             let count = refused.len() as u64;
             self.status.send_modify(|status| *status.refused.entry("envelope".into()).or_default() += count);
@@ -193,12 +194,18 @@ impl Envelopes {
     }
 }
 
-/// Ingests a batch, and returns the leaves whose envelopes did not match their headers.
-pub(super) fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<BTreeSet<LeafPosition>, StoreError> {
+/// Ingests a batch, and returns the leaves whose envelopes did not match their headers. An urgent batch does not
+/// wait for the pool that opens bulk.
+pub(super) fn take(
+    ingest: &Ingest,
+    batch: Vec<Received>,
+    is_urgent: bool,
+) -> Result<BTreeSet<LeafPosition>, StoreError> {
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
     let mut refused = BTreeSet::new();
-    for (leaf, disposition) in leaves.into_iter().zip(ingest::take_all(ingest, batch)?) {
+    let taken = parallel::with_urgency(is_urgent, || ingest::take_all(ingest, batch))?;
+    for (leaf, disposition) in leaves.into_iter().zip(taken) {
         let LeafPosition { log, index } = leaf;
         match disposition {
             Ok(disposition) => tracing::debug!(%log, %index, ?disposition, "envelope dealt with"),

@@ -79,7 +79,7 @@ impl Lanes {
             }
         }
         if !inline.is_empty()
-            && let Err(error) = tokio::task::block_in_place(|| envelopes::take(&sync.ingest, inline))
+            && let Err(error) = tokio::task::block_in_place(|| envelopes::take(&sync.ingest, inline, true))
         {
             // The leaves are stored, and the inbox has what their envelopes still need.
             tracing::error!(%log, %error, "envelopes that came along cannot be stored yet");
