@@ -125,7 +125,8 @@ pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumb
 async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Option<u64>) -> Option<u64> {
     let to = queued.to;
     let snapshot = sync.membership.snapshot();
-    if snapshot.stopped.is_some() || !snapshot.may_receive(&to) {
+    // A round can begin long after it was woken, and the gate may have closed since.
+    if snapshot.stopped.is_some() || !snapshot.may_receive(&to) || !sync.log.writer.status().gate_open {
         return None;
     }
     let prepared = tokio::task::block_in_place(|| prepare(sync, &queued));
