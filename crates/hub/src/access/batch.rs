@@ -6,28 +6,7 @@ use cresset_provenance::StoreError;
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
 
-/// Objects that [`Reader::open_all`] holds in memory at a time.
-const BATCH: usize = 64;
-
-impl<'a> Reader<'a> {
-    /// [`Self::open`] for each handle, in order.
-    pub fn open_all<'r>(
-        &'r self,
-        handles: &'r [ObjectHandle],
-    ) -> impl Iterator<Item = Result<Option<AuthorisedView>, StoreError>> + use<'r, 'a> {
-        handles.chunks(BATCH).flat_map(move |batch| {
-            let (opened, failure) = match self.open_small(batch) {
-                Ok(opened) => (opened, None),
-                Err(error) => (Vec::new(), Some(Err(error))),
-            };
-            let rest = move |(view, handle): (Option<AuthorisedView>, &ObjectHandle)| match view {
-                Some(view) => Ok(Some(view)),
-                None => self.open(handle),
-            };
-            failure.into_iter().chain(opened.into_iter().zip(batch).map(rest))
-        })
-    }
-
+impl Reader<'_> {
     /// Opens those of the objects that are small and show no TLP:RED, so that reading ahead needs little memory and no entry in the
     /// access log. `None` says nothing about an object: ask [`Self::open`].
     ///
