@@ -1,14 +1,39 @@
-//! Methods without a schema. They read every object as a MISP event; for any format there is a twin that ends in `_in`.
+//! Entry points without a schema. They read every object as a MISP event; for any format there is a twin that ends in `_in`.
 
-use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Unit};
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::object::units::Units;
 
-use crate::detectors::{DetectorError, Detectors, Repeats, Victims};
-use crate::input::MarkingClass;
+use crate::detectors::{DetectorError, Detectors, Repeats, Victims, findings_in, stated_kind_in};
+use crate::engine::Engine;
+use crate::input::{Findings, MarkingClass};
 use crate::obligation::Obligation;
-use crate::plan::PlannedView;
+use crate::plan::{Addressing, Origin, PlanError, PlannedView, Recipient, ReleasePlan, plan_release_in};
+
+/// [`plan_release_in`] for a MISP event.
+///
+/// # Errors
+/// As [`plan_release_in`].
+pub fn plan_release(
+    engine: &Engine,
+    object: &CtiObject,
+    recipients: &[Recipient],
+    addressing: &Addressing,
+    origin: &Origin,
+) -> Result<ReleasePlan, PlanError> {
+    plan_release_in(&MispSchema, engine, object, recipients, addressing, origin)
+}
+
+/// [`findings_in`] for a unit of a MISP event.
+pub fn findings(unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
+    findings_in(&MispSchema, unit, role, victims)
+}
+
+/// [`stated_kind_in`] for a MISP event.
+pub fn stated_kind(units: &Units) -> ObjectKind {
+    stated_kind_in(&MispSchema, units)
+}
 
 impl Detectors {
     /// [`Detectors::examine_in`] for a MISP event, without the report.

@@ -7,7 +7,7 @@ use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, ObjectVersion, 
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, MarkingError, Tlp};
-use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 use thiserror::Error;
@@ -25,6 +25,7 @@ mod table;
 mod unclear;
 
 pub use crate::decision::CONTAINER_HELD;
+pub use crate::misp_defaults::plan_release;
 pub use unclear::Unclear;
 
 /// A possible recipient: one row of a roster snapshot.
@@ -195,20 +196,6 @@ impl ReleasePlan {
     pub fn releases_nothing(&self) -> bool {
         self.views.is_empty()
     }
-}
-
-/// [`plan_release_in`] for a MISP event.
-///
-/// # Errors
-/// As [`plan_release_in`].
-pub fn plan_release(
-    engine: &Engine,
-    object: &CtiObject,
-    recipients: &[Recipient],
-    addressing: &Addressing,
-    origin: &Origin,
-) -> Result<ReleasePlan, PlanError> {
-    plan_release_in(&MispSchema, engine, object, recipients, addressing, origin)
 }
 
 /// Decides for every recipient and marking class, and groups the outcome into views.

@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
     fn values_of(&self, shown: &AuthorisedView, matcher: &Matcher<'_>, count: usize) -> BTreeSet<usize> {
         let (schema, mut numbers) = (self.access.schema_of(shown.view()), BTreeSet::new());
         for unit in shown.view().units().iter() {
-            numbers.extend(matcher.of_unit(schema, &unit));
+            numbers.extend(matcher.values_in(schema, &unit));
             if numbers.len() == count {
                 break;
             }

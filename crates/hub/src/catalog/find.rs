@@ -79,7 +79,7 @@ impl<'t> Matcher<'t> {
     }
 
     /// The values that a unit has or mentions.
-    pub(crate) fn of_unit(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
+    pub(crate) fn values_in(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
         let observables: Vec<_> = of_unit_in(schema, unit).into_iter().chain(mentioned_in(schema, unit)).collect();
         let is_same = |one: &str, other: &str| one.trim().to_lowercase() == other.trim().to_lowercase();
         let has = |term: &Term| match term {

@@ -108,7 +108,8 @@ async fn a_common_value_does_not_make_a_search_look_into_all_of_its_objects() {
                 assert!(looked.insert(record.object.uuid));
                 let (view, schema) =
                     (catalog.open(&record.object).unwrap().unwrap(), catalog.formats.schema(&record.format));
-                let numbers = BTreeSet::from_iter(view.units().iter().flat_map(|unit| matcher.of_unit(schema, &unit)));
+                let numbers =
+                    BTreeSet::from_iter(view.units().iter().flat_map(|unit| matcher.values_in(schema, &unit)));
                 results.extend(numbers.into_iter().map(|number| (number, record.object.uuid)));
             }
             Ok(Some(results))

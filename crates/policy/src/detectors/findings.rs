@@ -4,17 +4,12 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
-use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 
 use super::Victims;
 use super::field::text;
 use super::text::{Found, any_identifier, readings};
 use crate::input::{Findings, MarkingClass, PersonalData};
-
-/// [`findings_in`] for a unit of a MISP event.
-pub fn findings(unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
-    findings_in(&MispSchema, unit, role, victims)
-}
 
 /// Classes of personal data in a unit, as far as it is somebody's, beside what its object says of victims.
 ///

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
-use cresset_protocol::object::schema::{MispSchema, Schema};
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
 use super::field::labels;
@@ -45,11 +45,6 @@ impl NationalSources {
 /// What the parser, the source and the tags say; where they differ, what is closest to a victim.
 pub(super) fn kind_of(schema: &dyn Schema, object: &CtiObject, sources: &NationalSources) -> ObjectKind {
     stated_kind_in(schema, &object.units).max(object.kind).max(sources.kind_of(object.source.as_deref()))
-}
-
-/// [`stated_kind_in`] for a MISP event.
-pub fn stated_kind(units: &Units) -> ObjectKind {
-    stated_kind_in(&MispSchema, units)
 }
 
 /// What the tags of an object say: all that another hub's recipients can know of it.

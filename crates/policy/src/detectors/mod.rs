@@ -41,10 +41,11 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
+pub use crate::misp_defaults::{findings, stated_kind};
 pub use answers::answering_element;
 pub use classified::Authority;
-pub use findings::{findings, findings_in};
-pub use information::{NationalSources, stated_kind, stated_kind_in};
+pub use findings::findings_in;
+pub use information::{NationalSources, stated_kind_in};
 pub use internal::{Internal, InternalError};
 pub use networks::{NetworkTable, NetworkTableError};
 pub use pseudonym::PseudonymKey;
