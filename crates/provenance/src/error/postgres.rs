@@ -54,7 +54,7 @@ pub enum PostgresError {
         /// Why.
         reason: String,
     },
-    /// A write through a [`Replica`](super::Replica).
+    /// A write through a [`Replica`](crate::postgres::Replica).
     ReadOnly,
     /// The database holds no store.
     Empty {

@@ -75,7 +75,7 @@ impl std::fmt::Debug for NewPayload {
     }
 }
 
-/// Takes a payload or document in the clear and keeps at most [`MEMORY_BYTES_MAX`](super::MEMORY_BYTES_MAX) of it in memory. What goes to the disk is encrypted.
+/// Takes a payload or document in the clear and keeps at most [`MEMORY_BYTES_MAX`](crate::large::MEMORY_BYTES_MAX) of it in memory. What goes to the disk is encrypted.
 ///
 /// An error of [`io::Write`] is one for [`StoreError::of_stream`]; what was not taken can be written again.
 pub struct PayloadWriter {
