@@ -222,6 +222,12 @@ pub fn short_name(media_type: &str) -> &str {
     subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype)
 }
 
+/// Refuses a view of another format.
+pub(crate) fn check_media_type(view: &VerifiedView, expected: &str) -> Result<(), RebuildError> {
+    let found = &view.share().media_type;
+    if found == expected { Ok(()) } else { Err(RebuildError::MediaType(found.clone())) }
+}
+
 const AT_THE_SOURCE: &str = "correct it at the source and export it again";
 
 /// An object with what its owner should look at.

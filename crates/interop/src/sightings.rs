@@ -21,7 +21,7 @@ use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, check_media_type};
 use crate::json::DocumentBuilder;
 
 /// Media type of batches.
@@ -176,9 +176,7 @@ fn fields(sighting: &Sighting) -> [(&'static str, String); 5] {
 /// # Errors
 /// A view of another format, more than [`BATCH_MAX`] sightings, and anything in it that is none.
 pub fn read(view: &VerifiedView) -> Result<Vec<MarkedSighting>, RebuildError> {
-    if view.share().media_type != SIGHTINGS_MEDIA_TYPE {
-        return Err(RebuildError::MediaType(view.share().media_type.clone()));
-    }
+    check_media_type(view, SIGHTINGS_MEDIA_TYPE)?;
     let units = view.units().iter().filter(|unit| unit.kind != UnitKind::Container);
     let sightings: Option<Vec<MarkedSighting>> = units.take(BATCH_MAX + 1).map(|unit| sighting(&unit)).collect();
     sightings.filter(|sightings| sightings.len() <= BATCH_MAX).ok_or(RebuildError::NoSighting)

@@ -14,7 +14,7 @@ use super::document::Alert;
 use super::message::Message;
 use super::schema::AlertSchema;
 use super::validate::Invalid;
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, check_media_type};
 use crate::intake::{Context, IntakeError, Normalised, Sample};
 use crate::json::{self, Part, Step};
 
@@ -194,9 +194,7 @@ fn rebuild_if(view: &VerifiedView, is_valid: bool) -> Result<Vec<u8>, RebuildErr
 }
 
 fn document_of<T: DeserializeOwned>(view: &VerifiedView, media_type: &str) -> Option<T> {
-    if view.share().media_type != media_type {
-        return None;
-    }
+    check_media_type(view, media_type).ok()?;
     let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?;
     serde_json::from_slice(&document).ok()
 }

@@ -126,13 +126,8 @@ impl Event {
             for (number, (marking, content)) in by_marking.into_iter().enumerate() {
                 // MISP has no tags on reports.
                 let name = format!("Texts ({})", marking.tlp.label());
-                units.push(event_report(
-                    view,
-                    element_uuid(&event, &format!("texts {number}")),
-                    name,
-                    content,
-                    &marking,
-                ));
+                let uuid = element_uuid(&event, &format!("texts {number}"));
+                units.push(event_report(view, uuid, name, content, &marking));
             }
             report.omitted_texts = omitted;
         }
@@ -195,33 +190,21 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
 }
 
 fn attribute(indicator: Indicator, place: &[PathStep], purpose: Purpose) -> Unit {
-    let Indicator {
-        uuid,
-        type_name,
-        value,
-        marking,
-        to_detect,
-        modified,
-        first_seen,
-        last_seen,
-        valid_until,
-        comment,
-        ..
-    } = indicator;
+    let Indicator { uuid, type_name, value, marking, .. } = indicator;
     let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
     let optional = [
-        ("first_seen", first_seen.and_then(time)),
-        ("last_seen", last_seen.and_then(time)),
-        ("comment", comment),
-        ("valid_until", valid_until.filter(|_| purpose == Purpose::Reading).and_then(time)),
+        ("first_seen", indicator.first_seen.and_then(time)),
+        ("last_seen", indicator.last_seen.and_then(time)),
+        ("comment", indicator.comment),
+        ("valid_until", indicator.valid_until.filter(|_| purpose == Purpose::Reading).and_then(time)),
     ];
     let fields = [
         ("uuid", uuid.hyphenated().into()),
         ("type", type_name.as_str().into()),
         ("category", default_category(&type_name).unwrap_or("Other").into()),
         ("value", value.into()),
-        ("to_ids", to_detect.into()),
-        ("timestamp", modified.to_string().into()),
+        ("to_ids", indicator.to_detect.into()),
+        ("timestamp", indicator.modified.to_string().into()),
     ];
     let fields = fields.into_iter().chain(optional.into_iter().filter_map(|(key, text)| Some((key, text?.into()))));
     // The names of vendors and products would link every advisory to every other.

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::harmonization::{FEED, FieldType, OBJECT, Source};
 use super::labels::{is_event, is_routable};
 use crate::intake::IntakeError;
-use crate::json::{self, JsonError, Kind, Value, write_key};
+use crate::json::{self, JsonError, Kind, Value, quoted, write_key};
 use crate::labelling::printable;
 
 /// Largest event. `raw` can hold a whole mail.
@@ -65,7 +65,7 @@ fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event
     }
     let (mut line, mut counted) = (1, 0);
     let read = each_value(text, |value| {
-        let offset = value.raw.as_ptr().addr().saturating_sub(text.as_ptr().addr());
+        let offset = json::offset_in(text, value.raw);
         line += text.get(counted..offset).unwrap_or_default().iter().filter(|byte| **byte == b'\n').count();
         counted = offset;
         visit(line, value.raw.as_bytes(), Event::read(value));
@@ -208,8 +208,4 @@ impl ObjectWriter {
     pub(super) fn finish(self) -> String {
         if self.text.is_empty() { "{}".to_owned() } else { self.text + "}" }
     }
-}
-
-pub(super) fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
 }

@@ -9,7 +9,7 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
 use super::batch::EVENTS;
-use super::events::{fields_of, quoted};
+use super::events::fields_of;
 use super::harmonization::{FEED, HUB, OBJECT, TAGS, TYPE};
 use super::labels::write_labels;
 use super::line::{Line, extra_key};
@@ -17,7 +17,7 @@ use super::schema::INTELMQ_MEDIA_TYPE;
 use crate::fields::texts;
 use crate::format::RebuildError;
 use crate::indicator::{Indicator, indicators};
-use crate::json::{self, Member};
+use crate::json::{self, Member, quoted};
 use crate::labelling::{condition_tags, four_colours};
 use crate::observable::Observable;
 use crate::registry::Formats;

@@ -10,7 +10,7 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::batch::{Batch, EVENTS, SKIPPED, batches_of_file, inside, is_batch};
-use super::events::{ObjectWriter, check, fields_of, invalid_json, quoted};
+use super::events::{ObjectWriter, check, fields_of, invalid_json};
 use super::harmonization::TAGS;
 use super::labels::{is_intelmq, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
@@ -18,7 +18,7 @@ use super::units::{Marker, object_of};
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
-use crate::json::{self, Value};
+use crate::json::{self, Value, quoted};
 use crate::labelling::four_colours;
 
 /// Batches of IntelMQ events.
@@ -77,14 +77,8 @@ impl Format for IntelMqFormat {
         let mut summaries = Vec::new();
         each_batch(document, |whole, batch, events| {
             let digest = batch.timestamp.is_none().then(|| NATIVE.digest(&[whole.raw.as_bytes()]));
-            let label = label_of(&batch, events);
-            summaries.push(Summary {
-                uuid: Some(batch.uuid),
-                timestamp: batch.timestamp,
-                digest,
-                label,
-                distribution: None,
-            });
+            let (uuid, label) = (Some(batch.uuid), label_of(&batch, events));
+            summaries.push(Summary { uuid, timestamp: batch.timestamp, digest, label, distribution: None });
             Ok(())
         })?;
         Ok(summaries)
@@ -147,7 +141,7 @@ fn each_batch(
 }
 
 fn invalid(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
-    let offset = value.raw.as_ptr().addr().saturating_sub(text.as_ptr().addr());
+    let offset = json::offset_in(text, value.raw);
     IntakeError::new(cause, "correct it there, or publish the events without their batch").at(text, offset)
 }
 

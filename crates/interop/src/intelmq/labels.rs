@@ -79,13 +79,8 @@ pub(crate) fn read_lines(native: &[u8]) -> Result<MarkedDocument, ParseError> {
 fn list(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
     let name = format!("list of {}", markings.len());
     let element = |(number, marking)| MarkedElement { name: format!("event {number}"), marking };
-    MarkedDocument {
-        format: FORMAT,
-        name,
-        marking: None,
-        elements: (1..).zip(markings).map(element).collect(),
-        warnings,
-    }
+    let elements = (1..).zip(markings).map(element).collect();
+    MarkedDocument { format: FORMAT, name, marking: None, elements, warnings }
 }
 
 pub(super) const FORMAT: &str = "IntelMQ";
@@ -100,12 +95,10 @@ fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking,
 /// What an event states: its `tlp`, its tags, and restrictions that the feed wrote elsewhere.
 pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let mut reading = Reading::new("event", warnings);
-    match event.get("tlp").filter(|tlp| tlp.raw != "null") {
+    match event.get("tlp").filter(|tlp| tlp.raw != "null").map(Value::text) {
         None => {}
-        Some(tlp) => match tlp.text() {
-            Some(colour) => reading.label(Label::of_colour(&colour), &colour),
-            None => reading.malformed("tlp"),
-        },
+        Some(Some(colour)) => reading.label(Label::of_colour(&colour), &colour),
+        Some(None) => reading.malformed("tlp"),
     }
     match event.get(TAGS).filter(|tags| !is_empty(tags)) {
         None => {}
@@ -116,10 +109,7 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
     let is_free =
         |key: &str| key != TAGS && (key.starts_with("extra.") || matches!(key, "comment" | "event_description.text"));
     for (key, field) in fields.iter().filter(|(key, _)| is_free(key)) {
-        let texts = field
-            .text()
-            .into_iter()
-            .chain(field.members().filter_map(|member| Some(member.text()?.into_owned().into())));
+        let texts = field.text().into_iter().chain(field.members().filter_map(|member| member.text()));
         // What is unclear or speaks of the whole batch is left to the pass over the parsed object.
         for signs in texts.map(|text| signs::in_field(key, &text)).filter(|signs| !signs.is_about_document) {
             signs.restrictions().into_iter().for_each(|label| reading.label(label, key));

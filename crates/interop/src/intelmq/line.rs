@@ -11,10 +11,11 @@ use data_encoding::BASE64;
 use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
-use super::events::{ObjectWriter, quoted};
+use super::events::ObjectWriter;
 use super::harmonization::{FieldType, Source, TYPE, integer, is_empty, is_host_name};
 use crate::fields::seconds;
 use crate::json;
+use crate::json::quoted;
 
 /// Python refuses to read a longer integer.
 const DIGITS_MAX: usize = 4_300;

@@ -47,19 +47,16 @@ impl DocumentBuilder {
         if !empty {
             return Err(RebuildError::Container);
         }
-        match (path.split_first(), &mut self.root) {
-            (None, None) => {
-                self.root = Some(Node::Token(token.raw.to_owned()));
-                Ok(())
+        let Some((first, rest)) = path.split_first() else {
+            if self.root.is_some() {
+                return Err(RebuildError::Conflict);
             }
-            (None, Some(_)) | (Some(_), Some(Node::Token(_))) => Err(RebuildError::Conflict),
-            (Some((first, rest)), root) => {
-                let node = root.get_or_insert_with(|| Node::Container(Container::for_step(first)));
-                match node {
-                    Node::Container(container) => container.insert(first, rest, token.raw),
-                    Node::Token(_) => Err(RebuildError::Conflict),
-                }
-            }
+            self.root = Some(Node::Token(token.raw.to_owned()));
+            return Ok(());
+        };
+        match self.root.get_or_insert_with(|| Node::Container(Container::for_step(first))) {
+            Node::Container(container) => container.insert(first, rest, token.raw),
+            Node::Token(_) => Err(RebuildError::Conflict),
         }
     }
 
@@ -157,6 +154,11 @@ pub(crate) fn write_key(key: &str, out: &mut String) {
     if key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b' ')) {
         out.extend(["\"", key, "\""]);
     } else {
-        out.push_str(&serde_json::Value::from(key).to_string());
+        out.push_str(&quoted(key));
     }
+}
+
+/// A text as a JSON string.
+pub(crate) fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
 }

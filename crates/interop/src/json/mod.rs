@@ -15,8 +15,9 @@ mod units;
 
 pub use crate::error::{JsonError, JsonFault};
 pub use document::DocumentBuilder;
-pub(crate) use document::write_key;
+pub(crate) use document::{quoted, write_key};
 pub use marks::marks;
+pub(crate) use parser::offset_in;
 pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
 pub use rebuild::{Member, each_member, generalised_losses, rebuild};
 pub(crate) use steps::Steps;

@@ -66,6 +66,11 @@ impl<'a> Value<'a> {
     }
 }
 
+/// Where a token of a parsed text starts in that text.
+pub(crate) fn offset_in(text: &[u8], token: &str) -> usize {
+    token.as_ptr().addr().saturating_sub(text.as_ptr().addr())
+}
+
 /// An array whose members are read anew whenever they are needed: all together they would take many times the room of their text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LongArray<'a> {
@@ -197,18 +202,9 @@ impl<'a> Parser<'a> {
             None => return Err(self.fault(JsonFault::End)),
             Some(b'{') => Kind::Object(self.object(depth)?),
             Some(b'[') => self.array(depth)?,
-            Some(b'"') => {
-                self.string()?;
-                Kind::Scalar
-            }
-            Some(b'-' | b'0'..=b'9') => {
-                self.number()?;
-                Kind::Scalar
-            }
-            Some(_) => {
-                self.word()?;
-                Kind::Scalar
-            }
+            Some(b'"') => self.string().map(|_| Kind::Scalar)?,
+            Some(b'-' | b'0'..=b'9') => self.number().map(|()| Kind::Scalar)?,
+            Some(_) => self.word().map(|()| Kind::Scalar)?,
         };
         Ok(Value { raw: self.since(start), kind })
     }
@@ -382,13 +378,9 @@ impl<'a> Parser<'a> {
 
     fn word(&mut self) -> Result<(), JsonError> {
         let rest = self.bytes.get(self.at..).unwrap_or_default();
-        match [b"true".as_slice(), b"false", b"null"].into_iter().find(|word| rest.starts_with(word)) {
-            Some(word) => {
-                self.at += word.len();
-                Ok(())
-            }
-            None => Err(self.unexpected()),
-        }
+        let word = [b"true".as_slice(), b"false", b"null"].into_iter().find(|word| rest.starts_with(word));
+        self.at += word.ok_or_else(|| self.unexpected())?.len();
+        Ok(())
     }
 
     fn skip_space(&mut self) {

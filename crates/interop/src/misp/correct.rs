@@ -11,7 +11,7 @@ use super::WRAPPER;
 use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::Model;
 use crate::correction::{CorrectError, Corrected, Correction};
-use crate::json::{self, Kind, Value};
+use crate::json::{self, Kind, Value, quoted};
 use crate::labelling::{Reading, Stated, printable, without_case_and_spaces};
 
 /// Puts a correction into a document of one event.
@@ -129,19 +129,14 @@ impl Edits<'_> {
     }
 
     fn replace(&mut self, token: &Value<'_>, text: String) {
-        let start = self.place(token.raw);
+        let start = json::offset_in(self.native, token.raw);
         self.edits.push((start, start + token.raw.len(), text));
     }
 
     /// Behind the bracket that opens a container.
     fn insert_into(&mut self, container: &str, text: String) {
-        let at = self.place(container) + 1;
+        let at = json::offset_in(self.native, container) + 1;
         self.edits.push((at, at, text));
-    }
-
-    /// Tokens are borrowed from the document: their place is where they stand in memory.
-    fn place(&self, token: &str) -> usize {
-        token.as_ptr().addr() - self.native.as_ptr().addr()
     }
 
     fn apply(mut self) -> Vec<u8> {
@@ -203,10 +198,6 @@ fn each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'
             members.iter().for_each(|(_, member)| each_element(member, visit));
         }
     }
-}
-
-fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
 }
 
 #[cfg(test)]

@@ -37,6 +37,11 @@ impl Distribution {
         }
     }
 
+    /// The level as MISP writes it.
+    pub(super) fn text(self) -> String {
+        self.level().to_string()
+    }
+
     /// What the next server stores: one community less.
     #[must_use]
     pub const fn after_hop(self) -> Self {

@@ -32,7 +32,7 @@ use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, check_media_type};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
 use crate::json::{self, DocumentBuilder, Kind, Value};
 use crate::labelling::{MarkedDocument, MarkedElement};
@@ -144,10 +144,7 @@ pub fn superseded(uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -
 }
 
 fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
-    match view.share().media_type.as_str() {
-        MISP_MEDIA_TYPE => Ok(()),
-        other => Err(RebuildError::MediaType(other.to_owned())),
-    }
+    check_media_type(view, MISP_MEDIA_TYPE)
 }
 
 /// How the labels of a document are read: one answer for each event.
@@ -240,10 +237,9 @@ fn not_misp(reason: &'static str) -> ParseError {
 
 fn parse_event(document: &Value<'_>) -> Result<Parsed, ParseError> {
     let event = document.get(WRAPPER).unwrap_or(document);
-    let uuid = event.get("uuid").and_then(Value::text);
-    let uuid = uuid.and_then(|text| ObjectUuid::parse_hyphenated(&text).ok()).ok_or(ParseError::NoUuid("event"))?;
+    let uuid = labels::uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
     let identity = foreign::EventIdentity::of(event, server::number_of(&uuid).to_string());
-    let mut walk = units::Walk::new();
+    let mut walk = units::Walk::default();
     let marking = walk.document(document, event, uuid, identity)?;
     let (units, mut warnings) = walk.finish();
     let version = event.get("timestamp").and_then(Value::text_or_number).and_then(|text| text.parse().ok());

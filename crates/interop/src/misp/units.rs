@@ -28,7 +28,10 @@ use crate::misp::victims::Attacked;
 pub(super) use crate::misp::labels::is_true;
 
 /// Units and warnings gathered so far.
+#[derive(Default)]
 pub(super) struct Walk {
+    /// Where the walk stands in the document.
+    path: Path,
     /// The container and, behind it, units of that member of the event which is under way: its fields may still come.
     open: Vec<Unit>,
     done: Units,
@@ -73,33 +76,15 @@ struct Element<'e> {
 }
 
 impl Walk {
-    pub(super) fn new() -> Self {
-        Self {
-            open: Vec::new(),
-            done: Units::default(),
-            warnings: Vec::new(),
-            referenced: Referenced::default(),
-            attacked: Attacked::default(),
-            identity: EventIdentity::default(),
-            unknown: BTreeSet::new(),
-            foreign: BTreeSet::new(),
-            misfits: 0,
-            paths: 0,
-            paths_done: 0,
-        }
-    }
-
     pub(super) fn finish(self) -> (Units, Vec<Warning>) {
         let (mut open, mut done) = (self.open.into_iter(), self.done);
         let container = open.next();
         done.extend(open);
-        (
-            match container {
-                Some(container) => done.behind(container),
-                None => done,
-            },
-            self.warnings,
-        )
+        let units = match container {
+            Some(container) => done.behind(container),
+            None => done,
+        };
+        (units, self.warnings)
     }
 
     /// Walks a whole document, wrapped or not; returns the container's marking.
@@ -120,98 +105,81 @@ impl Walk {
         let unit = self.open(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
         let element =
             Element { value: event, model: Model::Event, is_part: false, unit, labels: &labels, marking: &marking };
-        let mut path = Path::new();
         match &document.kind {
             Kind::Object(members) if is_wrapped => {
                 for (key, value) in members {
-                    path.push(PathStep::Key(key.as_ref().into()));
+                    self.path.push(PathStep::Key(key.as_ref().into()));
                     if std::ptr::eq(value, event) {
-                        self.fields(&element, &mut path)?
+                        self.fields(&element)?
                     } else {
-                        self.unknown(value, key, "document", &element, &mut path)?
+                        self.unknown(value, key, "document", &element)?
                     }
-                    path.pop();
+                    self.path.pop();
                 }
             }
-            _ => self.fields(&element, &mut path)?,
+            _ => self.fields(&element)?,
         }
         Ok(marking)
     }
 
     /// The fields of an element: units of their own where the key says so, else the element's.
-    fn fields(&mut self, element: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
+    fn fields(&mut self, element: &Element<'_>) -> Result<(), ParseError> {
         let members = match &element.value.kind {
             Kind::Object(members) if !members.is_empty() => members,
-            _ => return self.keep(element.value, element.unit, path),
+            _ => return self.keep(element.value, element.unit),
         };
         for (key, member) in members {
-            path.push(PathStep::Key(key.as_ref().into()));
-            self.field(member, key, element, path)?;
-            path.pop();
+            self.path.push(PathStep::Key(key.as_ref().into()));
+            self.field(member, key, element)?;
+            self.path.pop();
         }
         Ok(())
     }
 
-    fn field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
+    fn field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
         let (field, list) = (outer.model.field(key), Model::of_list(key));
         let is_group = key == "SharingGroup";
         // MISP fills `authors` with the login of the user, which is as private as the creator's address.
         if key == CREATOR_EMAIL || outer.model == Model::AnalystData && key == "authors" && member.raw.contains('@') {
-            return self.local(member, key, outer, path);
+            return self.local(member, key, outer);
         }
         if is_nothing(member) && (field.is_some() || list.is_some() || is_group) {
-            return self.keep(member, outer.unit, path);
+            return self.keep(member, outer.unit);
         }
         match (&member.kind, field, list) {
-            (Kind::Scalar, Some(Field::Scalar | Field::Record(_)), None) => self.keep(member, outer.unit, path),
-            (_, Some(Field::Open), _) => self.open_field(member, key, outer, path),
+            (Kind::Scalar, Some(Field::Scalar | Field::Record(_)), None) => self.keep(member, outer.unit),
+            (_, Some(Field::Open), _) => self.open_field(member, key, outer),
             (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !outer.is_part || model == Model::Tag => {
-                self.list(member, key, model, outer, path)
+                self.list(member, key, model, outer)
             }
             (Kind::Object(_), Some(part @ (Field::Record(model) | Field::Copy(model))), _) => {
-                self.part(member, key, model, part == Field::Copy(model), outer, path)
+                self.part(member, key, model, part == Field::Copy(model), outer)
             }
-            (Kind::Array(_) | Kind::Long(_), Some(Field::Record(model)), None) => {
-                self.parts(member, key, model, outer, path)
-            }
-            (Kind::Object(_), ..) if is_group => self.group(member, outer, path),
-            (_, Some(Field::Local), _) => self.local(member, key, outer, path),
+            (Kind::Array(_) | Kind::Long(_), Some(Field::Record(model)), None) => self.parts(member, key, model, outer),
+            (Kind::Object(_), ..) if is_group => self.group(member, outer),
+            (_, Some(Field::Local), _) => self.local(member, key, outer),
             // The lists in a copy have the markings of another event.
-            (_, _, Some(_)) if outer.is_part => self.local(member, key, outer, path),
-            (_, _, Some(model)) if model != Model::Tag && has_lists(outer.model) => {
-                self.misshapen(member, key, outer, path)
-            }
-            _ => self.unknown(member, key, outer.model.name(), outer, path),
+            (_, _, Some(_)) if outer.is_part => self.local(member, key, outer),
+            (_, _, Some(model)) if model != Model::Tag && has_lists(outer.model) => self.misshapen(member, key, outer),
+            _ => self.unknown(member, key, outer.model.name(), outer),
         }
     }
 
     /// Something else where a list of elements belongs. Each might have labels, and nobody can say where.
-    fn misshapen(
-        &mut self,
-        member: &Value<'_>,
-        key: &str,
-        outer: &Element<'_>,
-        path: &mut Path,
-    ) -> Result<(), ParseError> {
+    fn misshapen(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
         self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
         let marking = outer.labels.and(&Stated::held()).marking()?;
         let unit = self.open(UnitKind::Other, key.to_owned(), None, &marking);
-        self.keep(member, unit, path)
+        self.keep(member, unit)
     }
 
     /// A field of open structure. It opens no unit, unless something in it has labels.
-    fn open_field(
-        &mut self,
-        member: &Value<'_>,
-        key: &str,
-        outer: &Element<'_>,
-        path: &mut Path,
-    ) -> Result<(), ParseError> {
+    fn open_field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
         let unit = match labels::inside(member, "field", outer.labels, &mut self.warnings)? {
             Some(labels) => self.open(UnitKind::Other, short_name(key, "field"), None, &labels.marking()?),
             None => outer.unit,
         };
-        self.keep(member, unit, path)
+        self.keep(member, unit)
     }
 
     /// An object that is part of its element. It opens no unit, unless it is more restricted.
@@ -222,51 +190,36 @@ impl Walk {
         model: Model,
         is_copy: bool,
         outer: &Element<'_>,
-        path: &mut Path,
     ) -> Result<(), ParseError> {
         let part = Element { value: member, model, is_part: true, ..*outer };
         // The original of a copy has raised the same warnings.
         let own = is_copy.then(|| labels::of(member, "copy", outer.labels, &mut Vec::new())).transpose()?;
         let inside = labels::inside(member, "field", own.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
-        let Some(labels) = inside.or(own) else { return self.fields(&part, path) };
+        let Some(labels) = inside.or(own) else { return self.fields(&part) };
         let marking = labels.marking()?;
         if marking == *outer.marking && outer.unit != CONTAINER {
-            return self.fields(&part, path);
+            return self.fields(&part);
         }
         let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
-        self.fields(&Element { unit, labels: &labels, marking: &marking, ..part }, path)
+        self.fields(&Element { unit, labels: &labels, marking: &marking, ..part })
     }
 
     /// A list of such objects.
-    fn parts(
-        &mut self,
-        list: &Value<'_>,
-        key: &str,
-        model: Model,
-        outer: &Element<'_>,
-        path: &mut Path,
-    ) -> Result<(), ParseError> {
+    fn parts(&mut self, list: &Value<'_>, key: &str, model: Model, outer: &Element<'_>) -> Result<(), ParseError> {
         let mut steps = Steps::default();
         for member in list.members() {
-            path.push(steps.next(&member, outer.marking, None));
+            self.path.push(steps.next(&member, outer.marking, None));
             match member.kind {
-                Kind::Object(_) => self.part(&member, key, model, false, outer, path)?,
-                _ => self.unknown(&member, key, outer.model.name(), outer, path)?,
+                Kind::Object(_) => self.part(&member, key, model, false, outer)?,
+                _ => self.unknown(&member, key, outer.model.name(), outer)?,
             }
-            path.pop();
+            self.path.pop();
         }
         Ok(())
     }
 
     /// An array in which every member is a unit.
-    fn list(
-        &mut self,
-        list: &Value<'_>,
-        key: &str,
-        model: Model,
-        outer: &Element<'_>,
-        path: &mut Path,
-    ) -> Result<(), ParseError> {
+    fn list(&mut self, list: &Value<'_>, key: &str, model: Model, outer: &Element<'_>) -> Result<(), ParseError> {
         let (mut steps, kind) = (Steps::default(), unit_kind(model));
         let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
         for member in list.members() {
@@ -289,13 +242,12 @@ impl Walk {
             let marking =
                 Some(labels.marking()?).filter(|own| own != outer.marking).unwrap_or_else(|| outer.marking.clone());
             let step = steps.next(member, &marking, Some(outer.marking));
-            let uuid =
-                member.get("uuid").and_then(Value::text).and_then(|text| ObjectUuid::parse_hyphenated(&text).ok());
+            let uuid = labels::uuid_at(member, "uuid");
             let unit = self.open(kind, type_name(member, key, kind), uuid, &marking);
-            path.push(step);
+            self.path.push(step);
             let element = Element { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
-            self.fields(&element, path)?;
-            path.pop();
+            self.fields(&element)?;
+            self.path.pop();
             if outer.unit == CONTAINER {
                 self.done.extend(self.open.drain(CONTAINER + 1..));
                 self.paths_done = self.paths;
@@ -305,19 +257,19 @@ impl Walk {
     }
 
     /// A sharing group's description is for its members only, and for nobody when it cannot be named.
-    fn group(&mut self, member: &Value<'_>, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
+    fn group(&mut self, member: &Value<'_>, outer: &Element<'_>) -> Result<(), ParseError> {
         let labels = outer.labels.clone().limited_to(sharing_group(outer.value).into_iter().collect());
         let marking = labels.marking()?;
         let unit = self.open(UnitKind::Other, "sharing-group".to_owned(), None, &marking);
         let model = Model::SharingGroup;
-        self.fields(&Element { value: member, model, is_part: true, unit, labels: &labels, marking: &marking }, path)
+        self.fields(&Element { value: member, model, is_part: true, unit, labels: &labels, marking: &marking })
     }
 
     /// A field that concerns the own organisation only.
-    fn local(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
+    fn local(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
         let marking = outer.labels.clone().own_organisation_only().marking()?;
         let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
-        self.keep(member, unit, path)
+        self.keep(member, unit)
     }
 
     /// A field that the format does not have, or not in this shape. Labels inside it still apply within the own organisation.
@@ -327,7 +279,6 @@ impl Walk {
         key: &str,
         place: &'static str,
         outer: &Element<'_>,
-        path: &mut Path,
     ) -> Result<(), ParseError> {
         let named = self.unknown.len();
         if named <= UNKNOWN_FIELDS_NAMED_MAX && !is_nothing(member) && self.unknown.insert((place, printable(key))) {
@@ -338,7 +289,7 @@ impl Walk {
             });
         }
         let inside = labels::inside(member, "field", outer.labels, &mut self.warnings)?;
-        self.local(member, key, &Element { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer }, path)
+        self.local(member, key, &Element { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
     }
 
     fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {
@@ -347,36 +298,36 @@ impl Walk {
     }
 
     /// Puts a value and all below it into one unit.
-    fn keep(&mut self, value: &Value<'_>, unit: usize, path: &mut Path) -> Result<(), ParseError> {
+    fn keep(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Array(_) | Kind::Long(_) if !is_nothing(value) => {
                 let mut steps = Steps::default();
                 let marking = Marking::unlabelled();
                 for member in value.members() {
-                    path.push(steps.next(&member, &marking, None));
-                    self.keep(&member, unit, path)?;
-                    path.pop();
+                    self.path.push(steps.next(&member, &marking, None));
+                    self.keep(&member, unit)?;
+                    self.path.pop();
                 }
             }
             Kind::Object(members) if !members.is_empty() => {
                 for (key, member) in members {
-                    path.push(PathStep::Key(key.as_ref().into()));
-                    self.keep(member, unit, path)?;
-                    path.pop();
+                    self.path.push(PathStep::Key(key.as_ref().into()));
+                    self.keep(member, unit)?;
+                    self.path.pop();
                 }
             }
-            Kind::Array(_) | Kind::Long(_) => self.put(unit, path, "[]")?,
-            Kind::Object(_) => self.put(unit, path, "{}")?,
-            Kind::Scalar => self.put(unit, path, value.raw)?,
+            Kind::Array(_) | Kind::Long(_) => self.put(unit, "[]")?,
+            Kind::Object(_) => self.put(unit, "{}")?,
+            Kind::Scalar => self.put(unit, value.raw)?,
         }
         Ok(())
     }
 
-    fn put(&mut self, unit: usize, path: &[PathStep], token: &str) -> Result<(), ParseError> {
+    fn put(&mut self, unit: usize, token: &str) -> Result<(), ParseError> {
         let Some(attributes) = self.open.get_mut(unit).map(|unit| &mut unit.attributes) else { return Ok(()) };
-        attributes.push(Attribute { path: path.to_vec(), value: token.to_owned() });
+        attributes.push(Attribute { path: self.path.clone(), value: token.to_owned() });
         // A long path stands once in the text, and here once for each value below it.
-        self.paths += path_octets(path);
+        self.paths += path_octets(&self.path);
         let is_overfull = attributes.len() > UNIT_ATTRIBUTES_MAX
             || self.open.len() > ELEMENT_UNITS_MAX
             || self.paths - self.paths_done > ELEMENT_PATHS_BYTES_MAX

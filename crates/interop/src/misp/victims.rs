@@ -7,6 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::IdentifierRole;
 
 use crate::json::Value;
+use crate::misp::labels::uuid_at;
 use crate::misp::roles::could_be_personal;
 
 /// Elements that a reference calls attacked.
@@ -25,22 +26,17 @@ impl Attacked {
             for reference in members(&object, "ObjectReference") {
                 let relationship = text(&reference, "relationship_type");
                 if ATTACKS.contains(&relationship.as_str()) {
-                    attacked.add(&reference, "referenced_uuid");
+                    attacked.0.extend(uuid_at(&reference, "referenced_uuid"));
                 } else if ATTACKED_BY.contains(&relationship.as_str()) {
-                    attacked.add(&object, "uuid");
+                    attacked.0.extend(uuid_at(&object, "uuid"));
                 }
             }
         }
         attacked
     }
 
-    fn add(&mut self, element: &Value<'_>, field: &str) {
-        self.0.extend(ObjectUuid::parse_hyphenated(&text(element, field)).ok());
-    }
-
     fn holds(&self, element: &Value<'_>) -> bool {
-        !self.0.is_empty()
-            && ObjectUuid::parse_hyphenated(&text(element, "uuid")).is_ok_and(|uuid| self.0.contains(&uuid))
+        !self.0.is_empty() && uuid_at(element, "uuid").is_some_and(|uuid| self.0.contains(&uuid))
     }
 
     /// Whose identifiers everything in an object is; `None` if it does not say.

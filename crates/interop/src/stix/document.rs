@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::validate::{split_id, text, time};
 use super::values::properties;
 use crate::format::ParseError;
-use crate::json::{self, Kind, Value};
+use crate::json::{self, Kind, Value, quoted};
 
 pub(super) const OBJECTS: &str = "objects";
 const HEADER: &str = "x_cresset";
@@ -203,7 +203,7 @@ impl Header {
 
     /// Appends a document with this header to a sequence of them.
     pub(super) fn write(&self, out: &mut Vec<u8>, content: &str) {
-        let mut header = Edited(vec![("uuid", token(&self.uuid.hyphenated()).into())]);
+        let mut header = Edited(vec![("uuid", quoted(&self.uuid.hyphenated()).into())]);
         self.version.iter().for_each(|version| header.set("version", version.to_string()));
         if !self.labelled.is_empty() {
             header.set(LABELLED, serde_json::json!(self.labelled).to_string());
@@ -255,11 +255,6 @@ impl<'v> Edited<'v> {
 /// The strings in a list that is a property of an object.
 pub(super) fn strings<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
     object.get(key).into_iter().flat_map(Value::members).filter_map(|member| member.text()).collect()
-}
-
-/// A string as a JSON token.
-pub(super) fn token(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use super::stored::{Outside, Stored};
 use super::survey::Survey;
 use super::{custom, intake, references, skipped, units};
 use crate::correction::{CorrectError, Corrected, Correction};
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, check_media_type};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
 use crate::json::{self, Value};
 
@@ -64,7 +64,7 @@ impl Format for StixFormat {
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        check_format(view).and_then(|()| shown::rebuild(view))
+        check_media_type(view, STIX_MEDIA_TYPE).and_then(|()| shown::rebuild(view))
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
@@ -184,13 +184,6 @@ fn restrict_container(units: &mut Units, marking: Marking) -> Marking {
     }
     units.change(|unit| unit.marking = strictest(&unit.marking, &common));
     strictest(&marking, &common)
-}
-
-fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
-    match view.share().media_type.as_str() {
-        STIX_MEDIA_TYPE => Ok(()),
-        other => Err(RebuildError::MediaType(other.to_owned())),
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use super::definition::{definition_of, id_of_colour};
-use super::document::{Document, Edited, Header, strings, token};
+use super::document::{Document, Edited, Header, strings};
 use super::skipped::{self, Lines};
 use super::stored::Outside;
 use super::survey::{Facts, Survey};
@@ -16,7 +16,7 @@ use super::validate::{is_observable, text};
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::ParseError;
 use crate::intake::{Amendment, IntakeError, Normalised, StatedLabel, Summary};
-use crate::json::{self, Value};
+use crate::json::{self, Value, quoted};
 
 const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
 /// For documents that are normalised already, and so have their UUID.
@@ -162,7 +162,7 @@ fn floor(facts: &Facts<'_>) -> Option<Tlp> {
 fn appended(object: &Value<'_>, key: &str, added: &str) -> String {
     let known = strings(object, key);
     let others = known.iter().map(|known| &**known).filter(|known| *known != added);
-    let all: Vec<String> = others.chain([added]).map(token).collect();
+    let all: Vec<String> = others.chain([added]).map(quoted).collect();
     let mut edited = Edited::of(object);
     edited.set(key, format!("[{}]", all.join(",")));
     edited.finish()
@@ -181,7 +181,7 @@ fn each_document(
 }
 
 fn at(file: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
-    IntakeError::new(cause, HINT).at(file, value.raw.as_ptr().addr().saturating_sub(file.as_ptr().addr()))
+    IntakeError::new(cause, HINT).at(file, json::offset_in(file, value.raw))
 }
 
 fn refusal(error: ParseError) -> IntakeError {

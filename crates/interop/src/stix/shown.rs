@@ -7,14 +7,14 @@ use cresset_protocol::object::marking::{Handling, Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
 use super::definition::id_of_colour;
-use super::document::{Edited, OBJECTS, Shape, strings, token};
+use super::document::{Edited, OBJECTS, Shape, strings};
 use super::lattice::with;
 use super::selector::{self, Step};
 use super::units::{CREATOR, REFERENCE};
 use super::validate::{Invalid, is_essential, is_observable, text, validate};
 use super::well_known::colour_of;
 use crate::format::{Loss, RebuildError};
-use crate::json::{self, DocumentBuilder, Value, is_derived, keys};
+use crate::json::{self, DocumentBuilder, Value, is_derived, keys, quoted};
 use crate::labelling::narrowest_tlp;
 use crate::signs::FIELD;
 
@@ -101,7 +101,7 @@ fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     for (key, value) in [("type", "bundle".to_owned()), ("id", format!("bundle--{}", view.share().uuid.hyphenated()))] {
         let path = [PathStep::Key(key.into())];
         if !header.contains(&path) {
-            header.insert(&path, &token(&value))?;
+            header.insert(&path, &quoted(&value))?;
         }
     }
     header.finish().ok_or(RebuildError::Conflict)
@@ -132,7 +132,7 @@ fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaul
         let is_family = object.get("is_family").is_none_or(|flag| flag.raw == "true") && type_name == "malware";
         let needs = |key: &&str| is_essential(&type_name, key) || (*key == "name" && is_family);
         let missing = ["name", "content"].into_iter().filter(|key| object.get(key).is_none()).filter(needs);
-        changes.extend(missing.map(|key| (key, Some(token(WITHHELD)))));
+        changes.extend(missing.map(|key| (key, Some(quoted(WITHHELD)))));
         if matches!(&*type_name, "report" | "grouping") && object.get("object_refs").is_none() {
             changes.push(("object_refs", Some(format!("[{}]", object.get("id")?.raw))));
         }
@@ -173,7 +173,7 @@ fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, 
     let selectors = strings(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
     let kept = selectors.filter_map(|mut steps| {
         steps.truncate(steps.iter().take_while(|step| matches!(step, Step::Key(_))).count());
-        (!steps.is_empty() && selector::points_into(object, &steps)).then(|| token(&selector::text(&steps)))
+        (!steps.is_empty() && selector::points_into(object, &steps)).then(|| quoted(&selector::text(&steps)))
     });
     let kept = Vec::from_iter(BTreeSet::from_iter(kept));
     let mut edited = Edited::of(entry);
@@ -191,5 +191,5 @@ fn relabelled(object: &Value<'_>, type_name: &str, marking: &Marking, granular: 
     let is_2_1 = object.get("spec_version").is_some_and(|it| it.raw == "\"2.1\"") || is_observable(type_name);
     ids.retain(|id| colour_of(id).is_none());
     ids.push(id_of_colour(tlp, is_2_1).into());
-    Some(format!("[{}]", Vec::from_iter(ids.iter().map(|id| token(id))).join(",")))
+    Some(format!("[{}]", Vec::from_iter(ids.iter().map(|id| quoted(id))).join(",")))
 }

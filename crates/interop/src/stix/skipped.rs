@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use jiff::Timestamp;
 
-use super::document::{Document, Edited, Header, token};
+use super::document::{Document, Edited, Header};
 use super::lattice::restriction;
 use super::stored::{Outside, OutsideObject};
 use super::survey::{Facts, Survey};
 use super::validate::{Invalid, TIMES, count_values, text, time, validate};
 use super::values::{TOO_MANY_VALUES, VALUES_MAX, properties};
 use crate::format::Warning;
-use crate::json::{self, Kind, Value};
+use crate::json::{self, Kind, Value, quoted};
 use crate::labelling::printable;
 use crate::signs::{self, Signs};
 
@@ -37,7 +37,7 @@ impl<'f> Lines<'f> {
 
     /// The offset and the line of the next value.
     fn locate(&mut self, value: &Value<'_>) -> (usize, usize) {
-        let offset = value.raw.as_ptr().addr().saturating_sub(self.file.as_ptr().addr());
+        let offset = json::offset_in(self.file, value.raw);
         self.line += self.file.get(self.offset..offset).unwrap_or_default().iter().filter(|c| **c == b'\n').count();
         self.offset = offset;
         (offset, self.line)
@@ -80,7 +80,7 @@ pub(super) fn set_aside(
         if !matches!(object.kind, Kind::Object(_) | Kind::Scalar) {
             return Err((offset, cause));
         }
-        entries.push(format!(r#"{{"cause":{},"object":{}}}"#, token(&format!("{cause} (line {line})")), object.raw));
+        entries.push(format!(r#"{{"cause":{},"object":{}}}"#, quoted(&format!("{cause} (line {line})")), object.raw));
         faults.push((offset, cause));
         edits.insert(at, String::new());
     }

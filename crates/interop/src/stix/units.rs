@@ -8,7 +8,7 @@ use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::units::Units;
 
-use super::document::{Document, OBJECTS, token};
+use super::document::{Document, OBJECTS};
 use super::lattice::{strictest, unrestricted};
 use super::links::is_optional_reference;
 use super::selector;
@@ -17,7 +17,7 @@ use super::validate::{split_id, text, time};
 use super::values::{self, Found, TOO_MANY_VALUES, VALUES_MAX, properties};
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
-use crate::json::{self, Derived, Kind, Part, Step, Value};
+use crate::json::{self, Derived, Kind, Part, Step, Value, quoted};
 
 /// The member of the container that names the creator. It is not in the document.
 pub(super) const CREATOR: &str = "x_cresset_creator";
@@ -126,7 +126,7 @@ impl Outline {
         let creator = only_creator.and_then(|(id, cited)| {
             let uuid = split_id(id)?.1;
             let marking = name.as_ref().map_or(cited.clone(), |(_, own)| strictest(cited, own));
-            let name = name.map(|(name, _)| format!(",\"name\":{}", token(&name))).unwrap_or_default();
+            let name = name.map(|(name, _)| format!(",\"name\":{}", quoted(&name))).unwrap_or_default();
             let is_anonymous = survey.widest.strip_attribution && marking.tlp <= survey.widest.tlp;
             let json = format!("{{\"uuid\":\"{}\"{name}}}", uuid.hyphenated());
             Some(Creator { uuid, json, marking: (!is_anonymous && marking != survey.widest).then_some(marking) })
@@ -190,7 +190,7 @@ impl Rule<'_, '_> {
         let derive = |(number, found): (usize, Found)| {
             let of_property = markings.entry(found.property).or_insert_with_key(|it| facts.covering(&key(it)));
             let mut marking = Marking::clone(of_property);
-            let mut fields = vec![("value", token(&found.value)), ("to_ids", found.to_detect.to_string())];
+            let mut fields = vec![("value", quoted(&found.value)), ("to_ids", found.to_detect.to_string())];
             // Many indicators are named after their value.
             let adds = |key: &str, text: &str| key != "comment" || !text.contains(&found.value);
             let shown = copies.iter().filter(|(key, text, own)| adds(key, text) && marking.at_least_as_strict_as(own));

@@ -3,8 +3,7 @@
 use super::IntakeError;
 use super::error::EXPORT_HINT;
 use super::scalars::{is_blank, seconds, uuid};
-use super::splice::offset_in;
-use crate::json::{self, Kind, Value};
+use crate::json::{self, Kind, Value, offset_in};
 use crate::misp::{WRAPPER, not_misp, single};
 
 type Visit<'v, 'a> = &'v mut dyn FnMut(&Value<'a>) -> Result<(), IntakeError>;

@@ -1,9 +1,6 @@
 //! Edits to a text, collected in document order and applied in place.
 
-/// Where a token that is borrowed from a text begins in it.
-pub(super) fn offset_in(text: &[u8], token: &str) -> usize {
-    token.as_ptr().addr().saturating_sub(text.as_ptr().addr())
-}
+use crate::json::offset_in;
 
 /// Collects edits. Each must stand behind the one before.
 pub(super) struct Splice<'a> {

@@ -16,6 +16,7 @@ use super::markings::ElementLabels;
 use super::tree::plain;
 use super::{Element, ElementKind, Fields, ServedEvent, is_true, members_mut, portable_uuid};
 use crate::misp::Distribution;
+use crate::moment::local_time;
 
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};
 pub(super) use incoming::{creator, raise_distribution};
@@ -42,7 +43,7 @@ impl Target {
         }
         fields.insert("Tag".into(), self.labels.all_tags().iter().map(|name| json!({ "name": name })).collect());
         let (level, own) = (self.labels.level(), plain(fields.get("distribution")));
-        let is_group = own == "4" && level != Distribution::Organisation.level().to_string();
+        let is_group = own == "4" && level != Distribution::Organisation.text();
         let is_narrower = |other: &str| !other.is_empty() && *other < *level;
         if !is_group && !is_narrower(&own) && !around.is_some_and(|around| is_narrower(&around.labels.level())) {
             fields.insert("distribution".into(), level.into());
@@ -117,7 +118,7 @@ fn complete(
     let defaults = json!({
         "object_type": about.0.key(),
         "authors": creator.get("name"),
-        "modified": incoming::date_time(timestamp.parse().unwrap_or(0)),
+        "modified": local_time(timestamp.parse().unwrap_or(0)),
     });
     set(fields, stated, defaults);
 }
@@ -218,10 +219,9 @@ impl ServedEvent {
     /// Lowers the distribution of analyst data by one hop. A MISP server that pulls does so itself, except for what is nested in an event.
     pub fn lower_analyst_data(&mut self) {
         self.each_element_mut(&mut |kind, _, fields| {
-            if kind.is_analyst_data()
-                && plain(fields.get("distribution")) == Distribution::ConnectedCommunities.level().to_string()
+            if kind.is_analyst_data() && plain(fields.get("distribution")) == Distribution::ConnectedCommunities.text()
             {
-                fields.insert("distribution".into(), Distribution::Community.level().to_string().into());
+                fields.insert("distribution".into(), Distribution::Community.text().into());
             }
         });
     }

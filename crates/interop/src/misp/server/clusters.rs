@@ -13,8 +13,9 @@ use super::annotations::{creator, raise_distribution};
 use super::element::uuid_of;
 use super::galaxies::{TAG_PREFIX, apart};
 use super::number::derived_uuid;
-use super::revision::{each_element, event_of, mentions};
+use super::revision::{each_element, mentions};
 use super::tree::{pick, plain};
+use super::values::event_of;
 use super::{
     ElementKind, Fields, Organisation, Revision, ServedEvent, is_true, members, members_mut, number_of, portable_uuid,
 };

@@ -10,10 +10,11 @@ use super::draft::STANDING;
 use super::newcomers::Newcomers;
 use super::number::new_uuid;
 use super::tokens::Tokens;
+use super::values::{event_of, time_of};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
 use crate::misp::units::is_true;
-use crate::misp::{WRAPPER, not_misp, single};
+use crate::misp::{not_misp, single};
 
 /// An event on its way in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,35 +54,28 @@ impl Contribution {
     ) -> Result<Self, ParseError> {
         let native = native.into();
         let document = parse_large(&native)?;
-        let event = single(&document)?;
-        let event = event.get(WRAPPER).unwrap_or(event);
+        let event = event_of(single(&document)?);
         let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };
         let uuid = event.get("uuid").map_or_else(
             || Some(new_uuid(&[b"event", &spare.0])),
             |uuid| ObjectUuid::parse_hyphenated(&uuid.text()?).ok(),
         );
         let uuid = uuid.ok_or(ParseError::NoUuid("event"))?;
-        let saved = event.get("timestamp").and_then(Value::text_or_number).and_then(|text| text.parse::<u64>().ok());
-        let saved = saved.filter(|saved| (1..now.0).contains(saved)).unwrap_or(now.0);
+        let saved = time_of(event).filter(|saved| (1..now.0).contains(saved)).unwrap_or(now.0);
         let creator = match creator {
             Creator::IfUnnamed(_) if event.get("Orgc").is_some_and(names_somebody) => None,
             Creator::Always(creator) | Creator::IfUnnamed(creator) => Some(creator),
         };
         let creator = creator.map(|creator| json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }));
 
-        let mut out = Tokens::default();
+        let mut out = Tokens::event();
         let mut newcomers = Newcomers::new(spare, saved);
-        out.open('{');
-        out.key(WRAPPER);
-        out.open('{');
         out.text("uuid", &uuid.hyphenated());
         out.text("timestamp", &saved.to_string());
         // Whoever reads it gets it from a hub that has published it.
-        out.key("published");
-        out.value("true");
+        out.field("published", "true");
         if let Some(creator) = &creator {
-            out.key("Orgc");
-            out.value(&creator.to_string());
+            out.field("Orgc", &creator.to_string());
         }
         let is_stated = |key: &str| {
             ["uuid", "timestamp", "published", STANDING].contains(&key) || (key == "Orgc" && creator.is_some())
@@ -89,15 +83,13 @@ impl Contribution {
         for (key, value) in members.iter().filter(|(key, _)| !is_stated(key)) {
             newcomers.write_field(key, value, &mut out);
         }
-        out.close('}');
-        out.close('}');
         let title = event.get("info").and_then(Value::text).unwrap_or_default().into_owned();
         Ok(Self {
             uuid,
             version: ObjectVersion(saved),
             title,
             is_published: is_true(event.get("published")),
-            document: out.finish_in(native),
+            document: out.end_event().finish_in(native),
         })
     }
 }

@@ -12,7 +12,9 @@ use thiserror::Error;
 
 use super::element::uuid_of;
 use super::terms::{Match, Terms};
-use super::{Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, number_of, retain};
+use super::{
+    Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, number_of, retain, text,
+};
 use attributes::{AttributeCriteria, tag_names};
 use parameters::{Flag, Span, UNSUPPORTED, is_on, terms};
 
@@ -254,10 +256,6 @@ impl Criteria {
     fn has_no_excluded_tag(&self, attribute: &Fields) -> bool {
         self.event.excluded_tags.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(attribute)))
     }
-}
-
-fn text<'f>(element: &'f Fields, key: &str) -> &'f str {
-    element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn accept<const N: usize>(terms: &Option<Terms>, values: [&str; N]) -> bool {

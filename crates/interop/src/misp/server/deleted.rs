@@ -9,13 +9,13 @@ use serde_json::json;
 
 use super::Fields;
 use super::tokens::Tokens;
-use super::values::fields_of;
+use super::values::{event_of, fields_of};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
 use crate::misp::labels::TAG_KEYS;
 use crate::misp::references::{COPIES, copied_in, uuid_at};
+use crate::misp::single;
 use crate::misp::units::is_true;
-use crate::misp::{WRAPPER, single};
 
 /// Lists whose members MISP marks as deleted.
 pub const DELETABLE: [&str; 3] = ["Attribute", "Object", "EventReport"];
@@ -76,19 +76,15 @@ pub fn empty_file(attribute: &mut Fields) {
 /// Anything but one event in strict JSON.
 pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(&document)?;
-    let event = single(&parsed)?;
-    let event = event.get(WRAPPER).unwrap_or(event);
+    let event = event_of(single(&parsed)?);
     if !has_deleted(event) {
         return Ok(document);
     }
     let mut gone = BTreeSet::new();
     add_gone(event, &mut gone);
-    let mut out = Tokens::default();
-    open_event(&mut out);
+    let mut out = Tokens::event();
     fields_of(event).for_each(|(key, value)| write_field(key, value, Content::Stays(&gone), &mut out));
-    out.close('}');
-    out.close('}');
-    Ok(out.finish_in(document))
+    Ok(out.end_event().finish_in(document))
 }
 
 /// The last version of an event: all that it held is deleted, and nothing of it is said.
@@ -97,23 +93,13 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
 /// Anything but one event in strict JSON.
 pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(document)?;
-    let event = single(&parsed)?;
-    let event = event.get(WRAPPER).unwrap_or(event);
-    let mut out = Tokens::default();
-    open_event(&mut out);
+    let event = event_of(single(&parsed)?);
+    let mut out = Tokens::event();
     out.text("info", DELETED);
     out.text("timestamp", &now.to_string());
     let kept = fields_of(event).filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
     kept.for_each(|(key, value)| write_field(key, value, Content::GoesAt(now), &mut out));
-    out.close('}');
-    out.close('}');
-    Ok(out.finish())
-}
-
-fn open_event(out: &mut Tokens) {
-    out.open('{');
-    out.key(WRAPPER);
-    out.open('{');
+    Ok(out.end_event().finish())
 }
 
 fn is_label(key: &str) -> bool {
@@ -170,8 +156,7 @@ fn write_member(list: &str, member: &Value<'_>, around: Content<'_>, out: &mut T
     }
     if is_gone {
         for (key, value) in nothing_said(list) {
-            out.key(&key);
-            out.value(&value.to_string());
+            out.field(&key, &value.to_string());
         }
     }
     out.close('}');

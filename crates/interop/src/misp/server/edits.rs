@@ -64,14 +64,12 @@ impl Addition {
         if elements.is_empty() || elements.iter().any(|element| !matches!(element.kind, Kind::Object(_))) {
             return Err(not_misp("neither an element nor a list of some"));
         }
-        let (mut out, mut newcomers) = (Tokens::default(), Newcomers::new(spare, now.0));
-        write_event(&mut out, |out| {
-            out.key(list.key());
-            out.open('[');
-            elements.iter().for_each(|element| newcomers.write(element, out));
-            out.close(']');
-        });
-        let change = out.finish();
+        let (mut out, mut newcomers) = (Tokens::event(), Newcomers::new(spare, now.0));
+        out.key(list.key());
+        out.open('[');
+        elements.iter().for_each(|element| newcomers.write(element, &mut out));
+        out.close(']');
+        let change = out.end_event().finish();
         let written = parse(&change)?;
         let written = written.get(WRAPPER).and_then(|event| event.get(list.key())).and_then(list_of);
         let uuids: Option<Vec<ObjectUuid>> = written.unwrap_or_default().iter().map(uuid_of).collect();
@@ -159,52 +157,37 @@ impl Element<'_> {
         if fields.as_ref().is_some_and(|fields| !matches!(fields.kind, Kind::Object(_))) {
             return Err(not_misp("the change of an element is not an object"));
         }
-        let mut out = Tokens::default();
-        write_event(&mut out, |out| {
-            for (list, uuid) in &self.path {
-                out.key(list.key());
-                out.open('[');
-                out.open('{');
-                out.text("uuid", &uuid.hyphenated());
-                let is_around = self.path.last().is_some_and(|last| *last != (*list, *uuid));
-                if is_around {
-                    // What stands around it does not change.
-                    out.text("timestamp", "0");
+        let mut out = Tokens::event();
+        for (list, uuid) in &self.path {
+            out.key(list.key());
+            out.open('[');
+            out.open('{');
+            out.text("uuid", &uuid.hyphenated());
+            let is_around = self.path.last().is_some_and(|last| *last != (*list, *uuid));
+            if is_around {
+                // What stands around it does not change.
+                out.text("timestamp", "0");
+            }
+        }
+        match (edit, &fields) {
+            (Edit::Fields(_), Some(fields)) => {
+                let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
+                let inner = wrapper.filter(|inner| matches!(inner.kind, Kind::Object(_))).unwrap_or(fields);
+                for (key, value) in fields_of(inner).filter(|(key, _)| *key != "uuid") {
+                    out.field(key, value.raw);
                 }
             }
-            match (edit, &fields) {
-                (Edit::Fields(_), Some(fields)) => {
-                    let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
-                    let inner = wrapper.filter(|inner| matches!(inner.kind, Kind::Object(_))).unwrap_or(fields);
-                    for (key, value) in fields_of(inner).filter(|(key, _)| *key != "uuid") {
-                        out.key(key);
-                        out.value(value.raw);
-                    }
-                }
-                (Edit::Delete, _) => {
-                    out.key("deleted");
-                    out.value("true");
-                }
-                (Edit::Tag { name, is_local }, _) => write_tag(out, name, ("local", is_local)),
-                (Edit::Untag(name), _) => write_tag(out, name, ("deleted", true)),
-                (Edit::Fields(_), None) => {}
-            }
-            for _ in &self.path {
-                out.close('}');
-                out.close(']');
-            }
-        });
-        Ok(out.finish())
+            (Edit::Delete, _) => out.field("deleted", "true"),
+            (Edit::Tag { name, is_local }, _) => write_tag(&mut out, name, ("local", is_local)),
+            (Edit::Untag(name), _) => write_tag(&mut out, name, ("deleted", true)),
+            (Edit::Fields(_), None) => {}
+        }
+        for _ in &self.path {
+            out.close('}');
+            out.close(']');
+        }
+        Ok(out.end_event().finish())
     }
-}
-
-fn write_event(out: &mut Tokens, write: impl FnOnce(&mut Tokens)) {
-    out.open('{');
-    out.key(WRAPPER);
-    out.open('{');
-    write(out);
-    out.close('}');
-    out.close('}');
 }
 
 fn write_tag(out: &mut Tokens, name: &str, (flag, is_set): (&str, bool)) {
@@ -213,8 +196,7 @@ fn write_tag(out: &mut Tokens, name: &str, (flag, is_set): (&str, bool)) {
     out.open('{');
     out.text("name", name);
     if is_set {
-        out.key(flag);
-        out.value("true");
+        out.field(flag, "true");
     }
     out.close('}');
     out.close(']');

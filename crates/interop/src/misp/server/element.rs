@@ -83,7 +83,7 @@ pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option
     let has_list = element.contains_key("Tag");
     let tags = element.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));
     let Some(tags) = tags.as_array_mut() else { return };
-    let names: Vec<String> = tags.iter().filter_map(name_of_tag).collect();
+    let names: Vec<String> = tags.iter().filter_map(|tag| Some(tag.get("name")?.as_str()?.to_owned())).collect();
     for label in &labels.tags {
         let is_said = names.iter().any(|name| says(name, label))
             || around.is_some_and(|around| around.tags.contains(label))
@@ -104,10 +104,6 @@ const DEFAULT_PAP: &str = "PAP:AMBER";
 /// Whether a tag states a label; TLP 1 had another word for CLEAR.
 fn says(name: &str, label: &str) -> bool {
     name == label || (name == "tlp:white" && label == "tlp:clear")
-}
-
-fn name_of_tag(tag: &Value) -> Option<String> {
-    Some(tag.get("name")?.as_str()?.to_owned())
 }
 
 pub(super) fn complete_tag(tag: &mut Fields) {

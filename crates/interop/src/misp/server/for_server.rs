@@ -9,7 +9,7 @@ use super::element::{label, set_defaults, uuid_of};
 use super::markings::{ElementLabels, Markings};
 use super::number::derived_uuid;
 use super::portable::{make_portable, portable_uuid};
-use super::{DELETABLE, Fields, ServedEvent, is_true, members, members_mut, retain};
+use super::{DELETABLE, Fields, ServedEvent, is_true, members, members_mut, retain, text};
 use crate::misp::Distribution;
 
 /// MISP's descriptions of the sharing groups that an event names, by the UUIDs that MISP has for them.
@@ -36,7 +36,7 @@ impl ServedEvent {
         for report in members_mut(fields, "EventReport") {
             let labels = uuid_of(report).and_then(|uuid| markings.of_other(&uuid));
             let level =
-                labels.map_or_else(|| level(Distribution::Organisation), |own| own.level_inside(markings.container()));
+                labels.map_or_else(|| Distribution::Organisation.text(), |own| own.level_inside(markings.container()));
             set_defaults(report, [("distribution", level.into())]);
         }
         unstamp_deleted_objects(fields);
@@ -81,8 +81,7 @@ pub(super) fn unstamp_attributes(object: &mut Fields) {
 
 /// Adds the fields without which MISP drops an object.
 fn complete_template(object: &mut Fields) {
-    let name = object.get("name").and_then(Value::as_str).unwrap_or_default();
-    let template = derived_uuid(&[b"template", name.as_bytes()]).hyphenated();
+    let template = derived_uuid(&[b"template", text(object, "name").as_bytes()]).hyphenated();
     set_defaults(
         object,
         [("meta-category", "misc".into()), ("template_uuid", template.into()), ("template_version", "1".into())],
@@ -112,7 +111,7 @@ impl Restore<'_> {
     }
 
     fn set(&self, element: &mut Fields, group: GroupId) {
-        element.insert("distribution".into(), level(Distribution::SharingGroup(group)).into());
+        element.insert("distribution".into(), Distribution::SharingGroup(group).text().into());
         element.extend(self.groups.get(&group).map(|description| ("SharingGroup".to_owned(), description.clone())));
     }
 
@@ -128,15 +127,15 @@ impl Restore<'_> {
                 };
                 let group = labels.and_then(|labels| self.group_of(labels));
                 let inherits =
-                    element.get("distribution").is_some_and(|stated| *stated == level(Distribution::Inherit));
+                    element.get("distribution").is_some_and(|stated| *stated == Distribution::Inherit.text());
                 match group {
                     Some(_) if group == around => {
-                        drop(element.insert("distribution".into(), level(Distribution::Inherit).into()))
+                        drop(element.insert("distribution".into(), Distribution::Inherit.text().into()))
                     }
                     Some(group) => self.set(element, group),
                     // Stricter than the group around it.
                     None if around.is_some() && inherits => {
-                        element.insert("distribution".into(), level(Distribution::Organisation).into());
+                        element.insert("distribution".into(), Distribution::Organisation.text().into());
                     }
                     None => {}
                 }
@@ -144,10 +143,6 @@ impl Restore<'_> {
             }
         }
     }
-}
-
-fn level(distribution: Distribution) -> String {
-    distribution.level().to_string()
 }
 
 #[cfg(test)]

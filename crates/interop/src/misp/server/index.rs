@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
-use super::{ElementKind, Fields, ServedEvent, moment, portable_uuid};
+use super::{ElementKind, Fields, ServedEvent, members, moment, portable_uuid, text};
 
 /// An event without its content, as `events/index` lists it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -134,7 +134,7 @@ impl IndexEntry {
     pub fn full(&self) -> Value {
         let mut line = self.event.clone();
         line.insert("sighting_timestamp".into(), "0".into());
-        let id = self.text("id");
+        let id = text(&self.event, "id");
         let tag = |tag: Value| {
             let tag_id = tag.get("id").cloned().unwrap_or_default();
             json!({ "id": tag_id, "event_id": id, "tag_id": tag_id, "local": false, "relationship_type": "", "Tag": tag })
@@ -150,12 +150,12 @@ impl IndexEntry {
     /// What a server that pulls compares.
     pub fn minimal(&self) -> Value {
         let creator = self.event.get("Orgc").and_then(|creator| creator.get("uuid")).cloned().unwrap_or_default();
-        let uuid = self.text("uuid");
+        let uuid = text(&self.event, "uuid");
         let uuid = ObjectUuid::parse_hyphenated(uuid)
             .map_or_else(|_| uuid.to_owned(), |uuid| portable_uuid(&uuid).hyphenated());
         json!({
-            "id": self.text("id"),
-            "timestamp": self.text("timestamp"),
+            "id": text(&self.event, "id"),
+            "timestamp": text(&self.event, "timestamp"),
             "sighting_timestamp": "0",
             "published": true,
             "uuid": uuid,
@@ -165,26 +165,17 @@ impl IndexEntry {
 
     /// Name and colour of each tag on the event.
     pub fn event_tags(&self) -> impl Iterator<Item = (String, String)> {
-        tags(&self.event).into_iter()
+        tags(&self.event)
     }
 
     /// Name and colour of each tag on its attributes, and on how many.
     pub fn attribute_tags(&self) -> &BTreeMap<(String, String), usize> {
         &self.attribute_tags
     }
-
-    fn text(&self, key: &str) -> &str {
-        self.event.get(key).and_then(Value::as_str).unwrap_or_default()
-    }
 }
 
-fn tags(element: &Fields) -> Vec<(String, String)> {
-    let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten();
-    tags.filter_map(|tag| {
-        let colour = tag.get("colour").and_then(Value::as_str).unwrap_or_default();
-        Some((tag.get("name")?.as_str()?.to_owned(), colour.to_owned()))
-    })
-    .collect()
+fn tags(element: &Fields) -> impl Iterator<Item = (String, String)> {
+    members(element, "Tag").filter_map(|tag| Some((tag.get("name")?.as_str()?.to_owned(), text(tag, "colour").into())))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
 use super::number::derived_uuid;
-use super::{DELETED, Fields, ServedEvent, Shelf, is_true, members, number_of, portable_uuid};
+use super::{DELETED, Fields, ServedEvent, Shelf, is_true, members, number_of, portable_uuid, text};
 use crate::moment::date_of;
 
 impl ServedEvent {
@@ -31,7 +31,7 @@ impl ServedEvent {
     /// what they have of it.
     pub fn add_last_word(&mut self) {
         let uuid = portable_uuid(&derived_uuid(&[b"last word", &self.uuid.0]));
-        let timestamp = self.fields.get("timestamp").and_then(Value::as_str).unwrap_or_default();
+        let timestamp = text(&self.fields, "timestamp");
         // Stays true if the event goes on: servers keep what a later version does not name.
         let words =
             format!("All that was shared here until {} was deleted.", date_of(timestamp.parse().unwrap_or_default()));

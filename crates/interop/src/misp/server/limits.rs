@@ -38,13 +38,13 @@ fn limit_one(element: &mut Fields, markings: &Markings) {
     let Some(stated) = element.get("distribution").map(level_of).or_else(|| is_stricter().then(String::new)) else {
         return;
     };
-    let inherit = Distribution::Inherit.level().to_string();
+    let inherit = Distribution::Inherit.text();
     let level = match labels {
         // Not every kind of element knows "as around it".
         Some(labels) if stated == inherit => labels.level_inside(markings.container()),
         Some(labels) => labels.level(),
         // Nobody can say what it is marked.
-        None => Distribution::Organisation.level().to_string(),
+        None => Distribution::Organisation.text(),
     };
     element.insert("distribution".into(), level.into());
     element.remove("SharingGroup");

@@ -31,10 +31,9 @@ impl ElementLabels {
     /// MISP's number for how far it may go. Sharing groups of hubs are none of MISP's: their content stays with whoever gets it.
     pub(super) fn level(&self) -> String {
         match self.distribution {
-            Distribution::SharingGroup(_) => Distribution::Organisation.level(),
-            other => other.level(),
+            Distribution::SharingGroup(_) => Distribution::Organisation.text(),
+            other => other.text(),
         }
-        .to_string()
     }
 
     /// The one sharing group that it may go to.
@@ -58,7 +57,7 @@ impl ElementLabels {
 
     /// The number inside another element: "as around it" where that is true.
     pub(super) fn level_inside(&self, around: &Self) -> String {
-        if self.level() == around.level() { Distribution::Inherit.level().to_string() } else { self.level() }
+        if self.level() == around.level() { Distribution::Inherit.text() } else { self.level() }
     }
 }
 

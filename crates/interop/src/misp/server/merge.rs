@@ -102,10 +102,8 @@ fn merge_into_tokens(
     if sent.is_some_and(|sent| sent <= time_of(old).unwrap_or(0)) {
         return Err(MergeError::NotNewer);
     }
-    let shown = match sender {
-        Sender::Server(event) => Shown::ToServer(event.fields()),
-        Sender::Client(event) => Shown::ToClient(event.fields()),
-    };
+    let (Sender::Server(event) | Sender::Client(event)) = sender;
+    let shown = Shown { fields: event.fields(), is_to_server: matches!(sender, Sender::Server(_)) };
     let now = match sender {
         // Its next push is compared with this.
         Sender::Server(_) => sent.map_or(stamp.now.0, |sent| sent.min(stamp.now.0)),
@@ -113,17 +111,12 @@ fn merge_into_tokens(
     };
     let version = stamp.after.map_or(now, |after| now.max(after.0.saturating_add(1)));
     let mut merge =
-        Merge { now: stamp.now.0, newcomers: Newcomers::new(stamp.spare, stamp.now.0), out: Tokens::default() };
-    merge.out.open('{');
-    merge.out.key(WRAPPER);
-    merge.out.open('{');
+        Merge { now: stamp.now.0, newcomers: Newcomers::new(stamp.spare, stamp.now.0), out: Tokens::event() };
     merge.fields(Pair { old, new, shown }, Some(version), packed);
-    merge.out.close('}');
-    merge.out.close('}');
     let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
     let title = title.and_then(Value::text).unwrap_or_default().into_owned();
     let is_published = is_true(new.get("published"));
-    Ok((Merged { version: ObjectVersion(version), title, is_published, document: Vec::new() }, merge.out))
+    Ok((Merged { version: ObjectVersion(version), title, is_published, document: Vec::new() }, merge.out.end_event()))
 }
 
 /// An event in which only the lists of attributes and objects may be left unparsed.
@@ -182,7 +175,7 @@ impl Merge {
         for (key, value) in fields_of(old).filter(|(key, _)| *key != "timestamp" || time.is_none()) {
             let change = new.get(key);
             let is_label = TAG_KEYS.contains(&key) || unseen::GROUP.contains(&key);
-            if shown.is_to_server() && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {
+            if shown.is_to_server && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {
                 // MISP omits empty lists.
                 continue;
             }
@@ -192,8 +185,7 @@ impl Merge {
                 self.tags(key, Some(value), change.filter(|_| time.is_some()), shown);
             } else {
                 let change = change.filter(|change| time.is_some() && is_change(key, change, shown));
-                self.out.key(key);
-                self.out.value(change.unwrap_or(value).raw);
+                self.out.field(key, change.unwrap_or(value).raw);
             }
         }
         for (key, value) in fields_of(new).filter(|(key, _)| old.get(key).is_none()) {
@@ -202,8 +194,7 @@ impl Merge {
             } else if time.is_some() && key == "Tag" {
                 self.tags(key, None, Some(value), shown);
             } else if time.is_some() && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
-                self.out.key(key);
-                self.out.value(value.raw);
+                self.out.field(key, value.raw);
             }
         }
     }
@@ -231,7 +222,7 @@ impl Merge {
                 None => newcomers.push(text),
             }
         }
-        let seen = members(shown.fields(), key).filter_map(|one| Some((one.get("uuid")?.as_str()?, one)));
+        let seen = members(shown.fields, key).filter_map(|one| Some((one.get("uuid")?.as_str()?, one)));
         let seen: HashMap<&str, &Fields> = seen.collect();
         let is_shown = |uuid: &ObjectUuid| {
             seen.contains_key(uuid.hyphenated().as_str()) || packed.is_some_and(|it| it.shown.has_member(key, uuid))
@@ -249,15 +240,17 @@ impl Merge {
         let mut merge_one = |element: &Value<'_>| {
             let change = uuid_of(element).and_then(|uuid| Some((uuid, reparse(by_uuid.remove(&uuid)?))));
             let Some((uuid, change)) = change else {
-                if !shown.is_to_server() {
+                if !shown.is_to_server {
                     self.out.value(element.raw);
                 }
                 return;
             };
             match as_shown(&uuid) {
-                Some(fields) => self.element(Pair { old: element, new: &change, shown: shown.inside(&fields) }),
+                Some(fields) => {
+                    self.element(Pair { old: element, new: &change, shown: Shown { fields: &fields, ..shown } })
+                }
                 // Its author has changed it there, perhaps to lift a label. Nothing of the old element is kept.
-                None if shown.is_to_server() && time_of(&change) > time_of(element) => {
+                None if shown.is_to_server && time_of(&change) > time_of(element) => {
                     self.newcomers.write(&change, &mut self.out);
                 }
                 None => self.unseen(element, &change),
@@ -291,11 +284,11 @@ impl Merge {
     /// An element that is there and comes again.
     fn element(&mut self, pair: Pair<'_, '_>) {
         let Pair { old, new, shown } = pair;
-        let shown_time = shown.fields().get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
+        let shown_time = shown.fields.get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
         let known = time_of(old).max(shown_time).unwrap_or(0);
         let time = match time_of(new) {
             // Timestamps count seconds, and MISP does not advance them for every change.
-            Some(sent) if sent == known && shown.is_to_server() => Some(sent),
+            Some(sent) if sent == known && shown.is_to_server => Some(sent),
             Some(sent) if sent <= known => None,
             // Servers take a changed element only with a newer time.
             sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),
@@ -310,17 +303,16 @@ impl Merge {
 
     /// A list of tags. Clients add tags, and take one away by saying so; a server's list counts as it is.
     fn tags(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: Shown<'_>) {
-        let whole = match (old, new, shown) {
-            (_, Some(new), Shown::ToServer(_)) => Some(new),
+        let whole = match (old, new, shown.is_to_server) {
+            (_, Some(new), true) => Some(new),
             (old, None, _) => old,
-            (_, Some(_), Shown::ToClient(_)) => None,
+            (_, Some(_), false) => None,
         };
         if let Some(whole) = whole {
-            self.out.key(key);
-            return self.out.value(whole.raw);
+            return self.out.field(key, whole.raw);
         }
         let [old_tags, sent] = [old, new].map(|tags| tags.and_then(list_of).unwrap_or_default());
-        let tags = changed_tags(key, old_tags, sent, shown.fields());
+        let tags = changed_tags(key, old_tags, sent, shown.fields);
         // A list that the server made for an event without any is none of the event.
         if old.is_some() || !tags.is_empty() {
             self.out.key(key);

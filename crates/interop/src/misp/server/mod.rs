@@ -294,10 +294,8 @@ fn organisation(organisation: &Organisation) -> Fields {
 
 /// An organisation that the event names, under a number of this server.
 fn numbered(mut organisation: Fields) -> Fields {
-    let uuid = element::uuid_of(&organisation).unwrap_or_else(|| {
-        let name = organisation.get("name").and_then(Value::as_str).unwrap_or_default();
-        number::derived_uuid(&[b"organisation", name.as_bytes()])
-    });
+    let uuid = element::uuid_of(&organisation)
+        .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text(&organisation, "name").as_bytes()]));
     // Stored events may name a hub by its id.
     let uuid = portable_uuid(&uuid);
     organisation.insert("uuid".into(), uuid.hyphenated().into());
@@ -311,6 +309,11 @@ fn members<'f>(fields: &'f Fields, list: &str) -> impl Iterator<Item = &'f Field
 
 fn members_mut<'f>(fields: &'f mut Fields, list: &str) -> impl Iterator<Item = &'f mut Fields> + use<'f> {
     fields.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
+}
+
+/// The text of a field; empty for anything else.
+fn text<'f>(element: &'f Fields, key: &str) -> &'f str {
+    element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn retain(fields: &mut Fields, list: &str, keep: &impl Fn(&Fields) -> bool) {

@@ -35,9 +35,7 @@ pub fn legacy_number_of(uuid: &ObjectUuid) -> u64 {
 /// The lowest UUID with a legacy id; `None` if no UUID has it.
 pub fn first_uuid(number: u64) -> Option<ObjectUuid> {
     let [0, 0, a, b, c, d, e, f] = number.to_be_bytes() else { return None };
-    let mut uuid = [0; 16];
-    uuid.iter_mut().zip([a, b, c, d, e, f]).for_each(|(octet, byte)| *octet = byte);
-    Some(ObjectUuid(uuid))
+    Some(ObjectUuid([a, b, c, d, e, f, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]))
 }
 
 /// The id of something that has a name and no UUID, for example a tag.
@@ -76,12 +74,8 @@ pub(super) fn derived_uuid(parts: &[&[u8]]) -> ObjectUuid {
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
-    let mut uuid: [u8; 16] = [0; 16];
-    uuid.iter_mut().zip(hash.finalize()).for_each(|(octet, byte)| *octet = byte);
-    let [_, _, _, _, _, _, version, _, variant, ..] = &mut uuid;
-    *version = *version & 0x0f | 0x80;
-    *variant = *variant & 0x3f | 0x80;
-    ObjectUuid(uuid)
+    let bytes = hash.finalize().first_chunk().copied().unwrap_or_default();
+    ObjectUuid(uuid::Builder::from_custom_bytes(bytes).into_uuid().into_bytes())
 }
 
 /// The same as version 4, for what is stored and passed on: MISP drops elements with a UUID of version 8.

@@ -10,14 +10,14 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::view::VerifiedView;
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 
-use super::revision::{Revision, event_of};
+use super::revision::Revision;
 use super::tokens::Tokens;
-use super::values::fields_of;
+use super::values::{event_of, fields_of};
 use super::{ElementKind, Fields, ServedEvent};
 use crate::format::{Format, ParseError, RebuildError};
 use crate::json::{Kind, Value, parse, parse_large};
 use crate::misp::portions::{CONTENT, Plan};
-use crate::misp::{MispFormat, WRAPPER, check_format};
+use crate::misp::{MispFormat, check_format};
 
 /// The lists of an event that are packed.
 pub(super) const LISTS: [&str; 2] = ["Attribute", "Object"];
@@ -125,7 +125,7 @@ impl PackedEvent {
             return Cow::Borrowed(&self.outline);
         }
         let outline = parse_large(&self.outline).expect("an outline is made of parsed tokens");
-        let mut out = begin_document();
+        let mut out = Tokens::event();
         for (key, value) in fields_of(event_of(&outline)) {
             out.key(key);
             if self.has_members(key) {
@@ -140,7 +140,7 @@ impl PackedEvent {
                 out.value(value.raw);
             }
         }
-        Cow::Owned(end_document(out))
+        Cow::Owned(out.end_event().finish())
     }
 }
 
@@ -156,14 +156,13 @@ struct Packer {
 
 impl Packer {
     fn add(&mut self, document: &Value<'_>) {
-        let mut own = self.own.is_none().then(begin_document);
+        let mut own = self.own.is_none().then(Tokens::event);
         for (key, value) in fields_of(event_of(document)) {
             let is_list = matches!(value.kind, Kind::Array(_) | Kind::Long(_));
             if let Some(list) = CONTENT.into_iter().find(|list| is_list && *list == key) {
                 self.add_members(list, value);
             } else if let Some(own) = &mut own {
-                own.key(key);
-                own.value(value.raw);
+                own.field(key, value.raw);
             }
         }
         self.own = self.own.take().or(own);
@@ -181,12 +180,11 @@ impl Packer {
     }
 
     fn finish(self) -> PackedEvent {
-        let mut out = self.own.unwrap_or_else(begin_document);
+        let mut out = self.own.unwrap_or_else(Tokens::event);
         for (list, members) in self.content {
-            out.key(list);
-            out.value(&format!("[{}]", members.join(",")));
+            out.field(list, &format!("[{}]", members.join(",")));
         }
-        PackedEvent { outline: end_document(out), lists: Arc::new(self.lists) }
+        PackedEvent { outline: out.end_event().finish(), lists: Arc::new(self.lists) }
     }
 }
 
@@ -291,18 +289,4 @@ pub(super) fn reparse(text: &str) -> Value<'_> {
 
 fn place_of(list: &str) -> Option<usize> {
     LISTS.iter().position(|known| *known == list)
-}
-
-fn begin_document() -> Tokens {
-    let mut out = Tokens::default();
-    out.open('{');
-    out.key(WRAPPER);
-    out.open('{');
-    out
-}
-
-fn end_document(mut out: Tokens) -> Vec<u8> {
-    out.close('}');
-    out.close('}');
-    out.finish()
 }

@@ -4,8 +4,8 @@
 //! are read as the author set them, so that step is undone here: else it would count twice, and the event would reach no other hub.
 
 use super::deleted::DELETABLE;
+use super::values::event_of;
 use crate::json::{Value, parse_large};
-use crate::misp::WRAPPER;
 
 /// Whether a document bears the mark of MISP's push: `"locked": 1`. Exports and API responses have a boolean there.
 pub fn has_push_mark(document: &[u8]) -> bool {
@@ -25,10 +25,6 @@ pub fn restore_pushed_distribution(document: &mut [u8]) {
             *digit = b'2';
         }
     }
-}
-
-fn event_of<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {
-    document.get(WRAPPER).unwrap_or(document)
 }
 
 fn find_lowered(element: &Value<'_>, document: &[u8], offsets: &mut Vec<usize>) {

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::tokens::Tokens;
-use super::values::{fields_of, time_of, uuid_of};
+use super::values::{event_of, fields_of, time_of, uuid_of};
 use super::{ElementKind, Fields};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
@@ -116,8 +116,7 @@ impl Revision {
             }
         }
         for (name, value) in updated.into_iter().flatten() {
-            out.key(name);
-            out.value(&value.to_string());
+            out.field(name, &value.to_string());
         }
         for kind in children.filter(|kind| element.get(kind.key()).is_none() && !is_updated(kind.key()) && gains(*kind))
         {
@@ -164,10 +163,6 @@ pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(Key, Key, &V
         }
     }
     below(EVENT, event, visit);
-}
-
-pub(super) fn event_of<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {
-    document.get(WRAPPER).unwrap_or(document)
 }
 
 /// Spares most documents a second parse.

@@ -1,9 +1,9 @@
 //! A JSON document out of tokens that stay as they were written.
 
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
-use serde_json::Value;
 
-use crate::json::write_key;
+use crate::json::{quoted, write_key};
+use crate::misp::WRAPPER;
 
 /// Text that is compressed together.
 const PIECE_BYTES: usize = 1 << 20;
@@ -17,6 +17,17 @@ pub(super) struct Tokens {
 }
 
 impl Tokens {
+    /// A document that is written up to the first field of its event. [`Tokens::end_event`] closes it.
+    pub(super) fn event() -> Self {
+        Self { pieces: Vec::new(), text: format!("{{\"{WRAPPER}\":{{") }
+    }
+
+    /// Closes the event and the document around it.
+    pub(super) fn end_event(mut self) -> Self {
+        self.text.push_str("}}");
+        self
+    }
+
     /// Begins an object or a list with its bracket.
     pub(super) fn open(&mut self, bracket: char) {
         self.separate();
@@ -42,10 +53,15 @@ impl Tokens {
         self.text.push_str(raw);
     }
 
+    /// Writes a field whose value is JSON already.
+    pub(super) fn field(&mut self, key: &str, raw: &str) {
+        self.key(key);
+        self.value(raw);
+    }
+
     /// A text with its key.
     pub(super) fn text(&mut self, key: &str, text: &str) {
-        self.key(key);
-        self.value(&Value::from(text).to_string());
+        self.field(key, &quoted(text));
     }
 
     pub(super) fn finish(self) -> Vec<u8> {

@@ -3,6 +3,7 @@
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::json::{Kind, Value};
+use crate::misp::WRAPPER;
 
 pub(super) fn fields_of<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = (&'d str, &'d Value<'a>)> {
     let fields = match &element.kind {
@@ -17,6 +18,11 @@ pub(super) fn list_of<'d, 'a>(value: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
         Kind::Array(members) => Some(members),
         _ => None,
     }
+}
+
+/// The event of a document, with or without its wrapper.
+pub(super) fn event_of<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {
+    document.get(WRAPPER).unwrap_or(document)
 }
 
 pub(super) fn uuid_of(element: &Value<'_>) -> Option<ObjectUuid> {

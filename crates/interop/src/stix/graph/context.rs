@@ -156,7 +156,7 @@ impl<'g> Context<'g> {
                 |unit: &Unit| graph.node_of(unit).is_some_and(|node| self.corrected.contains(&node.digest));
             let kept =
                 take(&mut parsed.object.units).into_iter().filter(|unit| !(is_value(unit) && is_corrected(unit)));
-            kept.for_each(|unit| parsed.object.units.push(unit));
+            parsed.object.units.extend(kept);
         }
         if !self.stored.objects.is_empty() {
             let graph = Graph::of(&parsed.object.units);
@@ -185,7 +185,7 @@ impl<'g> Context<'g> {
             marking: parsed.object.marking.clone(),
             attributes: vec![Attribute { path: vec![PathStep::Key("type".into())], value: "null".to_owned() }],
         };
-        [marker].into_iter().chain(self.restricted.iter().cloned()).for_each(|unit| parsed.object.units.push(unit));
+        parsed.object.units.extend([marker].into_iter().chain(self.restricted.iter().cloned()));
         examine(parsed)?;
         let units = take(&mut parsed.object.units).into_iter().enumerate();
         let own = units.take_while(|(number, unit)| *number == 0 || unit.kind != UnitKind::Container);

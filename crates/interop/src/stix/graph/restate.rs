@@ -8,7 +8,8 @@ use cresset_protocol::object::view::VerifiedView;
 use super::Graph;
 use crate::format::{Format, ParseError, RebuildError};
 use crate::json;
-use crate::stix::document::{Document, Header, LABELLED, header_of, strings, token};
+use crate::json::quoted;
+use crate::stix::document::{Document, Header, LABELLED, header_of, strings};
 use crate::stix::intake::NO_SECRET;
 use crate::stix::validate::{split_id, text};
 use crate::stix::{StixFormat, colour_of};
@@ -77,7 +78,7 @@ pub fn restated(
     let content = String::from_utf8(StixFormat.rebuild(view)?).map_err(|_| RebuildError::Conflict)?;
     let header = Header {
         labelled: graph.nodes.iter().filter(|node| node.has_publisher_label).map(|node| node.id.clone()).collect(),
-        other: vec![(RESTATED.to_owned(), token(&cause.hyphenated()))],
+        other: vec![(RESTATED.to_owned(), quoted(&cause.hyphenated()))],
         ..Header::new(view.share().uuid, Some(version.0))
     };
     let mut out = Vec::with_capacity(content.len() + 256);
@@ -125,7 +126,7 @@ pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> 
 pub fn renumbered(document: &[u8], version: ObjectVersion, is_restated: bool) -> Result<Vec<u8>, ParseError> {
     with_header(document, |header| {
         header.version = Some(version.0);
-        let cause = token(&header.uuid.hyphenated());
+        let cause = quoted(&header.uuid.hyphenated());
         header.other.extend(is_restated.then(|| (RESTATED.to_owned(), cause)));
     })
 }
@@ -141,7 +142,7 @@ fn with_header(document: &[u8], change: impl FnOnce(&mut Header)) -> Result<Vec<
 
 /// Whether any document of a normalised sequence may have a publisher's label. Nothing is parsed.
 pub fn may_have_label(native: &[u8]) -> bool {
-    std::str::from_utf8(native).is_ok_and(|text| text.contains(&token(LABELLED)))
+    std::str::from_utf8(native).is_ok_and(|text| text.contains(&quoted(LABELLED)))
 }
 
 /// For a document with a publisher's label: its UUID and version, and the positions of the objects whose own last marking is the same.

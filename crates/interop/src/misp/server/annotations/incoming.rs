@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use jiff::Timestamp;
 use serde_json::{Value, json};
 use thiserror::Error;
 
@@ -14,6 +13,7 @@ use super::Annotation;
 use crate::labelling::is_restriction;
 use crate::misp::Distribution;
 use crate::misp::types::default_category;
+use crate::moment::local_time;
 
 const ANALYST_FIELDS: [&str; 10] = [
     "authors",
@@ -93,7 +93,7 @@ impl NewAnnotation {
         if fields.get("authors").and_then(Value::as_str).is_none_or(|authors| authors.contains('@')) {
             fields.insert("authors".into(), creator.get("name").cloned().unwrap_or_default());
         }
-        let time = |key: &str| of_server(key).cloned().unwrap_or_else(|| date_time(annotator.now.0).into());
+        let time = |key: &str| of_server(key).cloned().unwrap_or_else(|| local_time(annotator.now.0).into());
         let stated = [
             ("uuid", uuid.hyphenated().into()),
             ("object_type", subject.0.key().into()),
@@ -163,7 +163,7 @@ impl Annotation {
     pub fn edited(&self, given: &Fields, now: UnixSeconds) -> Fields {
         let mut fields = pick(given, &ANALYST_FIELDS);
         fields.retain(|key, value| value.is_object() || plain(Some(value)) != plain(self.fields.get(key)));
-        fields.insert("modified".into(), date_time(now.0).into());
+        fields.insert("modified".into(), local_time(now.0).into());
         fields
     }
 
@@ -188,8 +188,8 @@ impl Annotation {
 
 /// Undoes what MISP does to "connected communities" before it pushes.
 pub(in super::super) fn raise_distribution(fields: &mut Fields, is_lowered: bool) {
-    if is_lowered && plain(fields.get("distribution")) == Distribution::Community.level().to_string() {
-        fields.insert("distribution".into(), Distribution::ConnectedCommunities.level().to_string().into());
+    if is_lowered && plain(fields.get("distribution")) == Distribution::Community.text() {
+        fields.insert("distribution".into(), Distribution::ConnectedCommunities.text().into());
     }
 }
 
@@ -200,12 +200,6 @@ pub(in super::super) fn creator(named: Option<&Value>, sender: &Organisation) ->
         Some(named) => named.into(),
         None => json!({ "name": sender.name, "uuid": super::super::portable_uuid(&sender.uuid).hyphenated() }),
     }
-}
-
-/// How MISP writes the times of analyst data, in UTC.
-pub(super) fn date_time(seconds: u64) -> String {
-    let time = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    time.unwrap_or(Timestamp::UNIX_EPOCH).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
 /// Tags are not stored with an annotation. Those that came back as they were `shown` are the subject's, and apply anyway.

@@ -41,41 +41,18 @@ const FIXED: [&str; 7] = ["uuid", "timestamp", "published", "Orgc", "orgc_id", "
 
 /// What the sender was shown of an element.
 #[derive(Clone, Copy)]
-pub(super) enum Shown<'s> {
-    /// It has the element itself, too.
-    ToServer(&'s Fields),
-    /// It has nothing else.
-    ToClient(&'s Fields),
-}
-
-impl<'s> Shown<'s> {
-    pub(super) const fn fields(self) -> &'s Fields {
-        match self {
-            Self::ToServer(fields) | Self::ToClient(fields) => fields,
-        }
-    }
-
-    pub(super) const fn is_to_server(self) -> bool {
-        matches!(self, Self::ToServer(_))
-    }
-
-    /// The same of an element inside.
-    pub(super) const fn inside(self, fields: &'s Fields) -> Self {
-        match self {
-            Self::ToServer(_) => Self::ToServer(fields),
-            Self::ToClient(_) => Self::ToClient(fields),
-        }
-    }
+pub(super) struct Shown<'s> {
+    pub(super) fields: &'s Fields,
+    /// A server has the element itself, too; a client has nothing else.
+    pub(super) is_to_server: bool,
 }
 
 /// Whether a field that was sent takes the place of what is there.
 pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: Shown<'_>) -> bool {
     match shown {
         _ if FIXED.contains(&key) => false,
-        Shown::ToServer(_) => true,
-        Shown::ToClient(shown) => {
-            CHANGEABLE.contains(&key) && !shown.get(key).is_some_and(|shown| is_same(sent, shown))
-        }
+        Shown { is_to_server: true, .. } => true,
+        Shown { fields, .. } => CHANGEABLE.contains(&key) && !fields.get(key).is_some_and(|shown| is_same(sent, shown)),
     }
 }
 

@@ -88,13 +88,8 @@ fn stricter<'v>(old: &'v Value<'_>, sent: &'v Value<'_>) -> &'v str {
         (known, new) if known == new => old.raw,
         (Some(INHERITED), _) => sent.raw,
         (_, Some(INHERITED)) => old.raw,
-        (Some(known), Some(new)) if known.max(new) < SHARING_GROUP => {
-            if new < known {
-                sent.raw
-            } else {
-                old.raw
-            }
-        }
+        (Some(known), Some(new)) if known.max(new) < SHARING_GROUP && new < known => sent.raw,
+        (Some(known), Some(new)) if known.max(new) < SHARING_GROUP => old.raw,
         _ => OWN_ORGANISATION,
     }
 }
