@@ -9,7 +9,7 @@ use cresset_protocol::domain::{self, Domain};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::random::{RandomnessError, random_bytes, random_secret};
+use crate::random::{RandomnessError, copy_secret, random_bytes, random_secret};
 
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
@@ -35,12 +35,7 @@ impl DataKey {
     /// # Errors
     /// [`AtRestError::Open`] unless it has 32 bytes.
     pub fn from_secret_bytes(bytes: &[u8]) -> Result<Self, AtRestError> {
-        let mut key = Zeroizing::new([0; 32]);
-        if bytes.len() != key.len() {
-            return Err(AtRestError::Open);
-        }
-        key.copy_from_slice(bytes);
-        Ok(Self(key))
+        copy_secret(bytes).map(Self).ok_or(AtRestError::Open)
     }
 
     /// The key, for wrapping.
@@ -112,14 +107,9 @@ fn decrypt(key: &[u8; 32], label: Domain, context: &[u8], stored: &[u8]) -> Resu
     let (nonce, rest) = stored.split_first_chunk::<NONCE_BYTES>().ok_or(AtRestError::Open)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>().ok_or(AtRestError::Open)?;
     let mut out = Zeroizing::new(vec![0; ciphertext.len()]);
+    let (nonce, aad) = (Nonce::assume_unique_for_key(*nonce), Aad::from(label.message(&[context])));
     cipher(key)?
-        .open_separate_gather(
-            Nonce::assume_unique_for_key(*nonce),
-            Aad::from(label.message(&[context])),
-            ciphertext,
-            tag,
-            out.as_mut_slice(),
-        )
+        .open_separate_gather(nonce, aad, ciphertext, tag, out.as_mut_slice())
         .map_err(|_| AtRestError::Open)?;
     Ok(out)
 }

@@ -14,7 +14,7 @@ use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable, aead::AesGcm256,
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::random::{self, RandomnessError, random_secret};
+use crate::random::{self, RandomnessError, copy_secret, random_secret};
 
 type PrivateKey = <MlKem1024P384 as Kem>::PrivateKey;
 type PublicKey = <MlKem1024P384 as Kem>::PublicKey;
@@ -140,13 +140,7 @@ pub(crate) fn open_stanza(
     info: &[u8],
     stanza: &Stanza,
 ) -> Result<Zeroizing<[u8; STANZA_KEY_BYTES]>, HpkeError> {
-    let opened = hpke_open(pair, info, &[], stanza.as_bytes())?;
-    let mut key = Zeroizing::new([0; STANZA_KEY_BYTES]);
-    if opened.len() != key.len() {
-        return Err(HpkeError::Open);
-    }
-    key.copy_from_slice(&opened);
-    Ok(key)
+    copy_secret(&hpke_open(pair, info, &[], stanza.as_bytes())?).ok_or(HpkeError::Open)
 }
 
 /// Why HPKE refused.

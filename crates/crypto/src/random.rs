@@ -23,6 +23,13 @@ pub fn random_secret<const N: usize>() -> Result<Zeroizing<[u8; N]>, RandomnessE
     Ok(out)
 }
 
+/// Copies a secret into memory that is wiped; none if it has another length.
+pub(crate) fn copy_secret<const N: usize>(bytes: &[u8]) -> Option<Zeroizing<[u8; N]>> {
+    let mut secret = Zeroizing::new([0; N]);
+    (bytes.len() == N).then(|| secret.copy_from_slice(bytes))?;
+    Some(secret)
+}
+
 pub(crate) fn fill(out: &mut [u8]) -> Result<(), RandomnessError> {
     aws_lc_rs::rand::fill(out).map_err(|_| RandomnessError)
 }

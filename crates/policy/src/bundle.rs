@@ -75,13 +75,8 @@ impl PolicyBundle {
 
     /// A bundle of ours for the baseline's schema.
     pub fn overlay(name: &str, version: u64, layer: Layer, policies: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            version,
-            layer,
-            schema: BASELINE_SCHEMA.to_owned(),
-            policies: policies.to_owned(),
-        }
+        let (name, policies) = (name.to_owned(), policies.to_owned());
+        Self { name, version, layer, schema: BASELINE_SCHEMA.to_owned(), policies }
     }
 
     /// The canonical bytes.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cedar_policy::ffi::DetailedError;
-use cedar_policy::{Policy, PolicySet, ValidationMode, Validator};
+use cedar_policy::{Policy, PolicySet, ValidationMode};
 use serde::Serialize;
 
 use crate::bundle::{Layer, PolicyBundle};
@@ -85,10 +85,9 @@ fn check_here(source: &Source, layer: Layer, below: &[PolicyBundle]) -> Result<C
     for bundle in below {
         loading.add(bundle)?;
         // What the consortium agrees today may be gone tomorrow: a hub that repeats it has its reasons.
-        if bundle.layer != Layer::Baseline {
-            continue;
+        if bundle.layer == Layer::Baseline {
+            known.extend(bundle.policies.parse::<PolicySet>().iter().flat_map(PolicySet::policies).cloned());
         }
-        known.extend(bundle.policies.parse::<PolicySet>().iter().flat_map(PolicySet::policies).cloned());
     }
     let mut checking = Checking { layer, loading, written: Vec::new(), found: Vec::new() };
     statements(source.text()).into_iter().for_each(|statement| checking.statement(statement));
@@ -172,7 +171,7 @@ impl<'a> Checking<'a> {
             Ok(parsed) => parsed,
             Err(errors) => return self.add_cedar(Severity::Error, statement, &DetailedError::from(&errors)),
         };
-        let result = Validator::new(self.loading.schema().clone()).validate(&parsed, ValidationMode::Strict);
+        let result = self.loading.validator().validate(&parsed, ValidationMode::Strict);
         for error in result.validation_errors() {
             self.add_cedar(Severity::Error, statement, &DetailedError::from(error));
         }

@@ -21,7 +21,7 @@ mod load;
 mod unlabelled;
 
 pub use crate::error::{AnnotationFault, EngineError};
-pub(crate) use load::{Loading, never_applies};
+pub(crate) use load::{Loading, is_among, never_applies};
 
 /// Name of the evaluator, as recorded with every decision. It names behaviour, not a dependency: it stays through a Cedar update
 /// that `tests/released_engines.rs` passes. If an answer changes, see [`mod@crate::replay`].

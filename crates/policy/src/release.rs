@@ -214,13 +214,13 @@ impl ReleaseAudit {
     pub fn check(&self) -> Result<(), ReleaseError> {
         let fault = |fault| Err(ReleaseError::Inconsistent(fault));
         let encoded: Vec<Vec<u8>> = self.classes.iter().map(MarkingClass::to_bytes).collect();
-        if !encoded.windows(2).all(|pair| matches!(pair, [a, b] if a < b)) {
+        if !encoded.is_sorted_by(|a, b| a < b) {
             return fault("marking classes do not strictly ascend");
         }
         if !self.classes.iter().all(MarkingClass::is_within_limits) {
             return fault("a marking class is beyond the limits of markings");
         }
-        if !self.recipients.windows(2).all(|pair| matches!(pair, [a, b] if a.hub < b.hub)) {
+        if !self.recipients.is_sorted_by(|a, b| a.hub < b.hub) {
             return fault("recipients do not strictly ascend");
         }
         if self.recipients.len() > HUBS_MAX {

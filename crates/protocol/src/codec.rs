@@ -355,15 +355,8 @@ impl<'a> Walker<'a> {
             31 => return Err(self.fault(CanonicalFault::Indefinite)),
             _ => return Err(self.fault(CanonicalFault::Reserved)),
         };
-        let start = self.at;
-        self.at += 1;
-        let tail = match self.take(width as u64) {
-            Ok(tail) => tail,
-            Err(error) => {
-                self.at = start;
-                return Err(error);
-            }
-        };
+        let truncated = || CodecError::NotCanonical { offset: self.at + 1, fault: CanonicalFault::Truncated };
+        let tail = self.input.get(self.at + 1..self.at + 1 + width).ok_or_else(truncated)?;
         let argument =
             if width == 0 { u64::from(info) } else { tail.iter().fold(0, |acc, b| acc << 8 | u64::from(*b)) };
         let needed = match argument {
@@ -374,21 +367,18 @@ impl<'a> Walker<'a> {
             _ => 8,
         };
         if width != needed {
-            self.at = start;
             return Err(self.fault(CanonicalFault::NotShortest));
         }
+        self.at += 1 + width;
         Ok((major, argument))
     }
 
     fn take(&mut self, len: u64) -> Result<&[u8], CodecError> {
         let end = usize::try_from(len).ok().and_then(|len| self.at.checked_add(len));
-        match end.and_then(|end| self.input.get(self.at..end)) {
-            Some(body) => {
-                self.at += body.len();
-                Ok(body)
-            }
-            None => Err(self.fault(CanonicalFault::Truncated)),
-        }
+        let body =
+            end.and_then(|end| self.input.get(self.at..end)).ok_or_else(|| self.fault(CanonicalFault::Truncated))?;
+        self.at += body.len();
+        Ok(body)
     }
 
     fn copy_from(&mut self, start: usize, keep: bool) {

@@ -10,7 +10,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::kdf::{hkdf, hkdf_expand};
-use crate::random::{RandomnessError, random_secret};
+use crate::random::{RandomnessError, copy_secret, random_secret};
 
 /// K_aud of one grant, with the identifier that follows from it.
 ///
@@ -41,12 +41,7 @@ impl AudienceKey {
         log: &LogId,
         serial: GrantSerial,
     ) -> Result<Self, KeyDerivationError> {
-        let mut key = Zeroizing::new([0; 32]);
-        if bytes.len() != key.len() {
-            return Err(KeyDerivationError::Length);
-        }
-        key.copy_from_slice(bytes);
-        Self::from_key(key, consortium, log, serial)
+        Self::from_key(copy_secret(bytes).ok_or(KeyDerivationError::Length)?, consortium, log, serial)
     }
 
     pub(super) fn from_key(

@@ -7,6 +7,7 @@ use cedar_policy::{ActionConstraint, EntityUid, Policy, PrincipalConstraint};
 
 use super::{Fault, Severity, Written};
 use crate::condition::{Term, attribute, terms};
+use crate::engine::is_among;
 
 /// More rules than these are not compared with each other.
 const COMPARED_MAX: usize = 1_000;
@@ -106,16 +107,10 @@ fn rank(policy: &Policy) -> u32 {
 }
 
 fn covers_actions(wide: &ActionConstraint, narrow: &ActionConstraint) -> bool {
-    let list = |constraint: &ActionConstraint| -> Option<Vec<EntityUid>> {
-        match constraint {
-            ActionConstraint::Any => None,
-            ActionConstraint::Eq(action) => Some(vec![action.clone()]),
-            ActionConstraint::In(actions) => Some(actions.clone()),
-        }
-    };
-    match (list(wide), list(narrow)) {
-        (None, _) => true,
-        (Some(_), None) => false,
-        (Some(wide), Some(narrow)) => narrow.iter().all(|action| wide.contains(action)),
+    let covers = |action: &EntityUid| is_among(wide, action);
+    match narrow {
+        ActionConstraint::Any => matches!(wide, ActionConstraint::Any),
+        ActionConstraint::Eq(action) => covers(action),
+        ActionConstraint::In(actions) => actions.iter().all(covers),
     }
 }

@@ -139,29 +139,9 @@ const ALONE: [(&str, Authority); 6] = [
 const ALONE_BYTES_MAX: usize = 64;
 
 fn ends_a_remark(c: char) -> bool {
-    c.is_control()
-        || matches!(
-            c,
-            '[' | ']'
-                | '('
-                | ')'
-                | '{'
-                | '}'
-                | ':'
-                | ';'
-                | ','
-                | '"'
-                | '„'
-                | '“'
-                | '”'
-                | '«'
-                | '»'
-                | '–'
-                | '—'
-                | '*'
-                | '#'
-                | '='
-        )
+    const SIGNS: [char; 20] =
+        ['[', ']', '(', ')', '{', '}', ':', ';', ',', '"', '„', '“', '”', '«', '»', '–', '—', '*', '#', '='];
+    c.is_control() || SIGNS.contains(&c)
 }
 
 fn mark_alone(part: &str) -> Option<Authority> {

@@ -104,12 +104,8 @@ impl Detectors {
                 match repeats {
                     Some((source, restriction)) if report.listed.len() < REPEATS_LISTED_MAX => {
                         let (position, type_name) = (object.units.len() as u32, unit.type_name.clone());
-                        report.listed.push(Repeat {
-                            unit: position,
-                            type_name,
-                            source,
-                            restriction: restriction.describe(),
-                        });
+                        let restriction = restriction.describe();
+                        report.listed.push(Repeat { unit: position, type_name, source, restriction });
                     }
                     repeats => report.further += usize::from(repeats.is_some()),
                 }

@@ -30,9 +30,8 @@ impl Phrase {
     /// `None` for a text without words.
     pub(super) fn of(text: &str) -> Option<Self> {
         if let Ok(address) = text.parse::<Ipv6Addr>() {
-            return Some(
-                address.to_ipv4_mapped().and_then(|v4| Self::of(&v4.to_string())).unwrap_or(Self::of_ipv6(address)),
-            );
+            let mapped = address.to_ipv4_mapped().and_then(|v4| Self::of(&v4.to_string()));
+            return Some(mapped.unwrap_or(Self::of_ipv6(address)));
         }
         let mut all: Vec<Word> = words(text.chars()).take(WORDS_MAX + 1).collect();
         let is_cut = all.len() > WORDS_MAX;

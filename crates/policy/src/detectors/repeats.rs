@@ -81,22 +81,15 @@ impl Restricted {
         }
         for (number, unit) in (0..).zip(object.units.iter()) {
             if let Some(restriction) = restrictions.get(&unit.marking).filter(|restriction| !restriction.is_none()) {
-                restricted.add_unit(
-                    schema,
-                    &unit,
-                    &Source { restriction: restriction.clone(), unit: number },
-                    known,
-                )?;
+                let source = Source { restriction: restriction.clone(), unit: number };
+                restricted.add_unit(schema, &unit, &source, known)?;
             }
         }
         if !restricted.mentions.is_empty() {
             for (number, unit) in (0..).zip(object.units.iter()) {
                 if let Some(restriction) = restrictions.get(&unit.marking) {
-                    restricted.relabel_mentions(
-                        schema,
-                        &unit,
-                        &Source { restriction: restriction.clone(), unit: number },
-                    );
+                    let listing = Source { restriction: restriction.clone(), unit: number };
+                    restricted.relabel_mentions(schema, &unit, &listing);
                 }
             }
         }

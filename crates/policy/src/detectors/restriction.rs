@@ -39,10 +39,8 @@ impl Restriction {
 
     /// Limited to the own organisation.
     pub(super) fn own_organisation() -> Self {
-        Self {
-            limits: Some(only(Handling { groups: Some([].into()), ..Handling::new(Tlp::Clear) })),
-            ..Self::default()
-        }
+        let limits = only(Handling { groups: Some([].into()), ..Handling::new(Tlp::Clear) });
+        Self { limits: Some(limits), ..Self::default() }
     }
 
     pub(super) fn is_none(&self) -> bool {

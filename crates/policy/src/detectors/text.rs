@@ -102,10 +102,8 @@ fn narrow(c: char) -> Option<char> {
 fn percent_decoded(text: &str) -> Option<String> {
     let mut decoded = text.contains('%').then(|| decoded_once(text))??;
     for _ in 1..DECODINGS_MAX {
-        match decoded_once(&decoded) {
-            Some(next) => decoded = next,
-            None => break,
-        }
+        let Some(next) = decoded_once(&decoded) else { break };
+        decoded = next;
     }
     Some(decoded)
 }

@@ -1,6 +1,6 @@
 //! Turning bundles into an engine: parse, validate, annotate, and refuse what could widen.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
 
 use cedar_policy::{
@@ -27,35 +27,16 @@ const WITHDRAW: &str = Question::Withdraw.action();
 const RANK_DEFAULT: u32 = 1_000;
 
 pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
-    let baseline = check_layers(bundles)?;
-    let mut loading = Loading::begin(baseline)?;
-    for bundle in bundles {
-        loading.add(bundle)?;
-    }
-    let Loading { rulebooks, rules, obligations, defaults, clock_matters, reads_anchoring, schema, vocabulary, .. } =
-        loading;
-    Ok(Engine {
-        rulebooks,
-        rules,
-        generalises: obligations.values().any(|obligation| obligation.forms().is_some()),
-        obligations,
-        defaults,
-        clock_matters,
-        reads_anchoring,
-        schema,
-        bundles: bundles.iter().map(PolicyBundle::digest).collect(),
-        schema_digest: baseline.schema_digest(),
-        vocabulary,
-        cache: RwLock::new(HashMap::new()),
-    })
+    let mut loading = Loading::begin(check_layers(bundles)?)?;
+    bundles.iter().try_for_each(|bundle| loading.add(bundle))?;
+    Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..loading.engine })
 }
 
 /// Exactly one baseline, ours, first; the layers above it ascend. What those were written for may be an older schema: they load
 /// as long as their policies are valid under ours, so that hubs are upgraded one by one under one bundle.
 fn check_layers(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> {
     let baseline = bundles.first().filter(|bundle| bundle.layer == Layer::Baseline).ok_or(EngineError::Layers)?;
-    let ascending = bundles.windows(2).all(|pair| matches!(pair, [a, b] if a.layer < b.layer));
-    if !ascending {
+    if !bundles.is_sorted_by(|a, b| a.layer < b.layer) {
         return Err(EngineError::Layers);
     }
     // Nobody but the program may say what the fixed rules are.
@@ -67,22 +48,10 @@ fn actions() -> impl Iterator<Item = &'static str> {
     Question::ALL.into_iter().map(Question::action).chain([OBLIGE, LABEL])
 }
 
-impl Rulebook {
-    fn empty(action: EntityUid) -> Self {
-        Self { action, policies: PolicySet::new() }
-    }
-}
-
 /// An engine under construction, which takes in one bundle after the other.
 pub(crate) struct Loading {
-    rulebooks: BTreeMap<&'static str, Rulebook>,
-    rules: BTreeMap<String, Arc<Rule>>,
-    obligations: BTreeMap<String, Obligation>,
-    defaults: BTreeMap<String, Tlp>,
-    clock_matters: bool,
-    reads_anchoring: bool,
-    schema: Schema,
-    vocabulary: Vocabulary,
+    /// The engine with the policies so far. It decides nothing before all are added.
+    engine: Engine,
     validator: Validator,
 }
 
@@ -91,26 +60,31 @@ impl Loading {
     pub(crate) fn begin(baseline: &PolicyBundle) -> Result<Self, EngineError> {
         let (schema, _warnings) = Schema::from_cedarschema_str(&baseline.schema).map_err(|e| text(baseline, e))?;
         let vocabulary = Vocabulary::new()?;
-        Ok(Self {
-            rulebooks: actions().map(|action| (action, Rulebook::empty(vocabulary.action(action)))).collect(),
+        let empty = |action| (action, Rulebook { action: vocabulary.action(action), policies: PolicySet::new() });
+        let engine = Engine {
+            rulebooks: actions().map(empty).collect(),
             rules: Rule::built_in().into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))).collect(),
             obligations: BTreeMap::new(),
+            generalises: false,
             defaults: BTreeMap::new(),
+            bundles: Vec::new(),
+            schema_digest: baseline.schema_digest(),
             clock_matters: false,
             reads_anchoring: false,
-            validator: Validator::new(schema.clone()),
             schema,
             vocabulary,
-        })
+            cache: RwLock::default(),
+        };
+        Ok(Self { validator: Validator::new(engine.schema.clone()), engine })
     }
 
-    pub(crate) const fn schema(&self) -> &Schema {
-        &self.schema
+    pub(crate) const fn validator(&self) -> &Validator {
+        &self.validator
     }
 
     /// A rule of one layer by its `@id`.
     pub(crate) fn rule(&self, layer: Layer, id: &str) -> Option<Arc<Rule>> {
-        self.rules.get(&id_above(layer, id)).or_else(|| self.rules.get(id)).cloned()
+        self.engine.rules.get(&id_above(layer, id)).or_else(|| self.engine.rules.get(id)).cloned()
     }
 
     pub(crate) fn add(&mut self, bundle: &PolicyBundle) -> Result<(), EngineError> {
@@ -128,10 +102,7 @@ impl Loading {
         if let Some(warning) = result.validation_warnings().find(|warning| never_applies(warning)) {
             return Err(text(bundle, warning));
         }
-        for policy in parsed.policies() {
-            self.add_policy(bundle, policy)?;
-        }
-        Ok(())
+        parsed.policies().try_for_each(|policy| self.add_policy(bundle, policy))
     }
 
     fn add_policy(&mut self, bundle: &PolicyBundle, policy: &Policy) -> Result<(), EngineError> {
@@ -142,7 +113,7 @@ impl Loading {
         };
         let id = policy.annotation("id").filter(|id| is_rule_id(id)).ok_or_else(|| fault(AnnotationFault::Id))?;
         // No layer takes a name away from those above it: a new agreement must not stop a state's policy from loading.
-        let is_below = self.rules.get(id).is_some_and(|other| other.layer != bundle.layer);
+        let is_below = self.engine.rules.get(id).is_some_and(|other| other.layer != bundle.layer);
         let id = if is_below { id_above(bundle.layer, id) } else { id.to_owned() };
         let id = id.as_str();
         let words = policy.annotation("words").filter(|words| !words.is_empty());
@@ -161,12 +132,13 @@ impl Loading {
             if obligation.forms().is_some() && bundle.layer != Layer::National {
                 return Err(fault(AnnotationFault::ObligationNational));
             }
-            self.obligations.insert(id.to_owned(), obligation);
+            self.engine.generalises |= obligation.forms().is_some();
+            self.engine.obligations.insert(id.to_owned(), obligation);
         }
         if let Some(tlp) = self.default_tlp(policy).map_err(fault)? {
-            self.defaults.insert(id.to_owned(), tlp);
+            self.engine.defaults.insert(id.to_owned(), tlp);
         }
-        if self.rules.insert(id.to_owned(), Arc::new(rule)).is_some() {
+        if self.engine.rules.insert(id.to_owned(), Arc::new(rule)).is_some() {
             return Err(fault(AnnotationFault::IdTwice));
         }
         let json = policy.to_json().map_err(|e| text(bundle, e))?;
@@ -174,10 +146,10 @@ impl Loading {
             let (bundle, policy) = (bundle.name.clone(), id.to_owned());
             return Err(EngineError::Word { bundle, policy, attribute, word, known });
         }
-        self.clock_matters |= reads(&json, "context", "now") || reads(&json, "resource", "logged");
-        self.reads_anchoring |= reads(&json, "resource", "anchoring");
-        let policy = policy.new_id(PolicyId::new(id));
-        for rulebook in self.rulebooks.values_mut().filter(|rulebook| touches(&policy, &rulebook.action)) {
+        self.engine.clock_matters |= reads(&json, "context", "now") || reads(&json, "resource", "logged");
+        self.engine.reads_anchoring |= reads(&json, "resource", "anchoring");
+        let (policy, actions) = (policy.new_id(PolicyId::new(id)), policy.action_constraint());
+        for rulebook in self.engine.rulebooks.values_mut().filter(|rulebook| is_among(&actions, &rulebook.action)) {
             rulebook.policies.add(policy.clone()).map_err(|e| text(bundle, e))?;
         }
         Ok(())
@@ -209,7 +181,7 @@ impl Loading {
     /// jurisdictions and sources, a `permit` of `relay` or `label`. A `forbid` that touches `oblige` would lift an obligation,
     /// one that touches `label` an agreed default that is stricter than the usual one.
     fn check_tightens(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
-        let touches = |action: &str| touches(policy, &self.vocabulary.action(action));
+        let touches = |action: &str| is_among(&policy.action_constraint(), &self.engine.vocabulary.action(action));
         let is_only = |actions: &[&str]| actions.iter().any(|action| self.is_only_about(policy, action));
         let (bundle_name, id) = (bundle.name.clone(), id.to_owned());
         let may = match (bundle.layer, policy.effect()) {
@@ -226,15 +198,15 @@ impl Loading {
     }
 
     fn is_only_about(&self, policy: &Policy, action: &str) -> bool {
-        matches!(policy.action_constraint(), ActionConstraint::Eq(uid) if uid == self.vocabulary.action(action))
+        matches!(policy.action_constraint(), ActionConstraint::Eq(uid) if uid == self.engine.vocabulary.action(action))
     }
 }
 
 /// Whether a policy's scope covers an action.
-fn touches(policy: &Policy, action: &EntityUid) -> bool {
-    match policy.action_constraint() {
+pub(crate) fn is_among(actions: &ActionConstraint, action: &EntityUid) -> bool {
+    match actions {
         ActionConstraint::Any => true,
-        ActionConstraint::Eq(uid) => uid == *action,
+        ActionConstraint::Eq(uid) => uid == action,
         ActionConstraint::In(uids) => uids.contains(action),
     }
 }

@@ -59,7 +59,7 @@ impl ReleaseAudit {
         if self.plan_digest(&approval.roster, &approval.content) != approval.plan {
             return Err(ApprovalError::OtherPlan);
         }
-        if !approval.approvers.windows(2).all(|pair| matches!(pair, [a, b] if a.user < b.user)) {
+        if !approval.approvers.is_sorted_by(|a, b| a.user < b.user) {
             return Err(ApprovalError::Order);
         }
         let has_second = approval.approvers.iter().any(|approver| approver.user != approval.publisher);

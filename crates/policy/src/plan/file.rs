@@ -2,7 +2,7 @@
 //!
 //! A plan holds no value of its document, only a blinded commitment to it and the types of its units.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::domain;
@@ -11,8 +11,9 @@ use cresset_protocol::object::cti::UnitKind;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::ReleasePlan;
 use super::approval::{Approval, Approver};
+use super::table::{number_distinct, runs};
+use super::{PlannedUnit, ReleasePlan};
 use crate::input::HubPrincipal;
 use crate::overrides::Overrides;
 use crate::release::{ReleaseAudit, ReleaseError, UnitRun};
@@ -193,21 +194,9 @@ impl PlannedObject {
 }
 
 fn names(plan: &ReleasePlan) -> (Vec<UnitName>, Vec<UnitRun>) {
-    let mut names: Vec<UnitName> = Vec::new();
-    let mut numbers = BTreeMap::new();
-    let mut runs: Vec<UnitRun> = Vec::new();
-    for unit in &plan.units {
-        let name = UnitName { kind: unit.kind, type_name: unit.type_name.to_string() };
-        let number = *numbers.entry(name).or_insert_with_key(|name| {
-            names.push(name.clone());
-            u32::try_from(names.len() - 1).unwrap_or(u32::MAX)
-        });
-        match runs.last_mut() {
-            Some(run) if run.class == number => run.count += 1,
-            _ => runs.push(UnitRun { count: 1, class: number }),
-        }
-    }
-    (names, runs)
+    let name = |unit: &PlannedUnit| UnitName { kind: unit.kind, type_name: unit.type_name.to_string() };
+    let (names, numbers) = number_distinct(plan.units.iter().map(name));
+    (names, runs(numbers.into_iter()))
 }
 
 fn content(native: &[u8; 32], blinding: &[u8; 32], names: &[UnitName], runs: &[UnitRun]) -> [u8; 32] {

@@ -53,7 +53,7 @@ pub(super) fn decide(
     let decisions: Vec<Arc<Decision>> =
         classes.values().flat_map(|class| principals.iter().map(|hub| ask(class, hub))).collect();
     let relay = classes.values().map(|class| engine.relay(class, &situation)).collect();
-    let (answers, indices) = deduplicate(&decisions);
+    let (answers, indices) = number_distinct(decisions.iter().map(|decision| Answer::from(decision.as_ref())));
     let audit = ReleaseAudit {
         engine: ENGINE_VERSION.to_owned(),
         schema: engine.schema_digest(),
@@ -104,22 +104,20 @@ fn principals(
     recipients.values().map(principal).collect()
 }
 
-fn deduplicate(decisions: &[Arc<Decision>]) -> (Vec<Answer>, Vec<u32>) {
-    let mut numbers: BTreeMap<Answer, u32> = BTreeMap::new();
-    let mut answers = Vec::new();
-    let indices = decisions.iter().map(|decision| {
-        let answer = Answer::from(decision.as_ref());
-        let next = u32::try_from(answers.len()).unwrap_or(u32::MAX);
-        *numbers.entry(answer).or_insert_with_key(|answer| {
-            answers.push(answer.clone());
-            next
+/// The distinct items in the order of first use, and for each item its number among them.
+pub(super) fn number_distinct<T: Ord + Clone>(items: impl Iterator<Item = T>) -> (Vec<T>, Vec<u32>) {
+    let (mut distinct, mut known) = (Vec::new(), BTreeMap::<T, u32>::new());
+    let numbers = items.map(|item| {
+        *known.entry(item).or_insert_with_key(|item| {
+            distinct.push(item.clone());
+            u32::try_from(distinct.len() - 1).unwrap_or(u32::MAX)
         })
     });
-    let indices = indices.collect();
-    (answers, indices)
+    let numbers = numbers.collect();
+    (distinct, numbers)
 }
 
-fn runs(classes: impl Iterator<Item = u32>) -> Vec<UnitRun> {
+pub(super) fn runs(classes: impl Iterator<Item = u32>) -> Vec<UnitRun> {
     let mut runs: Vec<UnitRun> = Vec::new();
     for class in classes {
         match runs.last_mut() {

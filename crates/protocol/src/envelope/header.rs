@@ -170,10 +170,8 @@ impl HeaderTerms {
         if self.padded_bytes > OBJECT_BYTES_MAX || padme(self.padded_bytes) != Some(self.padded_bytes) {
             return Err(HeaderError::Padded(self.padded_bytes));
         }
-        match self.addressing.stanzas() {
-            Some(stanzas) if stanzas.count == 0 || usize::from(stanzas.count) > STANZAS_MAX => {
-                Err(HeaderError::Stanzas(stanzas.count))
-            }
+        match self.addressing.stanzas().map(|stanzas| stanzas.count) {
+            Some(count) if count == 0 || usize::from(count) > STANZAS_MAX => Err(HeaderError::Stanzas(count)),
             _ => Ok(()),
         }
     }

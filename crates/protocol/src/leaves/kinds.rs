@@ -113,11 +113,14 @@ const fn private(kind: RecordKind, binding: BindingMeaning, erasable: Erasable) 
     KindRule { kind, leaf: LeafKind::Private, binding, opening: OpeningCarrier::Backup, erasable }
 }
 
+const fn enveloped(kind: RecordKind, leaf: LeafKind, erasable: Erasable) -> KindRule {
+    KindRule { kind, leaf, binding: BindingMeaning::HeaderDigest, opening: OpeningCarrier::Envelope, erasable }
+}
+
 /// The table, in ascending code. PUBLISH and WITHDRAW have a second line for views that go to named hubs only.
 pub const KINDS: [KindRule; 22] = {
     use BindingMeaning as X;
     use Erasable::{AfterRetention, Never, OnCause};
-    use OpeningCarrier::{Backup, Envelope};
     use RecordKind as R;
     [
         public(R::Genesis, LeafKind::Genesis, X::LogId),
@@ -129,34 +132,10 @@ pub const KINDS: [KindRule; 22] = {
         public(R::Close, LeafKind::Close, X::Zero),
         public(R::Continues, LeafKind::Continues, X::Zero),
         public(R::Erase, LeafKind::Erase, X::TargetLeaf),
-        KindRule {
-            kind: R::Publish,
-            leaf: LeafKind::Publish,
-            binding: X::HeaderDigest,
-            opening: Envelope,
-            erasable: OnCause,
-        },
-        KindRule {
-            kind: R::Publish,
-            leaf: LeafKind::Private,
-            binding: X::HeaderDigest,
-            opening: Envelope,
-            erasable: OnCause,
-        },
-        KindRule {
-            kind: R::KeyGrant,
-            leaf: LeafKind::KeyGrant,
-            binding: X::HeaderDigest,
-            opening: Envelope,
-            erasable: AfterRetention,
-        },
-        KindRule {
-            kind: R::Withdraw,
-            leaf: LeafKind::Withdraw,
-            binding: X::TargetLeaf,
-            opening: Backup,
-            erasable: Never,
-        },
+        enveloped(R::Publish, LeafKind::Publish, OnCause),
+        enveloped(R::Publish, LeafKind::Private, OnCause),
+        enveloped(R::KeyGrant, LeafKind::KeyGrant, AfterRetention),
+        KindRule { leaf: LeafKind::Withdraw, ..private(R::Withdraw, X::TargetLeaf, Never) },
         // X is `private::withdrawal_binding`, which looks random to all but the holders of the view.
         private(R::Withdraw, X::Random, Never),
         private(R::Slot, X::HeaderDigest, OnCause),
@@ -166,13 +145,7 @@ pub const KINDS: [KindRule; 22] = {
         private(R::Note, X::Random, AfterRetention),
         private(R::AlertAck, X::Random, AfterRetention),
         private(R::AccessHead, X::Random, AfterRetention),
-        KindRule {
-            kind: R::Contacts,
-            leaf: LeafKind::Private,
-            binding: X::HeaderDigest,
-            opening: Envelope,
-            erasable: OnCause,
-        },
+        enveloped(R::Contacts, LeafKind::Private, OnCause),
     ]
 };
 

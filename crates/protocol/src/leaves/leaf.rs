@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
 
 use crate::hash::sha256;
@@ -276,19 +276,15 @@ impl fmt::Display for LeafKind {
 }
 
 impl<C> Encode<C> for Leaf {
-    fn encode<W: minicbor::encode::Write>(
-        &self,
-        e: &mut minicbor::Encoder<W>,
-        _: &mut C,
-    ) -> Result<(), minicbor::encode::Error<W::Error>> {
+    fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
         e.bytes(&self.to_bytes())?.ok()
     }
 }
 
 impl<'b, C> Decode<'b, C> for Leaf {
-    fn decode(d: &mut minicbor::Decoder<'b>, _: &mut C) -> Result<Self, minicbor::decode::Error> {
+    fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
-        Self::from_bytes(d.bytes()?).map_err(|e| minicbor::decode::Error::message(e).at(at))
+        Self::from_bytes(d.bytes()?).map_err(|e| decode::Error::message(e).at(at))
     }
 }
 

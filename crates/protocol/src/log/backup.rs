@@ -80,7 +80,7 @@ impl Backup {
             return Err(BackupError::Padding);
         }
         let backup: Self = codec::decode(encoded, BACKUP_BYTES_MAX)?;
-        let ascending = backup.leaves.windows(2).all(|pair| matches!(pair, [a, b] if a.index < b.index));
+        let ascending = backup.leaves.is_sorted_by(|a, b| a.index < b.index);
         let within = backup.leaves.iter().all(|leaf| backup.from <= leaf.index && leaf.index.0 < backup.to.0);
         if ascending && within { Ok(backup) } else { Err(BackupError::Order) }
     }

@@ -161,7 +161,7 @@ impl Sidecar {
     /// Not canonical, out of order, or an item without content.
     pub fn decode(bytes: &[u8]) -> Result<Self, BundleError> {
         let sidecar: Self = codec::decode(bytes, Self::BYTES_MAX)?;
-        let ascending = sidecar.items.windows(2).all(|pair| matches!(pair, [a, b] if a.position < b.position));
+        let ascending = sidecar.items.is_sorted_by(|a, b| a.position < b.position);
         let filled = sidecar.items.iter().all(|item| item.header.is_some() || item.opening.is_some());
         if ascending && filled { Ok(sidecar) } else { Err(BundleError::Sidecar) }
     }
@@ -280,8 +280,8 @@ impl BundleManifest {
         if let Some(file) = manifest.files.iter().find(|file| !is_plain_path(&file.path)) {
             return Err(BundleError::Path(file.path.clone()));
         }
-        let files = manifest.files.windows(2).all(|pair| matches!(pair, [a, b] if a.path < b.path));
-        let logs = manifest.logs.windows(2).all(|pair| matches!(pair, [a, b] if a.log < b.log));
+        let files = manifest.files.is_sorted_by(|a, b| a.path < b.path);
+        let logs = manifest.logs.is_sorted_by(|a, b| a.log < b.log);
         if files && logs { Ok(manifest) } else { Err(BundleError::Order) }
     }
 

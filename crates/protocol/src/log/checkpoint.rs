@@ -81,13 +81,15 @@ impl Origin {
 }
 
 fn is_domain(text: &str) -> bool {
-    let label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
-            && !label.starts_with('-')
-            && !label.ends_with('-')
-    };
-    text.len() <= DOMAIN_BYTES_MAX && text.split('.').all(label)
+    text.len() <= DOMAIN_BYTES_MAX && text.split('.').all(is_label)
+}
+
+/// Whether it is a DNS label in lower case.
+pub(crate) fn is_label(text: &str) -> bool {
+    const LABEL_BYTES_MAX: usize = 63;
+    let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    let has_outer_hyphen = text.starts_with('-') || text.ends_with('-');
+    (1..=LABEL_BYTES_MAX).contains(&text.len()) && text.bytes().all(allowed) && !has_outer_hyphen
 }
 
 impl fmt::Display for Origin {

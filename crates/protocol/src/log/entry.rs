@@ -118,10 +118,7 @@ impl CheckedEntry {
 
     /// Gives the entry up.
     pub fn into_entry(self) -> Entry {
-        match Arc::try_unwrap(self.0) {
-            Ok(checked) => checked.entry,
-            Err(shared) => shared.entry.clone(),
-        }
+        Arc::try_unwrap(self.0).map_or_else(|shared| shared.entry.clone(), |checked| checked.entry)
     }
 }
 
@@ -131,14 +128,8 @@ impl<C> Encode<C> for Entry {
     fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), encode::Error<W::Error>> {
         e.array(MEMBERS)?;
         self.leaf.encode(e, ctx)?;
-        match &self.header {
-            Some(header) => e.bytes(header)?,
-            None => e.null()?,
-        };
-        match &self.opening {
-            Some(opening) => opening.encode(e, ctx),
-            None => e.null()?.ok(),
-        }
+        minicbor::bytes::encode(&self.header, e, ctx)?;
+        self.opening.encode(e, ctx)
     }
 }
 
@@ -148,19 +139,8 @@ impl<'b, C> Decode<'b, C> for Entry {
         if d.array()? != Some(MEMBERS) {
             return Err(decode::Error::message("an entry has three members").at(at));
         }
-        let leaf = Leaf::decode(d, ctx)?;
-        let header = if skip_null(d)? { None } else { Some(d.bytes()?.to_vec()) };
-        let opening = if skip_null(d)? { None } else { Some(Opening::decode(d, ctx)?) };
-        Ok(Self { leaf, header, opening })
+        Ok(Self { leaf: Leaf::decode(d, ctx)?, header: minicbor::bytes::decode(d, ctx)?, opening: d.decode_with(ctx)? })
     }
-}
-
-fn skip_null(d: &mut Decoder<'_>) -> Result<bool, decode::Error> {
-    let null = d.datatype()? == minicbor::data::Type::Null;
-    if null {
-        d.null()?;
-    }
-    Ok(null)
 }
 
 /// Why an entry is refused.

@@ -1,6 +1,6 @@
 //! Shares and audit parts of records whose opening stays private. Objects' own are with `object` and `envelope`.
 
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use crate::codec::{self, CodecError};
 use crate::domain;
@@ -96,21 +96,17 @@ pub fn withdrawal_binding(target: &Blinding, reason: WithdrawReason) -> Binding 
 pub struct WithdrawCode(pub WithdrawReason);
 
 impl<C> Encode<C> for WithdrawCode {
-    fn encode<W: minicbor::encode::Write>(
-        &self,
-        e: &mut minicbor::Encoder<W>,
-        _: &mut C,
-    ) -> Result<(), minicbor::encode::Error<W::Error>> {
+    fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
         e.u8(self.0 as u8)?.ok()
     }
 }
 
 impl<'b, C> Decode<'b, C> for WithdrawCode {
-    fn decode(d: &mut minicbor::Decoder<'b>, _: &mut C) -> Result<Self, minicbor::decode::Error> {
+    fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
         let code = d.u8()?;
         let reason = WithdrawReason::ALL.into_iter().find(|reason| *reason as u8 == code);
-        reason.map(Self).ok_or_else(|| minicbor::decode::Error::message("unknown reason of a withdrawal").at(at))
+        reason.map(Self).ok_or_else(|| decode::Error::message("unknown reason of a withdrawal").at(at))
     }
 }
 

@@ -356,7 +356,7 @@ fn of<T: Encode<()> + for<'b> Decode<'b, ()>>(leaf: &Leaf, share: &[u8]) -> Resu
 
 impl HeadsShare {
     fn check(&self, own: &LogId) -> Result<(), ShareError> {
-        let ascending = self.heads.windows(2).all(|pair| matches!(pair, [a, b] if a.log < b.log));
+        let ascending = self.heads.is_sorted_by(|a, b| a.log < b.log);
         let foreign = self.heads.iter().all(|head| head.log != *own);
         if ascending && foreign && self.heads.len() <= HEADS_PER_LEAF_MAX { Ok(()) } else { Err(ShareError::Heads) }
     }

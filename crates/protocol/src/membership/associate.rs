@@ -10,7 +10,7 @@ use thiserror::Error;
 use super::approval::{Approval, ApprovalError, agreement};
 use super::chain::RosterChain;
 use super::enrolment::Evidence;
-use super::proof::{WrongAge, check_age};
+use super::proof::check_age;
 use super::roster::RosterBody;
 use super::rules::{RosterFault, check_new_encryption_key};
 use super::snapshot::VerifiedRoster;
@@ -173,7 +173,7 @@ impl CheckedAssociate {
         if !has_mandate || request.evidence.len() > EVIDENCE_MAX || !request.evidence.iter().all(is_named) {
             return Err(AssociateError::Evidence);
         }
-        check_age(request.created, now)?;
+        check_age(request.created, now).map_err(|_| AssociateError::Age)?;
         Ok(Self { request, digest: domain::ASSOCIATE.digest(&[bytes]) })
     }
 
@@ -192,7 +192,7 @@ impl CheckedAssociate {
     /// # Errors
     /// [`AssociateError::Age`].
     pub fn check_age(&self, now: UnixSeconds) -> Result<(), AssociateError> {
-        Ok(check_age(self.request.created, now)?)
+        check_age(self.request.created, now).map_err(|_| AssociateError::Age)
     }
 
     /// Checks that name and key are nobody else's. An associate that is listed already asks for another key, and for nothing else.
@@ -281,12 +281,6 @@ pub enum AssociateError {
     /// The officers have not agreed.
     #[error(transparent)]
     Approval(#[from] ApprovalError),
-}
-
-impl From<WrongAge> for AssociateError {
-    fn from(_: WrongAge) -> Self {
-        Self::Age
-    }
 }
 
 #[cfg(test)]

@@ -163,7 +163,7 @@ impl ContactDirectory {
     /// Not canonical, too large, out of order, or as [`ContactCard::check`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ContactError> {
         let directory: Self = codec::decode(bytes, HUBS_MAX * CONTACTS_BYTES_MAX)?;
-        if !directory.cards.windows(2).all(|pair| matches!(pair, [a, b] if a.0 < b.0)) {
+        if !directory.cards.is_sorted_by(|a, b| a.0 < b.0) {
             return Err(ContactError::Order);
         }
         directory.cards.iter().try_for_each(|(_, card)| card.check())?;

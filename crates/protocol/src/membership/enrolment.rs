@@ -177,13 +177,11 @@ impl EnrolmentRequest {
         check_newcomer(&hub_entry(&body, &manifest))?;
         let digest = request_digest(&self.body);
         let message = possession_bytes(&digest);
+        let Possession { tls, authentication, log } = &self.possession;
         let proofs = [
-            ("tls", verifier.verify_p384(&body.tls_key, &message, &self.possession.tls)),
-            (
-                "authentication",
-                verifier.verify_ml_dsa_65(&body.authentication_key, &message, &self.possession.authentication),
-            ),
-            ("log", manifest.value().keys.verify(verifier, &message, &self.possession.log)),
+            ("tls", verifier.verify_p384(&body.tls_key, &message, tls)),
+            ("authentication", verifier.verify_ml_dsa_65(&body.authentication_key, &message, authentication)),
+            ("log", manifest.value().keys.verify(verifier, &message, log)),
         ];
         check_possession(&proofs).map_err(EnrolmentError::Possession)?;
         Ok(CheckedRequest { body, manifest, digest })

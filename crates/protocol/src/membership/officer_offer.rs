@@ -5,12 +5,13 @@
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
+use super::proof::check_age;
 use super::roster::Officer;
 use super::syntax::is_role;
 use crate::codec::{self, CodecError};
 use crate::domain;
 use crate::ids::{ConsortiumId, UnixSeconds};
-use crate::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX, STATEMENT_BYTES_MAX};
+use crate::limits::STATEMENT_BYTES_MAX;
 use crate::signing::{OfficerSignatures, SignatureVerifier};
 
 /// What the officer brings.
@@ -85,11 +86,7 @@ impl OfficerOffer {
         if !is_role(&body.officer.role) {
             return Err(OfferError::Role(body.officer.role));
         }
-        let is_alive = body.created.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)
-            && now.0.saturating_sub(body.created.0) < ENROLMENT_SECONDS_MAX;
-        if !is_alive {
-            return Err(OfferError::Age);
-        }
+        check_age(body.created, now).map_err(|_| OfferError::Age)?;
         let message = domain::OFFICER.message(&[&self.body]);
         if body.officer.keys.verify(verifier, &message, &self.signatures) {
             Ok(body)
@@ -129,6 +126,7 @@ pub enum OfferError {
 mod tests {
     use super::super::fixtures::*;
     use super::*;
+    use crate::limits::ENROLMENT_SECONDS_MAX;
 
     #[test]
     fn every_wrong_offer_is_refused() {

@@ -261,8 +261,7 @@ fn check_encryption(hub: &HubEntry, keys: &[EncryptionKeyEntry]) -> Result<(), R
     }
     let last = hub.encryption_keys.last().map(|key| key.period);
     let is_new = keys.first().is_none_or(|first| Some(first.period) > last);
-    let mut pairs = keys.iter().zip(keys.iter().skip(1));
-    let ascends = pairs.all(|(a, b)| a.period < b.period && a.active_from < b.active_from);
+    let ascends = keys.is_sorted_by(|a, b| a.period < b.period && a.active_from < b.active_from);
     if is_new && ascends { Ok(()) } else { Err(RenewalError::Order) }
 }
 

@@ -7,7 +7,7 @@ use thiserror::Error;
 use super::associate::Associate;
 use super::digest::p384_spki_digest;
 use super::group::document_len;
-use super::roster::{HubEntry, HubStatus, LogEntry, Officer, RosterBody};
+use super::roster::{HubEntry, HubStatus, LogEntry, RosterBody};
 use super::syntax::{exception_country, is_domain, is_host, is_name, is_role};
 use crate::ids::{Country, HubId, SpkiDigest};
 use crate::limits::{
@@ -26,7 +26,8 @@ pub fn check_body(body: &RosterBody) -> Result<(), RosterFault> {
     check_officers(body)?;
     ascending(body.hubs.iter().map(|hub| hub.id), "hubs")?;
     body.hubs.iter().try_for_each(check_hub)?;
-    check_unique_keys(body)?;
+    // No key serves twice, whatever for: TLS, authentication, log, encryption, recovery, officer.
+    SeenKeys::default().body(body)?;
     check_domains(body)?;
     check_countries(body)?;
     check_associates(body)?;
@@ -85,9 +86,7 @@ impl HubStatus {
 }
 
 fn check_frame(body: &RosterBody) -> Result<(), RosterFault> {
-    if !is_name(&body.name) {
-        return Err(RosterFault::Syntax { what: "name", value: body.name.clone() });
-    }
+    well_formed("name", &body.name, is_name)?;
     let life = body.expires.0.checked_sub(body.issued.0).filter(|life| *life > 0).ok_or(RosterFault::Lifetime)?;
     if life > ROSTER_LIFETIME_SECONDS_MAX {
         return Err(RosterFault::Lifetime);
@@ -115,11 +114,7 @@ fn check_officers(body: &RosterBody) -> Result<(), RosterFault> {
     let officers = body.officers.len();
     limit(officers, OFFICERS_MAX, "officers")?;
     ascending(body.officers.iter().map(|officer| &officer.role), "officers")?;
-    for Officer { role, .. } in &body.officers {
-        if !is_role(role) {
-            return Err(RosterFault::Syntax { what: "role", value: role.clone() });
-        }
-    }
+    body.officers.iter().try_for_each(|officer| well_formed("role", &officer.role, is_role))?;
     let quorum = body.quorum as usize;
     if quorum * 2 <= officers || quorum > officers {
         return Err(RosterFault::Quorum { quorum: body.quorum, officers });
@@ -129,21 +124,17 @@ fn check_officers(body: &RosterBody) -> Result<(), RosterFault> {
 }
 
 fn check_hub(hub: &HubEntry) -> Result<(), RosterFault> {
-    let bad = |what, value: &str| Err(RosterFault::Syntax { what, value: value.to_owned() });
-    if !is_domain(&hub.domain) {
-        return bad("domain", &hub.domain);
-    }
+    well_formed("domain", &hub.domain, is_domain)?;
     limit(hub.roles.len(), ROLES_PER_HUB_MAX, "roles")?;
-    if let Some(role) = hub.roles.iter().find(|role| !is_role(role)) {
-        return bad("role", role);
-    }
+    hub.roles.iter().try_for_each(|role| well_formed("role", role, is_role))?;
     limit(hub.endpoints.len(), ENDPOINTS_PER_HUB_MAX, "endpoints")?;
     for endpoint in &hub.endpoints {
-        if !is_role(&endpoint.network) {
-            return bad("network", &endpoint.network);
-        }
+        well_formed("network", &endpoint.network, is_role)?;
         if !is_host(&endpoint.host) || endpoint.port == 0 {
-            return bad("endpoint", &format!("{}:{}", endpoint.host, endpoint.port));
+            return Err(RosterFault::Syntax {
+                what: "endpoint",
+                value: format!("{}:{}", endpoint.host, endpoint.port),
+            });
         }
     }
     at_least_one(hub.tls_keys.len(), "tls keys")?;
@@ -171,23 +162,9 @@ fn check_logs(hub: &HubEntry) -> Result<(), RosterFault> {
 
 fn check_periods(log: &LogEntry) -> Result<(), RosterFault> {
     at_least_one(log.keys.len(), "log keys")?;
-    let fault = || RosterFault::LogPeriods { origin: log.origin.clone() };
-    for period in &log.keys {
-        if period.until.is_some_and(|until| until <= period.from) {
-            return Err(fault());
-        }
-    }
-    for (earlier, later) in log.keys.iter().zip(log.keys.iter().skip(1)) {
-        if earlier.until.is_none_or(|until| until > later.from) {
-            return Err(fault());
-        }
-    }
-    Ok(())
-}
-
-/// No key serves twice, whatever for: TLS, authentication, log, encryption, recovery, officer.
-fn check_unique_keys(body: &RosterBody) -> Result<(), RosterFault> {
-    SeenKeys::default().body(body)
+    let have_length = log.keys.iter().all(|period| period.until.is_none_or(|until| period.from < until));
+    let ascend = log.keys.is_sorted_by(|earlier, later| earlier.until.is_some_and(|until| until <= later.from));
+    if have_length && ascend { Ok(()) } else { Err(RosterFault::LogPeriods { origin: log.origin.clone() }) }
 }
 
 #[derive(Default)]
@@ -257,9 +234,7 @@ fn check_domains(body: &RosterBody) -> Result<(), RosterFault> {
 }
 
 fn check_countries(body: &RosterBody) -> Result<(), RosterFault> {
-    if body.exceptions.len() > EXCEPTIONS_MAX {
-        return Err(RosterFault::TooMany { what: "exceptions", count: body.exceptions.len(), max: EXCEPTIONS_MAX });
-    }
+    limit(body.exceptions.len(), EXCEPTIONS_MAX, "exceptions")?;
     let mut excepted = BTreeSet::new();
     for text in &body.exceptions {
         let country = exception_country(text);
@@ -271,19 +246,14 @@ fn check_countries(body: &RosterBody) -> Result<(), RosterFault> {
             return Err(RosterFault::CountryTwice(hub.country));
         }
     }
-    if body.hubs.len() > HUBS_MAX {
-        return Err(RosterFault::TooMany { what: "hubs", count: body.hubs.len(), max: HUBS_MAX });
-    }
-    Ok(())
+    limit(body.hubs.len(), HUBS_MAX, "hubs")
 }
 
 fn check_associates(body: &RosterBody) -> Result<(), RosterFault> {
     limit(body.associates.len(), ASSOCIATES_MAX, "associates")?;
     ascending(body.associates.iter().map(|associate| &associate.name), "associates")?;
     for Associate { name, .. } in &body.associates {
-        if !is_role(name) {
-            return Err(RosterFault::Syntax { what: "associate", value: name.clone() });
-        }
+        well_formed("associate", name, is_role)?;
         if body.officers.iter().any(|officer| officer.role == *name) {
             return Err(RosterFault::Reused("name of an officer or associate"));
         }
@@ -292,9 +262,7 @@ fn check_associates(body: &RosterBody) -> Result<(), RosterFault> {
 }
 
 fn check_groups(body: &RosterBody) -> Result<(), RosterFault> {
-    if body.groups.len() > GROUPS_MAX {
-        return Err(RosterFault::TooMany { what: "groups", count: body.groups.len(), max: GROUPS_MAX });
-    }
+    limit(body.groups.len(), GROUPS_MAX, "groups")?;
     ascending(body.groups.iter().map(|group| group.id), "groups")?;
     let expected = document_len(stanza_count(body));
     for group in &body.groups {
@@ -314,15 +282,12 @@ fn limit(count: usize, max: usize, what: &'static str) -> Result<(), RosterFault
     if count > max { Err(RosterFault::TooMany { what, count, max }) } else { Ok(()) }
 }
 
+fn well_formed(what: &'static str, value: &str, is_valid: fn(&str) -> bool) -> Result<(), RosterFault> {
+    if is_valid(value) { Ok(()) } else { Err(RosterFault::Syntax { what, value: value.to_owned() }) }
+}
+
 fn ascending<T: Ord>(items: impl Iterator<Item = T>, what: &'static str) -> Result<(), RosterFault> {
-    let mut last = None;
-    for item in items {
-        if last.as_ref().is_some_and(|last| *last >= item) {
-            return Err(RosterFault::Order(what));
-        }
-        last = Some(item);
-    }
-    Ok(())
+    if items.is_sorted_by(|a, b| a < b) { Ok(()) } else { Err(RosterFault::Order(what)) }
 }
 
 /// Why a roster body breaks a rule by itself.

@@ -69,7 +69,9 @@ impl SuccessionRequest {
     ) -> Result<CheckedSuccession, SuccessionError> {
         let manifest = LogManifest::decode(&self.manifest)?;
         let log = manifest.value();
-        check_consortium(log, &roster.consortium())?;
+        if log.consortium != roster.consortium() {
+            return Err(SuccessionError::Consortium { expected: roster.consortium(), found: log.consortium });
+        }
         let hub = roster.hub(&log.hub).filter(|hub| hub.status.in_standing());
         let hub = hub.ok_or(SuccessionError::UnknownHub(log.hub))?;
         let before = log.prologue.clone().filter(|_| log.is_coherent()).ok_or(SuccessionError::Generation)?;
@@ -113,13 +115,6 @@ impl CheckedSuccession {
         }
         let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
         hub.logs.push(LogEntry { id: self.log_id(), origin: log.origin.as_str().to_owned(), keys });
-    }
-}
-
-fn check_consortium(log: &LogManifest, expected: &ConsortiumId) -> Result<(), SuccessionError> {
-    match log.consortium == *expected {
-        true => Ok(()),
-        false => Err(SuccessionError::Consortium { expected: *expected, found: log.consortium }),
     }
 }
 

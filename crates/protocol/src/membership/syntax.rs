@@ -4,8 +4,7 @@ use std::net::IpAddr;
 
 use crate::ids::Country;
 use crate::limits::{DOMAIN_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ROLE_BYTES_MAX};
-
-const LABEL_BYTES_MAX: usize = 63;
+use crate::log::checkpoint::is_label;
 
 /// Lower-case DNS name of at least two labels (letters, digits, inner hyphens); the last label is not all digits.
 pub fn is_domain(text: &str) -> bool {
@@ -38,14 +37,6 @@ pub fn is_host(text: &str) -> bool {
 pub fn exception_country(text: &str) -> Option<Country> {
     let (country, reason) = text.split_once(": ")?;
     is_reason(reason).then(|| Country::parse(country).ok())?
-}
-
-fn is_label(text: &str) -> bool {
-    let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-    (1..=LABEL_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(allowed)
-        && !text.starts_with('-')
-        && !text.ends_with('-')
 }
 
 #[cfg(test)]

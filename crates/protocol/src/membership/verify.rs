@@ -24,7 +24,7 @@ pub fn verify_founding(
     signed: &SignedRoster,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
-    let body = decode_body(signed)?;
+    let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
     if body.version.0 != 0 {
         return Err(RosterError::Version { expected: RosterVersion(0), found: body.version });
     }
@@ -53,7 +53,7 @@ pub fn verify_next(
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
-    verify_in(&Place::after(prev), decode_body(signed)?, signed, now, verifier)
+    verify_in(&Place::after(prev), codec::decode(&signed.body, ROSTER_BYTES_MAX)?, signed, now, verifier)
 }
 
 /// Checks a body that nobody has signed yet as a successor of `prev`: what officers' tools do before they sign.
@@ -243,10 +243,6 @@ fn check_quorum(
         }
     }
     Ok(())
-}
-
-fn decode_body(signed: &SignedRoster) -> Result<RosterBody, RosterError> {
-    Ok(codec::decode(&signed.body, ROSTER_BYTES_MAX)?)
 }
 
 /// Why a roster version is refused.

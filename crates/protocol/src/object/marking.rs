@@ -136,7 +136,7 @@ impl Handling {
             classifications: &self.classifications | &other.classifications,
             exercise: self.exercise || other.exercise,
             not_before: self.not_before.max(other.not_before),
-            destroy_by: earliest(self.destroy_by, other.destroy_by),
+            destroy_by: self.destroy_by.into_iter().chain(other.destroy_by).min(),
             licences: &self.licences | &other.licences,
             strip_attribution: self.strip_attribution || other.strip_attribution,
             languages: &self.languages | &other.languages,
@@ -282,13 +282,6 @@ fn intersect<T: Ord + Clone>(a: &Option<BTreeSet<T>>, b: &Option<BTreeSet<T>>) -
     match (a, b) {
         (Some(a), Some(b)) => Some(a & b),
         (one, other) => one.clone().or_else(|| other.clone()),
-    }
-}
-
-fn earliest(a: Option<UnixSeconds>, b: Option<UnixSeconds>) -> Option<UnixSeconds> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (one, other) => one.or(other),
     }
 }
 

@@ -115,14 +115,10 @@ impl Writer {
     }
 
     pub(super) fn failed(&mut self, now: Moment, step: Step, out: &mut Vec<Output>) {
-        if step == Step::FenceConflict {
-            return self.halt(out);
-        }
-        if let Step::Queue(ticket) = step {
-            return self.queue_failed(ticket, out);
-        }
         let at = now.millis.saturating_add(self.config.pace.retry_ms);
         let flight = match (&mut self.stage, step) {
+            (_, Step::FenceConflict) => return self.halt(out),
+            (_, Step::Queue(ticket)) => return self.queue_failed(ticket, out),
             (Stage::Persisting(flight), Step::Persist)
             | (Stage::Fencing(flight), Step::Fence)
             | (Stage::Signing(flight), Step::Sign)

@@ -50,7 +50,7 @@ impl Writer {
     /// A writer at start-up, and its first commands.
     pub fn start(config: WriterConfig, resume: Resume, now: Moment) -> (Self, Vec<Output>) {
         let gate = Gate::new(&config, &resume, now);
-        let (frontier, stage) = match resume.pending {
+        let stage = match resume.pending {
             Some(pending) => {
                 let flush = Flush {
                     first: LeafIndex(pending.before.size().0),
@@ -59,14 +59,14 @@ impl Writer {
                     before: pending.before,
                     after: resume.frontier.clone(),
                 };
-                (resume.frontier, Stage::Fencing(InFlight { flush, retry_at: None }))
+                Stage::Fencing(InFlight { flush, retry_at: None })
             }
-            None => (resume.frontier, Stage::Idle),
+            None => Stage::Idle,
         };
         let mut writer = Self {
             lanes: Lanes::new(&config.pace, now),
             gate,
-            frontier,
+            frontier: resume.frontier,
             signed: resume.signed,
             fence: resume.fence,
             stage,
@@ -204,13 +204,9 @@ impl Writer {
 
     /// The first signature of this run is the pending head's, if there is one.
     fn begin(&mut self, now: Moment, out: &mut Vec<Output>) {
-        let pending = match &self.stage {
-            Stage::Fencing(flight) => Some(flight.flush.head),
-            _ => None,
-        };
-        match pending {
-            Some(head) => out.push(self.fence_command(head)),
-            None => self.start_flush_if_due(now, out),
+        match &self.stage {
+            Stage::Fencing(flight) => out.push(self.fence_command(flight.flush.head)),
+            _ => self.start_flush_if_due(now, out),
         }
     }
 
@@ -224,8 +220,6 @@ impl Writer {
 }
 
 #[cfg(test)]
-#[path = "crash_tests.rs"]
 mod crash_tests;
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;
