@@ -212,51 +212,33 @@ impl ReleaseAudit {
     /// # Errors
     /// The first fault.
     pub fn check(&self) -> Result<(), ReleaseError> {
-        let fault = |fault| Err(ReleaseError::Inconsistent(fault));
         let encoded: Vec<Vec<u8>> = self.classes.iter().map(MarkingClass::to_bytes).collect();
-        if !encoded.is_sorted_by(|a, b| a < b) {
-            return fault("marking classes do not strictly ascend");
-        }
-        if !self.classes.iter().all(MarkingClass::is_within_limits) {
-            return fault("a marking class is beyond the limits of markings");
-        }
-        if !self.recipients.is_sorted_by(|a, b| a.hub < b.hub) {
-            return fault("recipients do not strictly ascend");
-        }
-        if self.recipients.len() > HUBS_MAX {
-            return fault("too many recipients");
-        }
-        if self.recipients.iter().any(|recipient| recipient.named != self.named.contains(&recipient.hub)) {
-            return fault("a recipient's `named` does not follow from the hubs named");
-        }
+        require(encoded.is_sorted_by(|a, b| a < b), "marking classes do not strictly ascend")?;
+        let are_within_limits = self.classes.iter().all(MarkingClass::is_within_limits);
+        require(are_within_limits, "a marking class is beyond the limits of markings")?;
+        require(self.recipients.is_sorted_by(|a, b| a.hub < b.hub), "recipients do not strictly ascend")?;
+        require(self.recipients.len() <= HUBS_MAX, "too many recipients")?;
+        let follows = self.recipients.iter().all(|recipient| recipient.named == self.named.contains(&recipient.hub));
+        require(follows, "a recipient's `named` does not follow from the hubs named")?;
         self.check_units()?;
         self.check_situation()?;
-        if self.decisions.len() != self.classes.len() * self.recipients.len() || self.relay.len() != self.classes.len()
-        {
-            return fault("not one decision for every marking class and recipient");
-        }
+        let classes = self.classes.len();
+        let is_complete = self.decisions.len() == classes * self.recipients.len() && self.relay.len() == classes;
+        require(is_complete, "not one decision for every marking class and recipient")?;
         self.check_answers()
     }
 
     fn check_units(&self) -> Result<(), ReleaseError> {
-        let fault = |fault| Err(ReleaseError::Inconsistent(fault));
         let used: BTreeSet<u32> = self.units.iter().map(|run| run.class).collect();
-        if !used.iter().copied().eq(0..u32::try_from(self.classes.len()).unwrap_or(u32::MAX)) {
-            return fault("units and marking classes do not match");
-        }
+        let uses_all = used.iter().copied().eq(0..u32::try_from(self.classes.len()).unwrap_or(u32::MAX));
+        require(uses_all, "units and marking classes do not match")?;
         let canonical = self.units.windows(2).all(|pair| matches!(pair, [a, b] if a.class != b.class));
-        if !canonical || self.units.iter().any(|run| run.count == 0) {
-            return fault("unit runs are not the shortest form");
-        }
-        if self.unit_count() == 0 || self.unit_count() > ATTRIBUTES_MAX as u64 {
-            return fault("number of units out of bounds");
-        }
-        Ok(())
+        require(canonical && self.units.iter().all(|run| run.count > 0), "unit runs are not the shortest form")?;
+        require((1..=ATTRIBUTES_MAX as u64).contains(&self.unit_count()), "number of units out of bounds")
     }
 
     /// The circumstances are those of a release of an own object, and follow from the table where they can.
     fn check_situation(&self) -> Result<(), ReleaseError> {
-        let fault = |fault| Err(ReleaseError::Inconsistent(fault));
         let Situation { now, lane, only, addressed_groups, own_country, exercise, object, .. } = &self.situation;
         let of_a_release = Situation {
             lane: *lane,
@@ -266,33 +248,21 @@ impl ReleaseAudit {
             object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
             ..Situation::new(*now, *own_country)
         };
-        if self.situation != of_a_release {
-            return fault("the situation is not that of a release");
-        }
+        require(self.situation == of_a_release, "the situation is not that of a release")?;
         let container = self.container_class().and_then(|class| self.classes.get(class as usize));
-        if container.is_none_or(|container| container.exercise != *exercise) {
-            return fault("whether it is an exercise does not follow from the container");
-        }
-        Ok(())
+        let follows = container.is_some_and(|container| container.exercise == *exercise);
+        require(follows, "whether it is an exercise does not follow from the container")
     }
 
     /// Answers stand in order of first use, each once.
     fn check_answers(&self) -> Result<(), ReleaseError> {
-        let fault = |fault| Err(ReleaseError::Inconsistent(fault));
         let mut next = 0;
         for answer in &self.decisions {
-            if *answer > next {
-                return fault("answers are not in order of first use");
-            }
+            require(*answer <= next, "answers are not in order of first use")?;
             next += u32::from(*answer == next);
         }
-        if usize::try_from(next).ok() != Some(self.answers.len()) {
-            return fault("an answer is never used");
-        }
-        if self.answers.iter().collect::<BTreeSet<_>>().len() != self.answers.len() {
-            return fault("an answer stands twice");
-        }
-        Ok(())
+        require(usize::try_from(next).ok() == Some(self.answers.len()), "an answer is never used")?;
+        require(self.answers.iter().collect::<BTreeSet<_>>().len() == self.answers.len(), "an answer stands twice")
     }
 }
 
@@ -302,6 +272,11 @@ fn engine_of(bytes: &[u8]) -> Option<&str> {
     decoder.map().ok()?;
     let first = decoder.u8().ok()?;
     (first == 0).then(|| decoder.str().ok()).flatten()
+}
+
+/// One item in the list of what a consistent record fulfils.
+fn require(holds: bool, fault: &'static str) -> Result<(), ReleaseError> {
+    if holds { Ok(()) } else { Err(ReleaseError::Inconsistent(fault)) }
 }
 
 /// Why a record is no decision table.

@@ -56,6 +56,11 @@ impl Diagnostic for Problem {
     }
 }
 
+/// One item in a list of checks: the error, unless the condition holds.
+pub(crate) fn ensure<E>(holds: bool, error: E) -> Result<(), E> {
+    if holds { Ok(()) } else { Err(error) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,6 +5,7 @@ use std::fmt;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
 
+use crate::diagnostic::ensure;
 use crate::hash::sha256;
 use crate::ids::{Binding, Commitment, NodeHash, UnixSeconds};
 
@@ -232,12 +233,8 @@ impl Leaf {
         let (flags, rest) = rest.split_first_chunk::<2>().ok_or(LeafError::Length(bytes.len()))?;
         let (time, rest) = rest.split_first_chunk::<8>().ok_or(LeafError::Length(bytes.len()))?;
         let (commitment, binding) = rest.split_first_chunk::<32>().ok_or(LeafError::Length(bytes.len()))?;
-        if *magic != LEAF_MAGIC {
-            return Err(LeafError::Magic);
-        }
-        if reserved != 0 {
-            return Err(LeafError::Reserved(reserved));
-        }
+        ensure(*magic == LEAF_MAGIC, LeafError::Magic)?;
+        ensure(reserved == 0, LeafError::Reserved(reserved))?;
         let bits = u16::from_be_bytes(*flags);
         let flags = LeafFlags::from_bits(bits);
         let kind = match LeafKind::from_code(kind) {

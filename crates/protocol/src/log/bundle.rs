@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, LeafIndex, LogId, PolicyDigest, RosterVersion, TreeSize, UnixSeconds};
 use crate::limits::{BUNDLE_FILES_MAX, BUNDLE_MANIFEST_BYTES_MAX};
@@ -267,16 +268,10 @@ impl BundleManifest {
     /// A [`BundleError`]; among others for a path that could lead out of the bundle.
     pub fn decode(bytes: &[u8]) -> Result<Self, BundleError> {
         let sealed: SealedManifest = codec::decode(bytes, BUNDLE_MANIFEST_BYTES_MAX)?;
-        if sealed.digest != file_digest(&sealed.manifest) {
-            return Err(BundleError::Seal);
-        }
+        ensure(sealed.digest == file_digest(&sealed.manifest), BundleError::Seal)?;
         let manifest: Self = codec::decode(&sealed.manifest, BUNDLE_MANIFEST_BYTES_MAX)?;
-        if manifest.layout != LAYOUT_VERSION {
-            return Err(BundleError::Layout(manifest.layout));
-        }
-        if manifest.files.len() > BUNDLE_FILES_MAX {
-            return Err(BundleError::Count(manifest.files.len()));
-        }
+        ensure(manifest.layout == LAYOUT_VERSION, BundleError::Layout(manifest.layout))?;
+        ensure(manifest.files.len() <= BUNDLE_FILES_MAX, BundleError::Count(manifest.files.len()))?;
         if let Some(file) = manifest.files.iter().find(|file| !is_plain_path(&file.path)) {
             return Err(BundleError::Path(file.path.clone()));
         }

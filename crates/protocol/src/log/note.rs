@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use crate::diagnostic::ensure;
 use crate::hash::sha256;
 use crate::limits::{NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX};
 
@@ -55,12 +56,8 @@ impl<'a> Note<'a> {
     /// # Errors
     /// The first [`NoteSyntaxError`] met.
     pub fn parse(note: &'a str) -> Result<Self, NoteSyntaxError> {
-        if note.len() > NOTE_BYTES_MAX {
-            return Err(NoteSyntaxError::TooLarge(note.len()));
-        }
-        if note.bytes().any(|b| b < b' ' && b != b'\n') {
-            return Err(NoteSyntaxError::ControlCharacter);
-        }
+        ensure(note.len() <= NOTE_BYTES_MAX, NoteSyntaxError::TooLarge(note.len()))?;
+        ensure(!note.bytes().any(|b| b < b' ' && b != b'\n'), NoteSyntaxError::ControlCharacter)?;
         // The last blank line. Signature lines are long and few: going back line by line is cheaper than a search for both.
         let is_blank = |at: &usize| note.get(..*at).is_some_and(|before| before.ends_with('\n'));
         let split = note.rmatch_indices('\n').map(|(at, _)| at).find(is_blank).ok_or(NoteSyntaxError::NoSignatures)?;
@@ -68,9 +65,7 @@ impl<'a> Note<'a> {
         let lines = rest.strip_prefix('\n').ok_or(NoteSyntaxError::NoSignatures)?;
         let lines = lines.strip_suffix('\n').ok_or(NoteSyntaxError::SignatureLine)?;
         let lines: Vec<_> = lines.split('\n').map(parse_line).collect::<Result<_, _>>()?;
-        if lines.len() > NOTE_SIGNATURES_MAX {
-            return Err(NoteSyntaxError::TooManySignatures(lines.len()));
-        }
+        ensure(lines.len() <= NOTE_SIGNATURES_MAX, NoteSyntaxError::TooManySignatures(lines.len()))?;
         Ok(Self { text, lines })
     }
 }

@@ -5,6 +5,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, LeafIndex, LogId, NodeHash, TreeSize};
 use crate::limits::{FRAME_BYTES_MAX, PACKAGE_LEAVES, PROOF_HASHES_MAX};
 use crate::log::checkpoint::Checkpoint;
@@ -91,12 +92,8 @@ impl Package {
         let package: Self = codec::decode(bytes, FRAME_BYTES_MAX)?;
         let count = package.entries.len();
         let room = PACKAGE_LEAVES - package.start.0 % PACKAGE_LEAVES;
-        if count == 0 || count as u64 > room {
-            return Err(PackageError::Count(count));
-        }
-        if package.proof.len() > PROOF_HASHES_MAX {
-            return Err(MerkleError::ProofLength.into());
-        }
+        ensure(count != 0 && count as u64 <= room, PackageError::Count(count))?;
+        ensure(package.proof.len() <= PROOF_HASHES_MAX, MerkleError::ProofLength)?;
         Ok(package)
     }
 

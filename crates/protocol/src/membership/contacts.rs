@@ -10,6 +10,7 @@ use thiserror::Error;
 
 use super::syntax::{is_name, is_role};
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, HubId, UnixSeconds};
 use crate::limits::{CONTACT_LIST_MAX, CONTACTS_BYTES_MAX, CONTACTS_PER_HUB_MAX, HUBS_MAX};
@@ -97,28 +98,14 @@ pub struct DirectoryCopy {
 impl Contact {
     fn check(&self) -> Result<(), ContactError> {
         let Self { role, name, phones, emails, hours, languages } = self;
-        let wrong = |what| Err(ContactError::Malformed(what));
-        if !is_role(role) {
-            return wrong("role");
-        }
-        if !is_name(name) {
-            return wrong("name");
-        }
-        if !is_name(hours) {
-            return wrong("hours");
-        }
-        if [phones.len(), emails.len(), languages.len()].into_iter().max() > Some(CONTACT_LIST_MAX) {
-            return wrong("list, which is too long");
-        }
-        if !phones.iter().all(|phone| is_phone(phone)) {
-            return wrong("telephone number");
-        }
-        if !emails.iter().all(|email| is_email(email)) {
-            return wrong("e-mail address");
-        }
-        if !languages.iter().all(|language| is_language(language)) {
-            return wrong("language");
-        }
+        ensure(is_role(role), ContactError::Malformed("role"))?;
+        ensure(is_name(name), ContactError::Malformed("name"))?;
+        ensure(is_name(hours), ContactError::Malformed("hours"))?;
+        let longest = phones.len().max(emails.len()).max(languages.len());
+        ensure(longest <= CONTACT_LIST_MAX, ContactError::Malformed("list, which is too long"))?;
+        ensure(phones.iter().all(|phone| is_phone(phone)), ContactError::Malformed("telephone number"))?;
+        ensure(emails.iter().all(|email| is_email(email)), ContactError::Malformed("e-mail address"))?;
+        ensure(languages.iter().all(|language| is_language(language)), ContactError::Malformed("language"))?;
         if phones.is_empty() && emails.is_empty() { Err(ContactError::Unreachable) } else { Ok(()) }
     }
 }

@@ -10,6 +10,7 @@ use thiserror::Error;
 use super::roster::{CustodyDemand, GroupDocument, GroupEntry, HubEntry, PqCustody, RosterBody};
 use super::syntax::is_name;
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, GroupId, HubId, UnixSeconds};
 use crate::limits::{GROUP_DOCUMENT_BYTES_MAX, GROUP_MEMBERS_MAX};
@@ -137,16 +138,12 @@ impl GroupDocument {
     /// # Errors
     /// [`GroupFault::Content`] for a bad name or too many members.
     pub fn to_padded(&self) -> Result<Vec<u8>, GroupFault> {
-        if !is_name(&self.name) || self.members.len() > GROUP_MEMBERS_MAX {
-            return Err(GroupFault::Content);
-        }
+        ensure(is_name(&self.name) && self.members.len() <= GROUP_MEMBERS_MAX, GroupFault::Content)?;
         let bytes = codec::encode(self);
         let len = u32::try_from(bytes.len()).map_err(|_| GroupFault::Content)?;
         let mut padded = len.to_be_bytes().to_vec();
         padded.extend_from_slice(&bytes);
-        if padded.len() > PLAINTEXT_BYTES {
-            return Err(GroupFault::Content);
-        }
+        ensure(padded.len() <= PLAINTEXT_BYTES, GroupFault::Content)?;
         padded.resize(PLAINTEXT_BYTES, 0);
         Ok(padded)
     }
@@ -190,16 +187,12 @@ impl<'a> SealedDocument<'a> {
     /// # Errors
     /// [`GroupFault::Layout`] unless every length fits.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, GroupFault> {
-        if bytes.len() > GROUP_DOCUMENT_BYTES_MAX {
-            return Err(GroupFault::Layout);
-        }
+        ensure(bytes.len() <= GROUP_DOCUMENT_BYTES_MAX, GroupFault::Layout)?;
         let (sealed_at, rest) = bytes.split_first_chunk::<8>().ok_or(GroupFault::Layout)?;
         let (count, rest) = rest.split_first_chunk::<2>().ok_or(GroupFault::Layout)?;
         let stanzas = usize::from(u16::from_be_bytes(*count));
         let (stanzas, ciphertext) = rest.split_at_checked(stanzas * STANZA_BYTES).ok_or(GroupFault::Layout)?;
-        if ciphertext.len() != PLAINTEXT_BYTES + TAG_BYTES {
-            return Err(GroupFault::Layout);
-        }
+        ensure(ciphertext.len() == PLAINTEXT_BYTES + TAG_BYTES, GroupFault::Layout)?;
         let sealed_at = UnixSeconds(u64::from_be_bytes(*sealed_at));
         Ok(Self { sealed_at, stanzas: stanzas.chunks_exact(STANZA_BYTES).collect(), ciphertext })
     }

@@ -9,6 +9,7 @@ use super::chain::RosterChain;
 use super::snapshot::VerifiedRoster;
 use super::syntax::is_reason;
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, UnixSeconds};
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, STATEMENT_BYTES_MAX, SUSPENSION_INTERVAL_SECONDS, SUSPENSION_SECONDS_MAX};
@@ -131,22 +132,14 @@ impl SignedSuspension {
         let body: SuspensionBody = codec::decode(&self.body, STATEMENT_BYTES_MAX)?;
         let roster = chain.by_digest(&body.roster).ok_or(SuspensionError::UnknownRoster(body.roster))?;
         self.check_officer(&body, roster, verifier)?;
-        if body.consortium != roster.consortium() {
-            return Err(SuspensionError::Consortium);
-        }
-        if roster.hub(&body.hub).is_none() {
-            return Err(SuspensionError::UnknownHub(body.hub));
-        }
-        if !is_reason(&body.reason) {
-            return Err(SuspensionError::Reason);
-        }
+        ensure(body.consortium == roster.consortium(), SuspensionError::Consortium)?;
+        ensure(roster.hub(&body.hub).is_some(), SuspensionError::UnknownHub(body.hub))?;
+        ensure(is_reason(&body.reason), SuspensionError::Reason)?;
         let term = body.until.0.checked_sub(body.issued.0).filter(|term| *term > 0);
         if term.is_none_or(|term| term > SUSPENSION_SECONDS_MAX) {
             return Err(SuspensionError::Term);
         }
-        if body.issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
-            return Err(SuspensionError::FromTheFuture);
-        }
+        ensure(body.issued.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), SuspensionError::FromTheFuture)?;
         Ok(VerifiedSuspension { body, signed: self.clone() })
     }
 

@@ -10,6 +10,7 @@ use super::roster::{HubStatus, LogEntry, Officer, RosterBody, SignedRoster};
 use super::rules::{RosterFault, check_body};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, OFFICERS_MAX, ROSTER_BYTES_MAX};
 use crate::log::key_period::LogKeyPeriod;
@@ -25,16 +26,10 @@ pub fn verify_founding(
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
     let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
-    if body.version.0 != 0 {
-        return Err(RosterError::Version { expected: RosterVersion(0), found: body.version });
-    }
+    ensure(body.version.0 == 0, RosterError::Version { expected: RosterVersion(0), found: body.version })?;
     let consortium = consortium_id(&signed.body);
-    if consortium != *expected {
-        return Err(RosterError::Consortium { expected: *expected, found: consortium });
-    }
-    if signed.rescue.is_some() {
-        return Err(RescueError::NothingToRescue.into());
-    }
+    ensure(consortium == *expected, RosterError::Consortium { expected: *expected, found: consortium })?;
+    ensure(signed.rescue.is_none(), RescueError::NothingToRescue)?;
     check_body(&body)?;
     let digest = roster_digest(&signed.body);
     let all = body.officers.len();

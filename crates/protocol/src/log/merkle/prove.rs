@@ -1,4 +1,5 @@
 use super::{Frontier, MerkleError, empty_root, is_subtree, left_size, node_hash};
+use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
 
@@ -69,12 +70,8 @@ pub fn prove_subtree_inclusion(
     subtree: std::ops::Range<u64>,
 ) -> Result<Vec<NodeHash>, ProveError> {
     let (mut start, mut end) = (subtree.start, subtree.end);
-    if end > TREE_SIZE_MAX || !is_subtree(start, end) {
-        return Err(MerkleError::NoSubtree { start, end, size: end }.into());
-    }
-    if !subtree.contains(&index.0) {
-        return Err(MerkleError::IndexOutside { index: index.0, start, end }.into());
-    }
+    ensure(end <= TREE_SIZE_MAX && is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
+    ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
     let mut from_root = Vec::new();
     while end - start > 1 {
         let middle = start + left_size(end - start);

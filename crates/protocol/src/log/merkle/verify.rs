@@ -1,4 +1,5 @@
 use super::{Frontier, MerkleError, empty_root, is_subtree, left_size, node_hash};
+use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
 
@@ -26,12 +27,8 @@ pub fn root_from_inclusion(
     size: TreeSize,
     proof: &[NodeHash],
 ) -> Result<NodeHash, MerkleError> {
-    if size.0 > TREE_SIZE_MAX {
-        return Err(MerkleError::SizeOverLimit(size.0));
-    }
-    if index.0 >= size.0 {
-        return Err(MerkleError::IndexOutside { index: index.0, start: 0, end: size.0 });
-    }
+    ensure(size.0 <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(size.0))?;
+    ensure(index.0 < size.0, MerkleError::IndexOutside { index: index.0, start: 0, end: size.0 })?;
     climb(leaf_hash, index.0, size.0, proof)
 }
 
@@ -75,15 +72,9 @@ pub fn verify_subtree_inclusion(
     root: &NodeHash,
 ) -> Result<(), MerkleError> {
     let (start, end) = (subtree.start, subtree.end);
-    if end > TREE_SIZE_MAX {
-        return Err(MerkleError::SizeOverLimit(end));
-    }
-    if !is_subtree(start, end) {
-        return Err(MerkleError::NoSubtree { start, end, size: end });
-    }
-    if !subtree.contains(&index.0) {
-        return Err(MerkleError::IndexOutside { index: index.0, start, end });
-    }
+    ensure(end <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(end))?;
+    ensure(is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
+    ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
     if climb(leaf_hash, index.0 - start, end - start, proof)? == *root { Ok(()) } else { Err(MerkleError::Root) }
 }
 
@@ -118,12 +109,8 @@ pub fn verify_subtree_consistency(
     proof: &[NodeHash],
 ) -> Result<(), MerkleError> {
     let (start, end, size) = (subtree.start, subtree.end, size.0);
-    if size > TREE_SIZE_MAX {
-        return Err(MerkleError::SizeOverLimit(size));
-    }
-    if end > size || !is_subtree(start, end) {
-        return Err(MerkleError::NoSubtree { start, end, size });
-    }
+    ensure(size <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(size))?;
+    ensure(end <= size && is_subtree(start, end), MerkleError::NoSubtree { start, end, size })?;
     if start == end {
         return match (proof, *subtree_hash == empty_root()) {
             ([], true) => Ok(()),
@@ -132,9 +119,7 @@ pub fn verify_subtree_consistency(
         };
     }
     let (old, new) = climb_both(start, end, size, Seed::Known(*subtree_hash), proof)?;
-    if old != *subtree_hash {
-        return Err(MerkleError::OldRoot);
-    }
+    ensure(old == *subtree_hash, MerkleError::OldRoot)?;
     if new == *root { Ok(()) } else { Err(MerkleError::Root) }
 }
 
@@ -149,12 +134,8 @@ pub fn explicit_consistency_roots(
     new_size: TreeSize,
     transcript: &[NodeHash],
 ) -> Result<(NodeHash, NodeHash), MerkleError> {
-    if new_size.0 > TREE_SIZE_MAX {
-        return Err(MerkleError::SizeOverLimit(new_size.0));
-    }
-    if old_size.0 == 0 || old_size > new_size {
-        return Err(MerkleError::SizeOrder { from: old_size.0, to: new_size.0 });
-    }
+    ensure(new_size.0 <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(new_size.0))?;
+    ensure(old_size.0 != 0 && old_size <= new_size, MerkleError::SizeOrder { from: old_size.0, to: new_size.0 })?;
     climb_both(0, old_size.0, new_size.0, Seed::InProof, transcript)
 }
 
