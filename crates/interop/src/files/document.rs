@@ -143,6 +143,10 @@ impl Document {
         // Strings and numbers always serialise, and a vector takes all that is written.
         let _ = serde_json::to_writer(out, self);
     }
+
+    pub(super) fn line(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
 }
 
 /// Records in wrapped files that their publisher accepts what the hub cannot read for labels. Without that, such a file is held.

@@ -80,10 +80,8 @@ impl Format for FileFormat {
             return Ok((file, false));
         }
         let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
-        let (file, mut wrapped) =
-            (if is_rules { saved::rule_text(self.0, file).into_bytes() } else { file }, Vec::new());
-        Document::of(self.0, title, file)?.write(&mut wrapped);
-        Ok((wrapped, true))
+        let file = if is_rules { saved::rule_text(self.0, file).into_bytes() } else { file };
+        Ok((Document::of(self.0, title, file)?.line(), true))
     }
 
     fn file_in(&self, document: &serde_json::Value) -> Option<Vec<u8>> {
@@ -163,9 +161,7 @@ impl Format for FileFormat {
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         let (mut document, _) = units::rebuild(self.0, view.units())?;
         (document.uuid, document.version) = (Some(view.share().uuid.hyphenated()), Some(view.share().version.0));
-        let mut native = Vec::new();
-        document.write(&mut native);
-        Ok(native)
+        Ok(document.line())
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
@@ -196,9 +192,7 @@ impl Format for FileFormat {
             }
         };
         document.version = Some(document.version.ok_or(CorrectError::NoVersion)?.saturating_add(1));
-        let mut native = Vec::new();
-        document.write(&mut native);
-        Ok(Corrected { native, at_the_source })
+        Ok(Corrected { native: document.line(), at_the_source })
     }
 }
 

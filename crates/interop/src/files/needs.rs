@@ -17,14 +17,11 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     for unit in units.iter() {
         let Some(uuid) = unit.uuid else { continue };
         markings.insert(uuid, unit.marking.clone());
-        let needs = unit
-            .attributes
-            .iter()
-            .find(|field| matches!(field.path.last(), Some(PathStep::Key(key)) if key == "needs"));
+        let mut own = unit.attributes.iter();
+        let needs = own.find(|field| matches!(field.path.last(), Some(PathStep::Key(key)) if key == "needs"));
         for needed in needs.and_then(fields::text).unwrap_or_default().split(' ') {
-            ObjectUuid::parse_hyphenated(needed)
-                .into_iter()
-                .for_each(|needed| users.entry(needed).or_default().push(uuid));
+            let Ok(needed) = ObjectUuid::parse_hyphenated(needed) else { continue };
+            users.entry(needed).or_default().push(uuid);
         }
     }
     if users.is_empty() {

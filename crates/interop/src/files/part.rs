@@ -186,13 +186,10 @@ pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(),
         return Err(too_many("MiB", FILE_BYTES_MAX >> 20));
     }
     let is_lone_return = |at: usize, c: char| c == '\r' && text.as_bytes().get(at + 1) != Some(&b'\n');
-    match text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c)) {
-        Some((at, c)) => {
-            let cause = format!("invalid character U+{:04X}", u32::from(c));
-            Err(Fault::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
-        }
-        None => Ok(()),
-    }
+    let refused = text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c));
+    let Some((at, c)) = refused else { return Ok(()) };
+    let cause = format!("invalid character U+{:04X}", u32::from(c));
+    Err(Fault::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
 }
 
 pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {

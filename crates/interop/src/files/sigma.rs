@@ -50,10 +50,8 @@ pub(super) fn has_rule(text: &str) -> bool {
 
 /// What follows a key in the first line that has it, in a text that need not be valid YAML.
 fn value_of<'t>(text: &'t str, key: &str) -> Option<&'t str> {
-    let mut members = text.lines().filter_map(|line| line.split_once(':'));
-    members
-        .find(|(name, _)| name.trim_matches([' ', '\t', '-', '"']).eq_ignore_ascii_case(key))
-        .map(|(_, it)| it.trim())
+    let is_key = |name: &str| name.trim_matches([' ', '\t', '-', '"']).eq_ignore_ascii_case(key);
+    text.lines().filter_map(|line| line.split_once(':')).find(|(name, _)| is_key(name)).map(|(_, it)| it.trim())
 }
 
 /// The parts of a file, also the rules that have a fault.

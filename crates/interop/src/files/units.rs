@@ -22,6 +22,7 @@ const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Byst
 /// The container, then each part with its `cresset:identifier` tag.
 pub(super) fn of(document: &Document, marked: &Marked, uuid: ObjectUuid) -> Result<Units, ParseError> {
     let mut units = Units::default();
+    let first_tag = [PathStep::Key("tags".into()), PathStep::Ordinal(0)];
     let mut add = |unit: Unit, place: &[PathStep], text: &str| {
         let in_text = ROLES.into_iter().filter_map(IdentifierRole::tag).find(|tag| text.contains(tag));
         let answer = unit.uuid.and_then(|uuid| document.answers.get(&uuid.hyphenated())).map(String::as_str);
@@ -30,11 +31,7 @@ pub(super) fn of(document: &Document, marked: &Marked, uuid: ObjectUuid) -> Resu
             type_name: "tag".to_owned(),
             uuid: None,
             marking: unit.marking.clone(),
-            attributes: vec![field(
-                &[place, &[PathStep::Key("tags".into()), PathStep::Ordinal(0)]].concat(),
-                "tag",
-                tag,
-            )],
+            attributes: vec![field(&[place, &first_tag[..]].concat(), "tag", tag)],
         });
         units.push(unit);
         tag.into_iter().for_each(|tag| units.push(tag));

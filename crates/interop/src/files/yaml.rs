@@ -213,12 +213,10 @@ impl<'t> Reader<'t> {
                 (event, at) => root = Some(self.node(event, at, 0)?),
             }
         }
-        match dialect::stray_tab(self.source, &self.texts) {
-            Some(at) => {
-                Err(Fault::new(self.start + at, "invalid YAML: a tab outside quotes", "replace it with spaces"))
-            }
-            None => Ok(root.filter(|root: &Node| !matches!(root.value, Value::Null))),
+        if let Some(at) = dialect::stray_tab(self.source, &self.texts) {
+            return Err(Fault::new(self.start + at, "invalid YAML: a tab outside quotes", "replace it with spaces"));
         }
+        Ok(root.filter(|root: &Node| !matches!(root.value, Value::Null)))
     }
 
     fn next(&mut self) -> Result<(Event<'t>, usize), Fault> {
@@ -288,11 +286,8 @@ impl<'t> Reader<'t> {
             }
             // A tag can ask a careless loader to run code.
             _ => {
-                return Err(Fault::new(
-                    at,
-                    "YAML tags are not supported",
-                    "put a value that begins with `!` in quotes",
-                ));
+                let hint = "put a value that begins with `!` in quotes";
+                return Err(Fault::new(at, "YAML tags are not supported", hint));
             }
         };
         let node = Node { at, value };

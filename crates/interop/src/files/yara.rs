@@ -242,11 +242,8 @@ impl<'t> File<'t> {
             return Err(Fault::new(item.name.start, cause, "shorten it"));
         }
         if self.rules.contains_key(&rule.name) {
-            return Err(Fault::new(
-                item.name.start,
-                format!("there are two rules named `{}`", rule.name),
-                "rename one",
-            ));
+            let cause = format!("there are two rules named `{}`", rule.name);
+            return Err(Fault::new(item.name.start, cause, "rename one"));
         }
         let condition = condition.split_last().map_or(&[][..], |(_brace, condition)| condition);
         item.condition =
@@ -284,11 +281,8 @@ impl<'t> File<'t> {
         for variable in &rule.variables {
             let at = start + variable.span.start;
             if defined.insert(variable.name.as_str(), at).is_some() && !variable.name.is_empty() {
-                return Err(Fault::new(
-                    at,
-                    format!("there are two strings named `${}`", printable(&variable.name)),
-                    "rename one",
-                ));
+                let cause = format!("there are two strings named `${}`", printable(&variable.name));
+                return Err(Fault::new(at, cause, "rename one"));
             }
         }
         let (mut unused, mut seen) = (defined.clone(), BTreeSet::new());
@@ -303,22 +297,15 @@ impl<'t> File<'t> {
             let mut matching =
                 from.take_while(|known| prefix.map_or(*known == name, |it| known.starts_with(it))).peekable();
             if matching.peek().is_none() {
-                return Err(Fault::new(
-                    token.start,
-                    format!("`{}` names no string of the rule", printable(token.text)),
-                    CORRECT,
-                ));
+                let cause = format!("`{}` names no string of the rule", printable(token.text));
+                return Err(Fault::new(token.start, cause, CORRECT));
             }
             for known in matching {
                 unused.remove(known);
             }
         }
-        match unused.into_iter().find(|(name, _)| !name.starts_with('_')) {
-            Some((name, at)) => {
-                Err(Fault::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
-            }
-            None => Ok(()),
-        }
+        let Some((name, at)) = unused.into_iter().find(|(name, _)| !name.starts_with('_')) else { return Ok(()) };
+        Err(Fault::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
     }
 
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
@@ -361,11 +348,8 @@ impl<'t> File<'t> {
                 item.part.needs.extend(&rules);
                 item.references.push((token.start..star.unwrap_or(token).range().end, rules));
             } else if text_at(at + 1) == "." {
-                return Err(Fault::new(
-                    token.start,
-                    format!("module `{}` is not imported", printable(name)),
-                    "import it above the rule",
-                ));
+                let cause = format!("module `{}` is not imported", printable(name));
+                return Err(Fault::new(token.start, cause, "import it above the rule"));
             } else {
                 item.add_external(name);
             }

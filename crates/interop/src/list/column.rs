@@ -211,10 +211,8 @@ pub(super) fn columns(
             let is_exact =
                 cells(sample, at).any(|cell| !matches!(Hint::of_type(cell), Some(Hint::Any | Hint::Name) | None));
             has_type = is_exact;
-            column.set(
-                if is_exact { Meaning::Type } else { Meaning::Ignore },
-                if is_exact { "content" } else { "unknown" },
-            );
+            let (meaning, by) = if is_exact { (Meaning::Type, "content") } else { (Meaning::Ignore, "unknown") };
+            column.set(meaning, by);
         } else if is_generic && !has_type && cells(sample, at).next().is_some() && has_no_value() {
             column.set(Meaning::Ignore, "unknown");
         }
@@ -223,10 +221,8 @@ pub(super) fn columns(
     for (at, column) in columns.iter_mut().enumerate() {
         let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
         if column.meaning == Meaning::Victim && column.decided_by == "header" && choice.meaning != Meaning::Victim {
-            let cause = format!(
-                "the column `{}` names victims, and `--column` does not override that",
-                printable(&column.header)
-            );
+            let header = printable(&column.header);
+            let cause = format!("the column `{header}` names victims, and `--column` does not override that");
             return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
         }
         column.set(choice.meaning, "option");

@@ -202,15 +202,8 @@ impl Event {
                     format!("it has more than {ENTRIES_MAX} indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
                 return Err(IntakeError::new(cause, "publish it in parts"));
             }
-            self.attributes.push(Attribute {
-                entry,
-                to_ids,
-                comment: comment.to_owned(),
-                labels,
-                seen,
-                valid_until,
-                reported,
-            });
+            let comment = comment.to_owned();
+            self.attributes.push(Attribute { entry, to_ids, comment, labels, seen, valid_until, reported });
         }
         Ok(())
     }

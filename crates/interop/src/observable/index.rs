@@ -121,11 +121,10 @@ impl Observable {
                 let anchor = family.anchors().into_iter().find(|anchor| *anchor <= network.prefix_len());
                 family.anchor_key(network, anchor.unwrap_or(0))
             }
-            Self::Domain(name) => IndexKey::new(
-                IndexKind::Domain,
-                [2, 3, usize::MAX].map(|count| last_labels(name, count)),
-                &DOMAIN_WIDTHS,
-            ),
+            Self::Domain(name) => {
+                let levels = [2, 3, usize::MAX].map(|count| last_labels(name, count));
+                IndexKey::new(IndexKind::Domain, levels, &DOMAIN_WIDTHS)
+            }
             // Any value that is searched for may be a file name. This way that costs no second lookup.
             Self::FileName(name) => Self::read_value(name).index_key(),
             other => IndexKey::new(IndexKind::Value, [other.key().to_lowercase().into_bytes()], &[INDEX_KEY_BYTES]),

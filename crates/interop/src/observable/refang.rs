@@ -55,10 +55,7 @@ pub(super) fn refang(text: &str) -> String {
         }
     }
     let Some((scheme, rest)) = out.split_once("://") else { return out };
-    match SCHEMES.iter().find(|(fanged, _)| scheme.eq_ignore_ascii_case(fanged)) {
-        Some((_, plain)) => format!("{plain}://{rest}"),
-        None => out,
-    }
+    self::scheme(scheme).map(|plain| format!("{plain}://{rest}")).unwrap_or(out)
 }
 
 /// Where the text ends with one of these, and what it stands for.

@@ -1,7 +1,5 @@
 //! What somebody looks for: in an index by keys, in an object by observables.
 
-use std::net::IpAddr;
-
 use ipnet::IpNet;
 
 use super::index::{self, IndexKey};
@@ -45,10 +43,8 @@ impl Sought {
             Observable::Network(network) => Self { first: Aim::Network(network), others: Vec::new() },
             other => {
                 let system = identifier::as_number(text.trim()).map(Observable::AutonomousSystem);
-                Self {
-                    first: Aim::Exactly(other),
-                    others: system.into_iter().chain([Observable::file_name(text)]).collect(),
-                }
+                let others = system.into_iter().chain([Observable::file_name(text)]).collect();
+                Self { first: Aim::Exactly(other), others }
             }
         }
     }
@@ -115,9 +111,6 @@ fn names_below(text: &str) -> Option<DomainName> {
 
 /// Keys of the networks that hold all of one. Nobody means the whole Internet.
 fn around(network: &IpNet) -> Vec<KeyRange> {
-    let wider = (1..network.prefix_len()).filter_map(|length| match network.addr() {
-        IpAddr::V4(address) => IpNet::new(address.into(), length).ok(),
-        IpAddr::V6(address) => IpNet::new(address.into(), length).ok(),
-    });
+    let wider = (1..network.prefix_len()).filter_map(|length| IpNet::new(network.addr(), length).ok());
     wider.map(|network| KeyRange::Exactly(network_key(&network.trunc()))).collect()
 }

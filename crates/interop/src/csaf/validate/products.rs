@@ -68,32 +68,20 @@ impl<'a> Tree<'a> {
         for group in root.all("product_tree/product_groups/*") {
             let Some(id) = group.get("group_id") else { continue };
             let members = group.all("product_ids/*").iter().map(Node::text).collect();
-            report.require(
-                groups.insert(id.text(), members).is_none(),
-                "6.1.5",
-                &id,
-                "this group ID is already defined",
-            );
+            let is_new = groups.insert(id.text(), members).is_none();
+            report.require(is_new, "6.1.5", &id, "this group ID is already defined");
         }
         let statements: Vec<_> = STATEMENTS.iter().flat_map(|path| root.all(path)).collect();
         let references = (REFERENCES.iter().flat_map(|path| root.all(path)))
             .chain(statements.iter().flat_map(|statement| statement.all("product_ids/*")))
             .chain(composed.iter().flat_map(components));
         for id in references {
-            report.require(
-                defined.contains(&id.text()),
-                "6.1.1",
-                &id,
-                "the product tree does not define this product ID",
-            );
+            let is_defined = defined.contains(&id.text());
+            report.require(is_defined, "6.1.1", &id, "the product tree does not define this product ID");
         }
         for id in statements.iter().flat_map(|statement| statement.all("group_ids/*")) {
-            report.require(
-                groups.contains_key(&id.text()),
-                "6.1.4",
-                &id,
-                "the product tree does not define this group ID",
-            );
+            let is_defined = groups.contains_key(&id.text());
+            report.require(is_defined, "6.1.4", &id, "the product tree does not define this group ID");
         }
         Self { groups, expansions: Cell::new(0) }
     }

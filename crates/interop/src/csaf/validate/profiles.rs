@@ -61,12 +61,8 @@ fn check_vex<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report)
     let mut impacts = vulnerability.all("threats/*");
     impacts.retain(|threat| threat.is("category", "impact"));
     impacts.extend(vulnerability.all("flags/*"));
-    covers(
-        impacts,
-        "product_status/known_not_affected/*",
-        "6.1.27.9",
-        "no flag or impact statement names this product",
-    );
+    let unaffected = "product_status/known_not_affected/*";
+    covers(impacts, unaffected, "6.1.27.9", "no flag or impact statement names this product");
     let actions = vulnerability.all("remediations/*");
     covers(actions, "product_status/known_affected/*", "6.1.27.10", "no remediation names this product");
     if !vulnerability.has("cve") {
@@ -92,11 +88,8 @@ fn check_ended(root: &Node<'_>, document: &Node<'_>, report: &mut Report) {
         return;
     }
     let is_withdrawn = document.is("category", "csaf_withdrawn");
-    let (test, title) = if is_withdrawn {
-        ("6.1.27.17", "Reasoning for Withdrawal")
-    } else {
-        ("6.1.27.18", "Reasoning for Supersession")
-    };
+    let test = if is_withdrawn { "6.1.27.17" } else { "6.1.27.18" };
+    let title = if is_withdrawn { "Reasoning for Withdrawal" } else { "Reasoning for Supersession" };
     let reasons: Vec<_> = notes.iter().filter(|note| note.is("title", title)).collect();
     if !matches!(reasons.as_slice(), [one] if is_description(one)) {
         report.add(test, document, format!("needs exactly one description note with the title `{title}`"));

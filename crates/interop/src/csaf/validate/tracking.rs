@@ -21,18 +21,10 @@ pub(super) fn check(root: &Node<'_>, report: &mut Report) -> Option<Timestamp> {
     let (stated, is_draft) = (tracking.get("version")?, tracking.is("status", "draft"));
     let mut current = version(&stated)?;
     let is_unreleased = current.major == 0 || !current.pre.is_empty();
-    report.require(
-        is_draft || !is_unreleased,
-        "6.1.17",
-        &tracking.get("status")?,
-        "this version needs the status draft",
-    );
-    report.require(
-        is_draft || current.pre.is_empty(),
-        "6.1.20",
-        &stated,
-        "only a draft may have a pre-release version",
-    );
+    let status = tracking.get("status")?;
+    report.require(is_draft || !is_unreleased, "6.1.17", &status, "this version needs the status draft");
+    let is_allowed = is_draft || current.pre.is_empty();
+    report.require(is_allowed, "6.1.20", &stated, "only a draft may have a pre-release version");
 
     let (mut history, mut seen) = (Vec::new(), HashSet::new());
     for revision in tracking.all("revision_history/*") {

@@ -64,11 +64,8 @@ pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, released: Option<Times
             let mut ids: Ids<'a> = vulnerability.all("ids/*/text").iter().map(Node::text).collect();
             ids.insert(vulnerability.text_at("cve"));
             for target in vulnerability.all("metrics/*/content/ssvc_v2/target_ids/*") {
-                let is_own = if target.text() == tracking_id {
-                    vulnerabilities.len() == 1
-                } else {
-                    ids.contains(&target.text())
-                };
+                let id = target.text();
+                let is_own = if id == tracking_id { vulnerabilities.len() == 1 } else { ids.contains(&id) };
                 report.require(is_own, "6.1.47", &target, "is not an ID of this vulnerability");
             }
         }

@@ -37,10 +37,8 @@ pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
             (true, "1" | "any" | "all") if words.next_if_eq(&"of").is_some() => {
                 let pattern = words.next().unwrap_or_default();
                 if !consists_of(pattern, "_*") {
-                    return Err(format!(
-                        "the pattern `{}` may have only letters, digits, `_` and `*`",
-                        printable(pattern)
-                    ));
+                    let pattern = printable(pattern);
+                    return Err(format!("the pattern `{pattern}` may have only letters, digits, `_` and `*`"));
                 }
                 let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
                 if !visible.any(|name| pattern == "them" || is_match(pattern, name)) {

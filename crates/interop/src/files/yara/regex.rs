@@ -78,10 +78,8 @@ impl Size {
 
     pub(super) fn check(self, at: usize) -> Result<(), Fault> {
         if self.branches > BRANCHES_MAX {
-            return Err(refusal(
-                at,
-                format!("YARA takes at most {BRANCHES_MAX} alternatives and repetitions in a pattern"),
-            ));
+            let cause = format!("YARA takes at most {BRANCHES_MAX} alternatives and repetitions in a pattern");
+            return Err(refusal(at, cause));
         }
         ensure(self.jump <= CODE_BYTES_MAX && self.expanded <= EXPANDED_MAX, at, "the pattern is too large")
     }
