@@ -201,11 +201,8 @@ fn held_by_rule(hub: &HubPlan) -> Vec<HeldJson> {
     let mut by_rule: BTreeMap<(u32, &str), HeldJson> = BTreeMap::new();
     for held in hub.held.iter() {
         let Some((first, others)) = held.rules.split_first() else { continue };
-        let entry = by_rule.entry((first.rank, &first.id)).or_insert_with(|| HeldJson {
-            rule: first.as_ref().clone(),
-            also: Vec::new(),
-            units: Vec::new(),
-        });
+        let empty = || HeldJson { rule: first.as_ref().clone(), also: Vec::new(), units: Vec::new() };
+        let entry = by_rule.entry((first.rank, &first.id)).or_insert_with(empty);
         entry.units.push(held.unit);
         entry.also.extend(others.iter().map(|rule| rule.id.clone()));
     }

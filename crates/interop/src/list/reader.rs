@@ -405,12 +405,8 @@ impl<'c> Reader<'c> {
         self.event.heading(labels, if signs.is_about_document { Reach::List } else { reach });
         if labels.holds(Labels::default()) {
             let line = self.event.report.at(cursor.number);
-            self.event.report.note(
-                Note::Restriction,
-                line,
-                "may be a restriction, so the values wait for review",
-                cursor.line,
-            );
+            let what = "may be a restriction, so the values wait for review";
+            self.event.report.note(Note::Restriction, line, what, cursor.line);
         }
         self.record(cursor, outcome, labels);
     }

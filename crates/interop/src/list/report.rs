@@ -109,13 +109,8 @@ impl Report {
         let run = |run: &[(Line, LineOutcome, Labels)]| {
             let ((first, outcome, labels), (last, ..)) = (run.first()?, run.last()?);
             let sheet = first.sheet.and_then(|sheet| self.sheets.get(sheet)).cloned();
-            Some(LineRun {
-                sheet,
-                first: first.number,
-                last: last.number,
-                outcome: *outcome,
-                labels: labels.describe(),
-            })
+            let (first, last) = (first.number, last.number);
+            Some(LineRun { sheet, first, last, outcome: *outcome, labels: labels.describe() })
         };
         runs.filter_map(run).collect()
     }

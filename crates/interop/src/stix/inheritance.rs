@@ -104,14 +104,8 @@ impl Graph {
             // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
             let vouches =
                 link.relation == Relation::Creator || (node.has_own_label && link.relation != Relation::Member);
-            let edge = Edge {
-                from: at,
-                to,
-                relation: link.relation,
-                restriction: link.restriction,
-                vouches,
-                is_foreign: node.is_foreign,
-            };
+            let (relation, restriction) = (link.relation, link.restriction);
+            let edge = Edge { from: at, to, relation, restriction, vouches, is_foreign: node.is_foreign };
             if at != of_id {
                 self.replaced.push((of_id, Edge { vouches: false, ..edge }));
                 continue;

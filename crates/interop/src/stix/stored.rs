@@ -70,11 +70,8 @@ impl<'a> Outside<'a> {
             is_foreign: false,
             is_skipped: true,
         };
-        Self {
-            objects: skipped::objects(document).map(object).collect(),
-            answers: document.answers(),
-            ignores_missing: false,
-        }
+        let objects = skipped::objects(document).map(object).collect();
+        Self { objects, answers: document.answers(), ignores_missing: false }
     }
 
     pub(super) fn of(document: &Document<'_, 'a>, stored: &'a Stored) -> Result<Self, ParseError> {

@@ -176,13 +176,7 @@ impl Client {
 
     /// A client of whom nothing else is known: neither cleared nor, outside our own organisation, in need to know.
     pub const fn new(kind: ClientKind) -> Self {
-        Self {
-            kind,
-            cleared: false,
-            need_to_know: kind.is_own(),
-            sector: None,
-            groups: BTreeSet::new(),
-            public_body: false,
-        }
+        let need_to_know = kind.is_own();
+        Self { kind, cleared: false, need_to_know, sector: None, groups: BTreeSet::new(), public_body: false }
     }
 }

@@ -166,13 +166,8 @@ impl PlannedObject {
 
     /// What the record of the release says of those who approved this.
     pub fn approval(&self, roster: RosterDigest, publisher: u32, approvers: &BTreeSet<Approver>) -> Approval {
-        Approval {
-            plan: self.table.plan_digest(&roster, &self.content),
-            roster,
-            content: self.content,
-            publisher,
-            approvers: approvers.iter().copied().collect(),
-        }
+        let plan = self.table.plan_digest(&roster, &self.content);
+        Approval { plan, roster, content: self.content, publisher, approvers: approvers.iter().copied().collect() }
     }
 
     fn check(&self) -> Result<(), PlanFileError> {

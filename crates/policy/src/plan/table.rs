@@ -130,10 +130,7 @@ pub(super) fn runs(classes: impl Iterator<Item = u32>) -> Vec<UnitRun> {
 
 impl From<&Decision> for Answer {
     fn from(decision: &Decision) -> Self {
-        Self {
-            outcome: decision.outcome,
-            rules: decision.rules.iter().map(|rule| rule.id.clone()).collect(),
-            obligations: decision.obligations.clone(),
-        }
+        let rules = decision.rules.iter().map(|rule| rule.id.clone()).collect();
+        Self { outcome: decision.outcome, rules, obligations: decision.obligations.clone() }
     }
 }

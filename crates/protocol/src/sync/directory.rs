@@ -84,11 +84,8 @@ impl KnownLog {
         for period in self.keys.iter().rev() {
             match SignedCheckpoint::parse(note, &origin, &period.keys) {
                 Ok(signed) if period.covers(signed.timestamp) => {
-                    return Ok(UnverifiedNote {
-                        checkpoint: signed.checkpoint.clone(),
-                        signed,
-                        keys: period.keys.clone(),
-                    });
+                    let checkpoint = signed.checkpoint.clone();
+                    return Ok(UnverifiedNote { checkpoint, signed, keys: period.keys.clone() });
                 }
                 // Signed by keys of another period, or of one that this roster does not name yet.
                 Ok(_) | Err(NoteError::MissingLine) => {}

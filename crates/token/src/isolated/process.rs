@@ -112,12 +112,9 @@ impl Signer {
     /// Makes a call and waits for the answer.
     pub(super) fn call(&self, request: Request<'_>) -> Result<Result<Frame, KeyStoreError>, Lost> {
         let number = self.number.fetch_add(1, Ordering::Relaxed);
-        let frame = match encode(&Request { number, ..request }) {
-            Ok(frame) => frame,
-            Err(error) => return Ok(Err(error)),
-        };
-        let _permit = match self.permits.take() {
-            Ok(permit) => permit,
+        let ready = encode(&Request { number, ..request }).and_then(|frame| Ok((frame, self.permits.take()?)));
+        let (frame, _permit) = match ready {
+            Ok(ready) => ready,
             Err(error) => return Ok(Err(error)),
         };
         let (sender, answer) = sync_channel(1);

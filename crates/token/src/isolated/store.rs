@@ -69,15 +69,8 @@ impl IsolatedKeyStore {
         })?;
         let custody = if opened.has_pq_keys { PqCustody::Token } else { PqCustody::Software };
         let state = State { signer: Some(Arc::new(signer)), ..State::default() };
-        Ok(Self {
-            config: config.clone(),
-            pin,
-            command,
-            custody,
-            state: Mutex::new(state),
-            health: Health::default(),
-            public: Mutex::default(),
-        })
+        let (config, state) = (config.clone(), Mutex::new(state));
+        Ok(Self { config, pin, command, custody, state, health: Health::default(), public: Mutex::default() })
     }
 
     fn call(&self, action: Action, name: &KeyName, context: &[u8], content: &[u8]) -> Result<Frame, KeyStoreError> {

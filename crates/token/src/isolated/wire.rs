@@ -137,27 +137,15 @@ pub(super) enum Refusal {
 
 impl From<&Pkcs11Config> for Opening {
     fn from(config: &Pkcs11Config) -> Self {
-        Self {
-            module: config.module.clone(),
-            token: config.token.clone(),
-            profile: config.profile.clone(),
-            software_keys: config.software_keys.clone(),
-            sessions: config.sessions,
-        }
+        let Pkcs11Config { module, token, profile, software_keys, sessions, .. } = config.clone();
+        Self { module, token, profile, software_keys, sessions }
     }
 }
 
 impl From<Opening> for Pkcs11Config {
-    fn from(opening: Opening) -> Self {
-        Self {
-            module: opening.module,
-            token: opening.token,
-            pin: PinSource::Fd(FdSource { fd: 0 }),
-            profile: opening.profile,
-            software_keys: opening.software_keys,
-            sessions: opening.sessions,
-            isolated: false,
-        }
+    fn from(Opening { module, token, profile, software_keys, sessions }: Opening) -> Self {
+        let pin = PinSource::Fd(FdSource { fd: 0 });
+        Self { module, token, pin, profile, software_keys, sessions, isolated: false }
     }
 }
 

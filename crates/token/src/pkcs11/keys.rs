@@ -235,13 +235,11 @@ fn key_type(session: &Session, object: ObjectHandle) -> Result<Option<KeyType>, 
 
 fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> Result<Vec<u8>, Fault> {
     let attributes = session.get_attributes(object, &[wanted])?;
-    Ok(attributes
-        .into_iter()
-        .find_map(|attribute| match attribute {
-            Attribute::EcPoint(value) | Attribute::Value(value) => Some(value),
-            _ => None,
-        })
-        .unwrap_or_default())
+    let bytes = attributes.into_iter().find_map(|attribute| match attribute {
+        Attribute::EcPoint(value) | Attribute::Value(value) => Some(value),
+        _ => None,
+    });
+    Ok(bytes.unwrap_or_default())
 }
 
 fn public_template(name: &KeyName, kind: KeyKind) -> Vec<Attribute> {

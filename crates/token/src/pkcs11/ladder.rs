@@ -33,14 +33,8 @@ pub(crate) struct Call<'a> {
 
 impl Token {
     pub(crate) fn new(module: std::sync::Arc<Module>, login: Login, sessions: u16) -> Self {
-        Self {
-            module,
-            login,
-            pool: Pool::new(sessions),
-            keys: KeyCache::default(),
-            backoff: Mutex::default(),
-            health: Health::default(),
-        }
+        let (pool, keys) = (Pool::new(sessions), KeyCache::default());
+        Self { module, login, pool, keys, backoff: Mutex::default(), health: Health::default() }
     }
 
     /// What is wrong with the token, in words.

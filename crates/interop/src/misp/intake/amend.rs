@@ -23,13 +23,8 @@ impl EventSummary {
             Some(None) => colour_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
         };
         let timestamp = event.get("timestamp").and_then(seconds);
-        Self {
-            uuid: event.get("uuid").and_then(uuid),
-            timestamp,
-            digest: timestamp.is_none().then(|| content_digest(event)),
-            label,
-            distribution: level(event),
-        }
+        let digest = timestamp.is_none().then(|| content_digest(event));
+        Self { uuid: event.get("uuid").and_then(uuid), timestamp, digest, label, distribution: level(event) }
     }
 }
 

@@ -84,13 +84,9 @@ impl Contribution {
             newcomers.write_field(key, value, &mut out);
         }
         let title = event.get("info").and_then(Value::text).unwrap_or_default().into_owned();
-        Ok(Self {
-            uuid,
-            version: ObjectVersion(saved),
-            title,
-            is_published: is_true(event.get("published")),
-            document: out.end_event().finish_in(native),
-        })
+        let is_published = is_true(event.get("published"));
+        let document = out.end_event().finish_in(native);
+        Ok(Self { uuid, version: ObjectVersion(saved), title, is_published, document })
     }
 }
 

@@ -120,12 +120,8 @@ impl<'g> Context<'g> {
         if let (Some(members), Some(modified)) = (outline.as_object_mut(), node.modified) {
             members.insert("modified".to_owned(), modified.to_string().into());
         }
-        self.stored.objects.push(StoredObject {
-            json: outline.to_string(),
-            floor,
-            has_publisher_label: false,
-            is_foreign: false,
-        });
+        let json = outline.to_string();
+        self.stored.objects.push(StoredObject { json, floor, has_publisher_label: false, is_foreign: false });
     }
 
     fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, standing: Standing) {

@@ -130,14 +130,8 @@ impl Mirror {
         self.head = Some(announcement.checkpoint.clone());
         self.complete = self.head.clone();
         let inline = announcement.inline.into_iter().filter(|envelope| envelope.index.0 >= size.0).collect();
-        Joined::Commit(Box::new(Commit {
-            log: announcement.log,
-            first: LeafIndex(size.0),
-            entries,
-            frontier: self.frontier.clone(),
-            checkpoint: announcement.checkpoint,
-            inline,
-        }))
+        let (log, checkpoint, frontier) = (announcement.log, announcement.checkpoint, self.frontier.clone());
+        Joined::Commit(Box::new(Commit { log, first: LeafIndex(size.0), entries, frontier, checkpoint, inline }))
     }
 
     /// Nothing more is taken for now.
