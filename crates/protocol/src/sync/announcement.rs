@@ -6,6 +6,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::envelope::EnvelopeHeader;
 use crate::ids::{LeafIndex, LogId, NodeHash, TreeSize};
 use crate::limits::{
@@ -117,9 +118,7 @@ impl Announcement {
             after.append(entry.leaf_hash());
             entries.push(entry);
         }
-        if after.size() != note.checkpoint.size || after.root() != note.checkpoint.root {
-            return Err(AnnouncementError::Root);
-        }
+        ensure(after.size() == note.checkpoint.size && after.root() == note.checkpoint.root, AnnouncementError::Root)?;
         check_inline(&this.inline, this.first, &entries)?;
         let checkpoint = Arc::new(known.verify_note(note, verifier)?);
         Ok(VerifiedAnnouncement { log: this.log, checkpoint, frontier, after, entries, inline: this.inline })
@@ -157,10 +156,8 @@ fn check_inline(
     entries: &[CheckedEntry],
 ) -> Result<(), AnnouncementError> {
     let total: usize = inline.iter().map(|envelope| envelope.bytes.len()).sum();
-    let ascending = inline.windows(2).all(|pair| matches!(pair, [a, b] if a.index < b.index));
-    if total > INLINE_TOTAL_BYTES_MAX || !ascending {
-        return Err(AnnouncementError::Inline);
-    }
+    ensure(total <= INLINE_TOTAL_BYTES_MAX, AnnouncementError::Inline)?;
+    ensure(inline.is_sorted_by(|a, b| a.index < b.index), AnnouncementError::Inline)?;
     for envelope in inline {
         let at = envelope.index.0.checked_sub(first.0).and_then(|at| usize::try_from(at).ok());
         let entry = at.and_then(|at| entries.get(at)).ok_or(AnnouncementError::Inline)?;
@@ -168,9 +165,7 @@ fn check_inline(
         let fits = envelope.bytes.len() <= INLINE_ENVELOPE_BYTES_MAX && flags.urgent && flags.header_follows;
         // Bytes under a header from a later version cannot be checked here, which is not the forwarder's fault. They are not used.
         let is_wrong = |header: &EnvelopeHeader| header.check_body(&envelope.bytes).is_err();
-        if !fits || entry.header().is_some_and(is_wrong) {
-            return Err(AnnouncementError::Inline);
-        }
+        ensure(fits && !entry.header().is_some_and(is_wrong), AnnouncementError::Inline)?;
     }
     Ok(())
 }

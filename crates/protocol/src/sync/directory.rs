@@ -71,9 +71,7 @@ impl KnownLog {
     pub fn key_periods(&self) -> &[LogKeyPeriod] {
         &self.keys
     }
-}
 
-impl KnownLog {
     /// Parses a note of this log under the key period that its time stamp falls into. Verifies no signature.
     ///
     /// # Errors

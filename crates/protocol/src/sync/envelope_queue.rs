@@ -215,9 +215,9 @@ impl EnvelopeQueue {
                 let Some(wanted) = self.wanted.get_mut(leaf).filter(|wanted| draft.add(wanted.envelope)) else { break };
                 wanted.place = Place::Asked(*hub);
             }
-            draft.envelopes.iter().for_each(|envelope| {
+            for envelope in &draft.envelopes {
                 peer.line.remove(&envelope.leaf);
-            });
+            }
             peer.requests += 1;
             out.push(EnvelopeRequest { peer: *hub, envelopes: draft.envelopes });
         }

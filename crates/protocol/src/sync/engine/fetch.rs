@@ -28,14 +28,8 @@ impl Engine {
                 if mirror.frontier.size() == fetch.head.checkpoint.size {
                     mirror.complete = mirror.head.clone();
                 }
-                let commit = Commit {
-                    log,
-                    first,
-                    entries: verified.entries,
-                    frontier: verified.frontier,
-                    checkpoint: fetch.head.clone(),
-                    inline: Vec::new(),
-                };
+                let (entries, frontier, checkpoint) = (verified.entries, verified.frontier, fetch.head.clone());
+                let commit = Commit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
                 self.fetched_frozen(&log);
                 self.hear(step, &commit);
                 step.out.push(Output::Commit(Box::new(commit)));
