@@ -95,9 +95,7 @@ impl NetworkHandle {
     /// # Errors
     /// [`RequestError::Stopped`].
     pub async fn listen_addresses(&self) -> Result<Vec<Multiaddr>, RequestError> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::ListenAddresses { reply }).await?;
-        answer.await.map_err(|_| RequestError::Stopped)
+        self.ask(|reply| Command::ListenAddresses { reply }).await
     }
 
     /// Gossips an announcement to whoever is connected; nobody being there is no error, since heads are compared anyway.
@@ -108,9 +106,7 @@ impl NetworkHandle {
         if bytes.len() > FRAME_BYTES_MAX {
             return Err(RequestError::TooLarge);
         }
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::Publish { bytes, reply }).await?;
-        answer.await.map_err(|_| RequestError::Stopped)?
+        self.ask(|reply| Command::Publish { bytes, reply }).await?
     }
 
     /// Says what gossip shall do with a message. Without it the message is dropped within seconds.
@@ -184,9 +180,7 @@ impl NetworkHandle {
     /// # Errors
     /// As every request to a peer.
     pub async fn log(&self, hub: HubId, request: LogRequest) -> Result<LogResponse, RequestError> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::Log { hub, request, reply }).await?;
-        answer.await.map_err(|_| RequestError::Stopped)?
+        self.ask(|reply| Command::Log { hub, request, reply }).await?
     }
 
     /// Any request of the roster protocol; limited sessions answer it too.
@@ -194,9 +188,7 @@ impl NetworkHandle {
     /// # Errors
     /// As every request to a peer.
     pub async fn roster(&self, hub: HubId, request: RosterRequest) -> Result<RosterResponse, RequestError> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::Roster { hub, request, reply }).await?;
-        answer.await.map_err(|_| RequestError::Stopped)?
+        self.ask(|reply| Command::Roster { hub, request, reply }).await?
     }
 
     /// Pushes newer roster versions and learns where the peer stands after them.
@@ -352,6 +344,12 @@ impl NetworkHandle {
 
     async fn send(&self, command: Command) -> Result<(), RequestError> {
         self.commands.send(command).await.map_err(|_| RequestError::Stopped)
+    }
+
+    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Result<T, RequestError> {
+        let (reply, answer) = oneshot::channel();
+        self.send(command(reply)).await?;
+        answer.await.map_err(|_| RequestError::Stopped)
     }
 }
 

@@ -36,6 +36,11 @@ impl Cursors {
         self.keys.get_private(Cf::Cursor, name)
     }
 
+    /// A progress mark that is a big-endian `u64`. `None` if it is missing or has another length.
+    pub fn number(&self, name: &str) -> Result<Option<u64>> {
+        Ok(self.cursor(name)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
+    }
+
     /// The names of the progress marks that begin with a prefix, without it.
     pub fn cursor_names(&self, prefix: &str) -> Result<Vec<String>> {
         let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), None);

@@ -160,6 +160,11 @@ impl Envelopes {
         Ok(row.map(|StatusRow { holding, len, expires, .. }| EnvelopeStatus { holding, len, expires }))
     }
 
+    /// Whether an envelope was destroyed for good.
+    pub fn is_erased(&self, header: &HeaderDigest) -> Result<bool> {
+        Ok(self.status(header)?.is_some_and(|status| status.holding == EnvelopeHolding::Erased))
+    }
+
     /// Destroys an envelope for good, held or not yet seen: it is never fetched, stored or served again.
     pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();

@@ -10,6 +10,7 @@ use cresset_provenance::objects::ObjectStatus;
 use super::decision::{Grant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
+use crate::catalog::ownership::versions_taken;
 
 /// Why a principal no longer sees an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +83,7 @@ impl Reader<'_> {
     /// The identifiers that any version of an object has had.
     pub fn unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
         let mut history = UnitHistory::default();
-        let mut records = self.access.log.store.catalog.object_records(id)?;
-        records.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
-        for record in records {
+        for record in versions_taken(&self.access.log.store, id)? {
             match self.access.verified(&ObjectHandle::from(record))? {
                 Some(view) => view.units().iter().for_each(|unit| history.add(id, &unit)),
                 None => history.has_gaps = true,

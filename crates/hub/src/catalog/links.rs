@@ -84,8 +84,7 @@ impl Catalog {
         if let Some(since) = *cached {
             return Ok(since);
         }
-        let linked =
-            self.store.cursors.cursor(LINKED_SINCE)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes);
+        let linked = self.store.cursors.number(LINKED_SINCE)?;
         let since = linked.map_or(now, UnixSeconds);
         if linked.is_some() && self.store.cursors.cursor(HAS_VARIANTS)?.is_some() {
             return Ok(*cached.insert(since));

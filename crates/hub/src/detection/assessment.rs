@@ -2,11 +2,10 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use jiff::Timestamp;
-
 use super::model::Model;
 use super::report::{NEVER, Report, Verdict, prevailing};
 use crate::sightings::compact;
+use crate::text;
 
 /// Why a value is not used for detection. Times are POSIX seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +155,7 @@ impl Display for Assessment {
         let hubs = if self.hubs == 1 { "hub" } else { "hubs" };
         write!(out, "score {}: reported by {} {hubs}, ", self.score(), self.hubs)?;
         match self.ages {
-            true => write!(out, "last reported or seen {}", Time(self.seen)),
+            true => write!(out, "last reported or seen {}", timestamp(self.seen)),
             false => out.write_str("does not age"),
         }
     }
@@ -167,19 +166,16 @@ impl Display for Exclusion {
         match *self {
             Self::NotForDetection => out.write_str("not marked for detection"),
             Self::Benign => out.write_str("known as benign"),
-            Self::NotYetValid(time) => write!(out, "not valid before {}", Time(time)),
-            Self::Expired(time) => write!(out, "expired {}", Time(time)),
-            Self::ReportedFalsePositive(time) => write!(out, "reported as a false positive {}", Time(time)),
-            Self::ReportedExpired(time) => write!(out, "reported as expired {}", Time(time)),
+            Self::NotYetValid(time) => write!(out, "not valid before {}", timestamp(time)),
+            Self::Expired(time) => write!(out, "expired {}", timestamp(time)),
+            Self::ReportedFalsePositive(time) => write!(out, "reported as a false positive {}", timestamp(time)),
+            Self::ReportedExpired(time) => write!(out, "reported as expired {}", timestamp(time)),
             Self::LowScore { score, min_score } => write!(out, "score {score} is below the minimum of {min_score}"),
         }
     }
 }
 
-struct Time(u64);
-
-impl Display for Time {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        write!(out, "{}", Timestamp::from_second(compact(self.0).into()).unwrap_or(Timestamp::MAX))
-    }
+/// A time in RFC 3339 form.
+fn timestamp(seconds: u64) -> String {
+    text::time(compact(seconds).into())
 }

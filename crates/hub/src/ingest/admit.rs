@@ -58,17 +58,18 @@ impl Intake<'_> {
             let reason = (NotTaken::Classified, words);
             return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, reason, reception));
         }
-        let share = view.share().clone();
+        let share = view.share();
         if !self.uuids.insert(share.uuid) {
             self.settle()?;
             self.uuids.insert(share.uuid);
         }
         let decision = match decide(self.ingest, origin, received, &view)? {
-            Decision::Admit => check(self.ingest, &share, view.units().len() as u64, format_fault),
+            Decision::Admit => check(self.ingest, share, view.units().len() as u64, format_fault),
             decision => decision,
         };
+        let before = self.ingest.store.objects.object(&object.record.object)?.map(|record| record.standing);
         // The object may arrive again after a repair; a person's earlier decision still applies.
-        let decision = match (decision, standing_before(self.ingest, received, &share)?) {
+        let decision = match (decision, before) {
             (_, Some(ObjectStatus::Dropped)) => Decision::Refuse(NotTaken::Policy, "a person dropped it".to_owned()),
             (Decision::Hold(reason, _), Some(ObjectStatus::Admitted)) if reason.remedy().is_none() => Decision::Admit,
             (decision, _) => decision,
@@ -214,15 +215,6 @@ fn ask(
         }
     }
     answer
-}
-
-fn standing_before(
-    ingest: &Ingest,
-    received: &Received,
-    share: &PublishShare,
-) -> Result<Option<ObjectStatus>, ReceiveError> {
-    let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
-    Ok(ingest.store.objects.object(&name)?.map(|record| record.standing))
 }
 
 /// The checks that are not part of policy.

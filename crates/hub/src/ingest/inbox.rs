@@ -95,12 +95,8 @@ pub(crate) fn wanted(ingest: &Ingest, leaf: LeafPosition, header: &EnvelopeHeade
 pub(crate) fn wake_missing(ingest: &Ingest) -> Result<(), StoreError> {
     // Or the row of a leaf that is just being finished could be written back.
     let _intake = ingest.intake.lock();
-    ingest
-        .store
-        .logs
-        .logs()?
-        .iter()
-        .try_for_each(|log| ingest.store.queues.wake_inbox(&log.id, Awaits::Envelope, ROUND))
+    let logs = ingest.store.logs.logs()?;
+    logs.iter().try_for_each(|log| ingest.store.queues.wake_inbox(&log.id, Awaits::Envelope, ROUND))
 }
 
 /// The entries of some leaves, in order. An unreadable entry is `None`.

@@ -78,31 +78,6 @@ pub struct Ingest {
     pub not_taken: NotTakenCounts,
 }
 
-impl Ingest {
-    /// Builds the service from its dependencies.
-    pub(crate) fn new(
-        log: Arc<LocalLog>,
-        policy: Arc<Policy>,
-        catalog: Arc<Catalog>,
-        review: Arc<ReviewQueue>,
-        relay_retention_s: u64,
-    ) -> Self {
-        Self {
-            me: log.me,
-            store: log.store.clone(),
-            membership: log.membership.clone(),
-            intake: CountedLock::default(),
-            received: AtomicU64::new(0),
-            not_taken: NotTakenCounts::default(),
-            log,
-            policy,
-            catalog,
-            review,
-            relay_retention_s,
-        }
-    }
-}
-
 /// A leaf of another hub with the envelope that it binds.
 pub struct Received {
     /// The log.
@@ -292,13 +267,8 @@ impl<'a> Intake<'a> {
             Opened::Invalid(reason, opening) => {
                 // The opening marks the envelope as handled, so a repeated delivery makes no second statement.
                 reception.opening = Some(opening);
-                admit::refuse(
-                    self.ingest,
-                    received,
-                    Outcome::RefusedInvalid,
-                    (NotTaken::NotVerified, reason),
-                    reception,
-                )
+                let reason = (NotTaken::NotVerified, reason);
+                admit::refuse(self.ingest, received, Outcome::RefusedInvalid, reason, reception)
             }
             // No statement: the owner is told what became of the object once it can be read.
             Opened::Unreadable(reason) => {

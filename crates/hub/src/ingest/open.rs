@@ -21,7 +21,6 @@ use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError};
 use cresset_provenance::StoreError;
-use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::large::{NewPayload, PayloadWriter};
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
@@ -68,12 +67,6 @@ pub(super) struct OpenedView {
     pub(super) format_fault: Option<String>,
     /// A classification mark in it.
     pub(super) classified: Option<String>,
-}
-
-/// Share and payload of a verified view, spooled to the store.
-struct Spooled {
-    payload: NewPayload,
-    digest: ViewDigest,
 }
 
 /// A validated contact card with its opening.
@@ -168,8 +161,7 @@ fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> 
 
 /// Whether a WITHDRAW or ERASE named it.
 pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, StoreError> {
-    let standing = ingest.store.envelopes.status(&received.digest())?;
-    let is_erased = standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased);
+    let is_erased = ingest.store.envelopes.is_erased(&received.digest())?;
     // After a mass withdrawal the envelope is still here.
     Ok(is_erased || withdrawal::is_withdrawn(&ingest.store, &received.log, received.index)?)
 }
@@ -177,11 +169,10 @@ pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, St
 /// Whether the content of an own leaf is stored. Its opening alone may have come from a backup or survived damage.
 pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
     let held = match &header.terms().addressing {
-        Addressing::Grant { audience, .. } => ingest
-            .store
-            .keys
-            .audience_key(&ingest.log.id, audience)
-            .and_then(|key| Ok(key.is_some() || ingest.store.has_audience_expired(&ingest.log.id, audience)?)),
+        Addressing::Grant { audience, .. } => {
+            let key = ingest.store.keys.audience_key(&ingest.log.id, audience);
+            key.and_then(|key| Ok(key.is_some() || ingest.store.has_audience_expired(&ingest.log.id, audience)?))
+        }
         _ => own_object(ingest, index, opening),
     };
     // What cannot be read is stored again.
@@ -240,7 +231,7 @@ fn verified(
                 Some(key) => stored.finish_with_envelope_key(&key, payload_bytes)?,
                 None => stored.finish()?,
             };
-            let object = indexed(ingest, received, &view, Spooled { payload, digest });
+            let object = indexed(ingest, received, &view, payload, digest);
             Opened::View(Box::new(OpenedView { view, object, opening, format_fault, classified }))
         }
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
@@ -253,7 +244,8 @@ fn indexed(
     ingest: &Ingest,
     received: &Received,
     view: &VerifiedView,
-    stored: Spooled,
+    payload: NewPayload,
+    digest: ViewDigest,
 ) -> Result<NewObject, ReceiveError> {
     let origin = ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
     let share = view.share();
@@ -272,7 +264,7 @@ fn indexed(
         observables: Vec::new(),
         retain_until: share.retention,
     };
-    Ok(ingest.catalog.new_verified_object(record, view.units(), stored.payload, Some(stored.digest))?)
+    Ok(ingest.catalog.new_verified_object(record, view.units(), payload, Some(digest))?)
 }
 
 fn unreadable(part: &str) -> Opened {
@@ -390,10 +382,6 @@ fn own_key(
     roster: &VerifiedRoster,
     at: UnixSeconds,
 ) -> Result<Option<Arc<EncryptionKeyPair>>, ReceiveError> {
-    match roster.encryption_key_at(&ingest.me, at) {
-        Some(entry) => {
-            ingest.membership.encryption_key(entry.period).map(Some).ok_or(ReceiveError::KeyNotHeld(entry.period))
-        }
-        None => Ok(None),
-    }
+    let Some(entry) = roster.encryption_key_at(&ingest.me, at) else { return Ok(None) };
+    ingest.membership.encryption_key(entry.period).map(Some).ok_or(ReceiveError::KeyNotHeld(entry.period))
 }

@@ -10,7 +10,6 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::slot::{Outcome, SlotAudit, Statement};
 use cresset_provenance::StoreError;
-use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::deferred::Retry;
 use cresset_provenance::queues::{Awaits, InboxEntry};
 use tokio::task::{block_in_place, yield_now};
@@ -123,8 +122,7 @@ fn queue_if_unopened(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: &Ent
 }
 
 fn is_erased(ingest: &Ingest, entry: &Entry) -> Result<bool, StoreError> {
-    let standing = ingest.store.envelopes.status(&HeaderDigest(entry.leaf.binding.0))?;
-    Ok(standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased))
+    ingest.store.envelopes.is_erased(&HeaderDigest(entry.leaf.binding.0))
 }
 
 #[cfg(test)]

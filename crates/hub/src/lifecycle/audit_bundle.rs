@@ -2,7 +2,6 @@
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle_signature::{BundleSignature, ExportStatement};
-use cresset_protocol::signing::LogSignatures;
 use cresset_protocol::sync::heartbeat::SLOT_S;
 use cresset_token::KeyStoreError;
 use thiserror::Error;
@@ -37,11 +36,7 @@ pub fn sign(
     let (_, entry) = snapshot.roster.log(&statement.log).ok_or(SigningError::NoKeys)?;
     let held = log_keys::held(&*lifecycle.keys, entry)?;
     let current = held.iter().find(|held| entry.keys_at(at) == Some(&held.period.keys)).ok_or(SigningError::NoKeys)?;
-    let message = statement.signing_bytes();
-    Ok(statement.sign_with(LogSignatures {
-        p384: lifecycle.keys.sign_p384(&current.names.p384, &message)?,
-        ml_dsa_65: lifecycle.keys.sign_ml_dsa_65(&current.names.ml_dsa_65, &message)?,
-    }))
+    Ok(statement.sign_with(log_keys::sign(&*lifecycle.keys, &current.names, &statement.signing_bytes())?))
 }
 
 /// Why a bundle cannot be signed.

@@ -19,11 +19,11 @@ use cresset_provenance::foreign::Fate;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::QueueNumber;
-use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use cresset_provenance::{NewLeaf, StoreError};
 use thiserror::Error;
 
 use super::Lifecycle;
-use crate::log::records::LeafMaker;
+use crate::log::is_kept;
 use crate::state::data_dir::DataDirError;
 use crate::state::orders::LeavingOrder;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
@@ -160,20 +160,11 @@ fn close(lifecycle: &Lifecycle, destruction: Destruction) -> Result<(), LeavingE
         successor: None,
         destruction: Some(destruction),
     });
-    let maker = LeafMaker {
-        consortium: &lifecycle.log.consortium,
-        log: &lifecycle.log.id,
-        time: lifecycle.log.now(),
-        urgent: false,
-    };
-    let leaf = maker.public(&share, Binding([0; 32]))?;
+    let leaf = lifecycle.log.maker(false).public(&share, Binding([0; 32]))?;
     let key = PublishKey(domain::LOG.digest(&[b"close", lifecycle.log.id.as_bytes()]));
     // The normal lane, so that everything appended earlier is written first.
     match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Normal) {
-        AppendAnswer::Signed { .. }
-        | AppendAnswer::Pending { .. }
-        | AppendAnswer::Queued
-        | AppendAnswer::Repeated { .. } => Ok(()),
+        answer if is_kept(&answer) => Ok(()),
         answer => Err(LeavingError::NotWritten(format!("{answer:?}"))),
     }
 }

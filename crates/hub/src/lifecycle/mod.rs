@@ -35,29 +35,6 @@ pub struct Lifecycle {
     pub renewal: Renewals,
 }
 
-impl Lifecycle {
-    /// Builds the service from its dependencies.
-    pub(crate) fn new(
-        log: Arc<LocalLog>,
-        keys: Arc<dyn KeyStore>,
-        network: NetworkHandle,
-        publisher: Arc<Publisher>,
-        sync: Arc<Replicator>,
-    ) -> Self {
-        Self {
-            me: log.me,
-            store: log.store.clone(),
-            membership: log.membership.clone(),
-            renewal: Renewals::default(),
-            log,
-            keys,
-            network,
-            publisher,
-            sync,
-        }
-    }
-}
-
 pub mod audit_bundle;
 mod common_prefix;
 pub mod current_log;

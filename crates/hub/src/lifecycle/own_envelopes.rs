@@ -43,7 +43,7 @@ pub fn note(store: &Store, leaves: Range<u64>) -> Result<(), StoreError> {
 /// The result of the last pass, or an empty result if there is nothing to fetch.
 pub fn found(lifecycle: &Lifecycle) -> Result<Option<Envelopes>, StoreError> {
     let is_over = range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
-    Ok(lifecycle.log.state.envelopes_found().or_else(|| is_over.then(Envelopes::default)))
+    Ok(lifecycle.log.state.found.lock().or_else(|| is_over.then(Envelopes::default)))
 }
 
 /// Fetches while the node runs. Each hub is asked once per range, when it is connected.
@@ -119,7 +119,7 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
     let found = Envelopes { back, missing: missing.len() as u64 };
     tracing::info!(?found, "envelopes of recovered leaves were looked for");
     // Set before the range, so that a reader who sees an empty range finds the result.
-    lifecycle.log.state.set_envelopes(found);
+    *lifecycle.log.state.found.lock() = Some(found);
     set_range(&lifecycle.store, next, end)
 }
 

@@ -13,8 +13,7 @@ use cresset_protocol::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::package::{Package, PackageError};
-use cresset_protocol::log::writer::{Head, answers_needed};
-use cresset_provenance::logs::StoredHead;
+use cresset_protocol::log::writer::answers_needed;
 use cresset_provenance::restored::OWN_LOG_LOST as LOST;
 use cresset_provenance::{Store, StoreError};
 use thiserror::Error;
@@ -128,7 +127,7 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
             return Err(PullError::Diverged { hub, size: newest.checkpoint.size });
         }
         // Stored before use, so that no shorter log counts as complete later.
-        let head = stored_head(lifecycle, newest).ok_or(PullError::NobodyAhead)?;
+        let head = lifecycle.sync.stored_head(&lifecycle.log.id, newest).ok_or(PullError::NobodyAhead)?;
         tokio::task::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
     }
     progress(lifecycle, None);
@@ -229,24 +228,14 @@ async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) 
 fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u8]) -> Result<(), PullError> {
     let frontier = lifecycle.store.logs.frontier(&lifecycle.log.id)?;
     let package = Package::decode(bytes)?;
-    let verified =
-        package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint).map_err(|error| {
-            match error {
-                // The leaves do not lead to the signed head: either they or the local ones are not the log's.
-                PackageError::Merkle(_) => PullError::Diverged { hub, size: head.checkpoint.size },
-                error => error.into(),
-            }
-        })?;
+    let verified = match package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint) {
+        // The leaves do not lead to the signed head: either they or the local ones are not the log's.
+        Err(PackageError::Merkle(_)) => return Err(PullError::Diverged { hub, size: head.checkpoint.size }),
+        verified => verified?,
+    };
     let entries: Vec<Entry> = verified.entries.into_iter().map(|entry| entry.into_entry()).collect();
     lifecycle.store.logs.commit_mirror(&lifecycle.log.id, LeafIndex(frontier.size().0), &entries, None, &[])?;
     Ok(())
-}
-
-fn stored_head(lifecycle: &Lifecycle, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
-    let directory = lifecycle.membership.snapshot().directory.clone();
-    let keys = directory.log(&lifecycle.log.id)?.keys_at(checkpoint.timestamp)?.clone();
-    let head = Head { size: checkpoint.checkpoint.size, root: checkpoint.checkpoint.root };
-    Some(StoredHead { head, timestamp: checkpoint.timestamp, note: checkpoint.to_note(&keys) })
 }
 
 /// Size of the newest verified head, whether its leaves are here or not.

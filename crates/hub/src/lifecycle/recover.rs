@@ -95,13 +95,10 @@ async fn openings(lifecycle: &Arc<Lifecycle>, recovery: &EncryptionKeyPair) -> R
         while !candidates.is_empty() {
             let rest = candidates.split_off(candidates.len().min(ENVELOPE_RANGES_PER_REQUEST_MAX));
             let asked = std::mem::replace(&mut candidates, rest);
-            let kept = match kept(lifecycle, peer.hub, &asked).await {
-                Ok(kept) => kept,
-                Err(error) => {
-                    tracing::warn!(hub = %peer.hub, %error, "a hub did not say which backups it keeps");
-                    vec![false; asked.len()]
-                }
-            };
+            let kept = kept(lifecycle, peer.hub, &asked).await.unwrap_or_else(|error| {
+                tracing::warn!(hub = %peer.hub, %error, "a hub did not say which backups it keeps");
+                vec![false; asked.len()]
+            });
             for (candidate, kept) in asked.into_iter().zip(kept) {
                 match kept {
                     true if take(lifecycle, peer.hub, &candidate, recovery).await? => found.backups += 1,

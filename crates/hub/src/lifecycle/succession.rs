@@ -9,7 +9,6 @@ use cresset_protocol::ids::{HubId, NodeHash, TreeSize};
 use cresset_protocol::log::manifest::{EndReason, LogManifest, Prologue};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::succession::SuccessionRequest;
-use cresset_protocol::signing::LogSignatures;
 use cresset_provenance::StoreError;
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
@@ -79,10 +78,7 @@ async fn make(
         Ok(SuccessionRequest {
             manifest: manifest.bytes().to_vec(),
             authentication: keys.sign_ml_dsa_65(&authentication, &message)?,
-            log: LogSignatures {
-                p384: keys.sign_p384(&names.p384, &message)?,
-                ml_dsa_65: keys.sign_ml_dsa_65(&names.ml_dsa_65, &message)?,
-            },
+            log: log_keys::sign(keys, &names, &message)?,
         })
     })?;
     lifecycle.log.data_dir.add_next_manifest(&manifest)?;

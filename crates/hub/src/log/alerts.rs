@@ -10,7 +10,7 @@ use cresset_provenance::NewLeaf;
 use cresset_provenance::log_writer::{Append, Lane};
 use cresset_provenance::own_log::PublishKey;
 
-use super::records::{LeafMaker, record};
+use super::records::record;
 use super::{LocalLog, is_kept};
 use crate::error::ServiceError;
 
@@ -18,7 +18,7 @@ impl LocalLog {
     /// Appends the steps that are not in the log yet, and waits for the writer. It blocks.
     pub fn log_alert_steps(&self, steps: &[AlertShare]) -> Result<(), ServiceError> {
         // An urgent flag would tell every member that this hub reacted to an alert.
-        let maker = LeafMaker { consortium: &self.consortium, log: &self.id, time: self.now(), urgent: false };
+        let maker = self.maker(false);
         let leaf =
             |share| Ok::<_, RandomnessError>(maker.private(record(share, Vec::new())?, Binding(random_bytes()?)));
         let ((sender, answers), mut appends) = (channel(), Vec::new());

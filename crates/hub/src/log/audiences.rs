@@ -8,9 +8,7 @@ pub mod expiry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_crypto::RandomnessError;
-use cresset_crypto::envelope::{
-    AudienceKey, Draft, EncryptError, KeyDerivationError, Recipient, RosterTerms, encrypt_grant,
-};
+use cresset_crypto::envelope::{AudienceKey, EncryptError, KeyDerivationError, Recipient, RosterTerms, encrypt_grant};
 use cresset_protocol::codec;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::envelope::{KeyGrantShare, Relay};
@@ -214,13 +212,7 @@ fn grant_leaf(
     };
     let record = record(codec::encode(&share), Vec::new())?;
     // A grant names nobody and holds no view, so every member may carry it.
-    let draft = Draft {
-        consortium: maker.consortium,
-        log: maker.log,
-        relay: Relay::Members,
-        opening: &record.opening,
-        payload: b"",
-    };
+    let draft = maker.draft(Relay::Members, &record.opening, b"");
     let mut body = Vec::new();
     let header = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key, &mut body)?;
     Ok(maker.with_envelope(LeafKind::KeyGrant, record, &header, body))

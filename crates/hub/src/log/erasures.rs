@@ -21,7 +21,7 @@ const ENTRIES_PER_READ: u64 = 1_024;
 /// Applies the leaves since the last call.
 pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
-    let mut at = done(local, DONE)?.0;
+    let mut at = mark(local, DONE)?;
     while at < size.0 {
         let entries = match local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
             Ok(entries) if !entries.is_empty() => entries,
@@ -34,14 +34,14 @@ pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
             apply_one(local, &entry)?;
         }
     }
-    set_mark(local, DONE, &at.to_be_bytes())
+    set_mark(local, DONE, at)
 }
 
 /// Rewinds the cursors, because the leaves from `size` on have been replaced.
 pub(crate) fn look_again_from(local: &LocalLog, size: TreeSize) -> Result<(), StoreError> {
     for cursor in [DONE, FOLLOWED] {
-        if size < done(local, cursor)? {
-            set_mark(local, cursor, &size.0.to_be_bytes())?;
+        if size.0 < mark(local, cursor)? {
+            set_mark(local, cursor, size.0)?;
         }
     }
     Ok(())
@@ -94,9 +94,4 @@ fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> 
         }
     }
     Ok(())
-}
-
-fn done(local: &LocalLog, cursor: &str) -> Result<TreeSize, StoreError> {
-    let bytes = mark(local, cursor)?.and_then(|bytes| bytes.try_into().ok());
-    Ok(TreeSize(bytes.map_or(0, u64::from_be_bytes)))
 }

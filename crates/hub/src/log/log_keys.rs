@@ -2,7 +2,7 @@
 
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::roster::LogEntry;
-use cresset_protocol::signing::LogKeys;
+use cresset_protocol::signing::{LogKeys, LogSignatures, MlDsa65PublicKey, P384PublicKey};
 use cresset_provenance::log_writer::{LogKeyNames, SigningPeriod};
 use cresset_token::csr::HubKeyNames;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
@@ -34,15 +34,29 @@ pub fn held(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, K
 
 /// Generates the keys that do not exist yet.
 pub fn make(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<LogKeys, KeyStoreError> {
-    let p384 = match keys.p384(&names.p384) {
-        Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(&names.p384)?,
-        found => found?,
-    };
-    let ml_dsa_65 = match keys.ml_dsa_65(&names.ml_dsa_65) {
-        Err(KeyStoreError::NotFound { .. }) => keys.generate_ml_dsa_65(&names.ml_dsa_65)?,
-        found => found?,
-    };
-    Ok(LogKeys { p384, ml_dsa_65 })
+    Ok(LogKeys { p384: p384(keys, &names.p384)?, ml_dsa_65: ml_dsa(keys, &names.ml_dsa_65)? })
+}
+
+/// The P-384 key of this name, which is generated if it is missing.
+pub(crate) fn p384(keys: &dyn KeyStore, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
+    match keys.p384(name) {
+        Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(name),
+        found => found,
+    }
+}
+
+/// The ML-DSA key of this name, which is generated if it is missing.
+pub(crate) fn ml_dsa(keys: &dyn KeyStore, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
+    match keys.ml_dsa_65(name) {
+        Err(KeyStoreError::NotFound { .. }) => keys.generate_ml_dsa_65(name),
+        found => found,
+    }
+}
+
+/// Signs a message with both log keys.
+pub(crate) fn sign(keys: &dyn KeyStore, names: &LogKeyNames, message: &[u8]) -> Result<LogSignatures, KeyStoreError> {
+    let p384 = keys.sign_p384(&names.p384, message)?;
+    Ok(LogSignatures { p384, ml_dsa_65: keys.sign_ml_dsa_65(&names.ml_dsa_65, message)? })
 }
 
 /// Destroys both keys. Idempotent.

@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 
 use self::audiences::Audiences;
 use self::departure::Leaving;
+use self::records::LeafMaker;
 use self::status::LogState;
 use crate::membership::Membership;
 use crate::state::data_dir::DataDir;
@@ -61,16 +62,21 @@ impl LocalLog {
     pub fn now(&self) -> UnixSeconds {
         (self.clock)()
     }
+
+    /// Makes leaves of this log that carry the current time.
+    pub fn maker(&self, urgent: bool) -> LeafMaker<'_> {
+        LeafMaker { consortium: &self.consortium, log: &self.id, time: self.now(), urgent }
+    }
 }
 
-/// Reads a progress mark of the current log. A new generation starts without marks.
-pub fn mark(local: &LocalLog, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-    local.store.cursors.cursor(&format!("{name}/{}", local.id))
+/// Reads a progress mark of the current log. It is 0 until it is set, as in a new generation.
+pub fn mark(local: &LocalLog, name: &str) -> Result<u64, StoreError> {
+    Ok(local.store.cursors.number(&format!("{name}/{}", local.id))?.unwrap_or(0))
 }
 
 /// Sets one.
-pub fn set_mark(local: &LocalLog, name: &str, value: &[u8]) -> Result<(), StoreError> {
-    local.store.cursors.set_cursor(&format!("{name}/{}", local.id), value)
+pub fn set_mark(local: &LocalLog, name: &str, value: u64) -> Result<(), StoreError> {
+    local.store.cursors.set_cursor(&format!("{name}/{}", local.id), &value.to_be_bytes())
 }
 
 /// Whether the append is logged, or will be without further action.

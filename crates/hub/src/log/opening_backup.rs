@@ -1,6 +1,6 @@
 //! Backups of private openings: one per slot leaf, kept by other hubs.
 
-use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, RosterTerms, encrypt_direct};
+use cresset_crypto::envelope::{DirectRecipients, EncryptError, encrypt_direct};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, Relay};
 use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, TreeSize};
@@ -11,6 +11,7 @@ use cresset_protocol::membership::associate::Matter;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
+use super::audiences::roster_terms;
 use super::{LocalLog, mark, set_mark};
 use crate::membership::is_eea;
 
@@ -42,20 +43,12 @@ pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBacku
     let own = snapshot.roster.hub(&local.me).ok_or(OpeningBackupError::NotListed)?;
     let (backup, more) = collect(local)?;
     let payload = backup.to_payload(slot.share.len())?;
-    let draft = Draft {
-        consortium: &local.consortium,
-        log: &local.id,
-        // The hubs that keep it return it only to this hub.
-        relay: Relay::Nobody,
-        opening: slot,
-        payload: &payload,
-    };
-    let roster = RosterTerms {
-        version: snapshot.roster.version(),
-        digest: snapshot.roster.digest(),
-        // The recovery key has no periods.
-        period: KeyPeriod(0),
-    };
+
+    // The hubs that keep it return it only to this hub.
+    let draft = local.maker(false).draft(Relay::Nobody, slot, &payload);
+
+    // The recovery key has no periods.
+    let roster = roster_terms(&snapshot, KeyPeriod(0));
     let auditors = snapshot.associates.iter().filter(|associate| associate.role.may_read(Matter::Openings));
     let keys: Vec<_> =
         std::iter::once(&own.recovery_key).chain(auditors.map(|auditor| &auditor.encryption)).cloned().collect();
@@ -66,7 +59,7 @@ pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBacku
 
 /// Records that a backup is durably logged. If the record is lost, the next backup is only longer.
 pub fn done(local: &LocalLog, backup: &NextBackup) -> Result<(), StoreError> {
-    set_mark(local, DONE, &backup.to.0.to_be_bytes())
+    set_mark(local, DONE, backup.to.0)
 }
 
 /// Hubs that keep a log's backups under the current roster.
@@ -136,8 +129,7 @@ fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
 
 /// Size of the log up to which its openings are backed up.
 pub fn backed_up(local: &LocalLog) -> Result<TreeSize, StoreError> {
-    let bytes = mark(local, DONE)?.and_then(|bytes| bytes.try_into().ok());
-    Ok(TreeSize(bytes.map_or(0, u64::from_be_bytes)))
+    mark(local, DONE).map(TreeSize)
 }
 
 /// Why there is no backup.

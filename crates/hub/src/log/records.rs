@@ -1,14 +1,16 @@
 //! Builds leaves: a share and an audit part become an opening, its commitment, and the leaf.
 
+use cresset_crypto::envelope::{Draft, Payload};
 use cresset_crypto::{RandomnessError, random_bytes};
-use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{Binding, ConsortiumId, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::envelope::{EnvelopeHeader, Relay};
+use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::public::PublicShare;
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening};
 use cresset_provenance::NewLeaf;
 use cresset_provenance::large::Bulk;
+use cresset_provenance::queues::Delivery;
 
 /// The log and time that leaves are built for.
 #[derive(Clone, Copy)]
@@ -38,7 +40,12 @@ pub fn record(share: Vec<u8>, audit: Vec<u8>) -> Result<Record, RandomnessError>
     Ok(Record { opening, audit })
 }
 
-impl LeafMaker<'_> {
+impl<'a> LeafMaker<'a> {
+    /// The contents of an envelope of this log, before encryption.
+    pub(crate) fn draft(self, relay: Relay, opening: &'a Opening, payload: &'a dyn Payload) -> Draft<'a> {
+        Draft { consortium: self.consortium, log: self.log, relay, opening, payload }
+    }
+
     /// A leaf of a public kind: its opening replicates with it.
     pub fn public(&self, share: &PublicShare, binding: Binding) -> Result<NewLeaf, RandomnessError> {
         let record = record(share.to_bytes(), Vec::new())?;
@@ -69,6 +76,14 @@ impl LeafMaker<'_> {
     pub fn private(&self, record: Record, binding: Binding) -> NewLeaf {
         let leaf = self.leaf(LeafKind::Private, &record.opening, binding);
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
+    }
+
+    /// A PRIVATE leaf whose envelope is delivered to these hubs.
+    pub(crate) fn direct(&self, record: Record, header: &EnvelopeHeader, body: Vec<u8>, hubs: &[HubId]) -> NewLeaf {
+        let delivery =
+            |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: self.time };
+        let leaf = self.private(record, Binding(header.digest().0));
+        NewLeaf { envelope: Some(body.into()), deliveries: hubs.iter().map(delivery).collect(), ..leaf }
     }
 
     /// The WITHDRAW leaf for an announced view.

@@ -60,7 +60,7 @@ pub struct LogState {
     /// Notified when envelopes of recovered leaves should be fetched.
     pub envelopes: Notify,
     /// The result of the last such fetch.
-    found: Mutex<Option<Envelopes>>,
+    pub(crate) found: Mutex<Option<Envelopes>>,
     /// A pending approval to open the gate manually.
     pub operators: TwoPersonRule,
     /// A pending approval of a roster that lacks the old quorum.
@@ -75,16 +75,6 @@ impl LogState {
     /// The standing now.
     pub fn standing(&self) -> LogStatus {
         self.standing.lock().clone()
-    }
-
-    /// The result of the last search for envelopes of recovered leaves.
-    pub(crate) fn envelopes_found(&self) -> Option<Envelopes> {
-        *self.found.lock()
-    }
-
-    /// Records that result.
-    pub(crate) fn set_envelopes(&self, found: Envelopes) {
-        *self.found.lock() = Some(found);
     }
 
     /// From `now` on, a signature by another node is an alarm.

@@ -28,7 +28,7 @@ use cresset_protocol::membership::suspension::{
 };
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::sync::directory::Directory;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -191,20 +191,20 @@ impl Membership {
 
     /// Replaces the revocations; full sessions with revoked certificates end.
     pub(crate) fn set_revocations(&self, revocations: transport::Revocations) {
-        let _state = self.state();
+        let _state = self.state.lock();
         let transport = transport::Membership::clone(&self.transport.borrow()).with_revocations(Arc::new(revocations));
         self.transport.send_replace(Arc::new(transport));
     }
 
     /// The first version with a matching entry, which shows which of two keys is newer.
     pub(crate) fn listed_since(&self, is_it: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
-        let chain = &self.state().chain;
+        let chain = &self.state.lock().chain;
         chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&is_it)).map(|roster| roster.version())
     }
 
     /// Whether two rosters of the newest version conflict.
     pub(crate) fn has_twins(&self) -> bool {
-        self.state().chain.is_disputed()
+        self.state.lock().chain.is_disputed()
     }
 
     /// The encryption key pair of a period.
@@ -229,13 +229,13 @@ impl Membership {
 
     /// Rosters after a version, ascending.
     pub(crate) fn rosters_after(&self, version: RosterVersion) -> Vec<SignedRoster> {
-        let state = self.state();
+        let state = self.state.lock();
         state.chain.iter().filter(|roster| roster.version() > version).map(|roster| roster.signed().clone()).collect()
     }
 
     /// The next rosters, about one message of them, so that a request never copies the whole chain.
     pub(crate) fn next_rosters(&self, version: RosterVersion) -> Vec<SignedRoster> {
-        let state = self.state();
+        let state = self.state.lock();
         let (mut next, mut bytes) = (Vec::new(), 0_usize);
         for roster in state.chain.iter().filter(|roster| roster.version() > version).take(ROSTERS_PER_MESSAGE_MAX) {
             if bytes >= ROSTER_FRAME_BYTES_MAX {
@@ -249,38 +249,38 @@ impl Membership {
 
     /// The newest stored version, even if it is in conflict and not in force.
     pub(crate) fn newest_version(&self) -> RosterVersion {
-        self.state().chain.current().version()
+        self.state.lock().chain.current().version()
     }
 
     /// All rosters with their versions, conflicting ones included, for audit bundles.
     pub fn all_rosters(&self) -> Vec<(RosterVersion, SignedRoster)> {
-        self.state().chain.iter().map(|roster| (roster.version(), roster.signed().clone())).collect()
+        self.state.lock().chain.iter().map(|roster| (roster.version(), roster.signed().clone())).collect()
     }
 
     /// Whether any version names this policy bundle, in which case members may have it.
     pub(crate) fn names_policy(&self, bundle: &PolicyDigest) -> bool {
-        self.state().chain.iter().any(|roster| roster.body().policy.as_ref() == Some(bundle))
+        self.state.lock().chain.iter().any(|roster| roster.body().policy.as_ref() == Some(bundle))
     }
 
     /// A hub's entry in the first version that lists it.
     pub(crate) fn first_listing(&self, hub: &HubId) -> Option<HubEntry> {
-        let state = self.state();
+        let state = self.state.lock();
         state.chain.in_force().into_iter().find_map(|roster| roster.hub(hub).cloned())
     }
 
     /// A roster by digest.
     pub(crate) fn by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
-        self.state().chain.by_digest(digest).cloned()
+        self.state.lock().chain.by_digest(digest).cloned()
     }
 
     /// Checks a version that nobody has signed yet as the successor of what is in force.
     pub fn check_unsigned(&self, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
-        self.state().chain.check_unsigned(body, now)
+        self.state.lock().chain.check_unsigned(body, now)
     }
 
     /// Checks that more than half of the newest version's active hubs have confirmed it.
     pub(crate) fn check_first_contact(&self, named_by: &[HubId], now: UnixSeconds) -> Result<(), ChainError> {
-        let chain = &self.state().chain;
+        let chain = &self.state.lock().chain;
         let newest = chain.current().digest();
         let named: Vec<_> = named_by.iter().map(|hub| (*hub, newest)).collect();
         chain.check_first_contact(&named, now)
@@ -289,7 +289,7 @@ impl Membership {
     /// Verifies and accepts rosters in order, up to the first refusal; the ones before it may prove a conflict. They
     /// are durable before the new snapshot is visible. Returns whether any was new.
     pub fn accept(&self, rosters: &[SignedRoster], now: UnixSeconds) -> Result<bool, MembershipError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut next = state.clone();
         let (mut newer, mut refused) = (false, None);
         for signed in rosters {
@@ -335,7 +335,7 @@ impl Membership {
 
     /// Verifies and accepts officers' suspensions. A refused one does not block the others.
     pub fn accept_suspensions(&self, statements: &[SignedSuspension], now: UnixSeconds) -> Result<(), MembershipError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut next = state.clone();
         next.suspensions.retain(|known| !is_forgotten(known, now));
         let known: Vec<&SignedSuspension> = state.suspensions.iter().map(VerifiedSuspension::signed).collect();
@@ -367,7 +367,7 @@ impl Membership {
 
     /// Applies an operator's order, even if it cannot be stored: an emergency does not wait for the disk.
     pub fn order<T>(&self, now: UnixSeconds, order: impl FnOnce(&mut Restrictions) -> T) -> Result<T, MembershipError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut next = state.clone();
         let answer = order(&mut next.brake);
         let (views, brake) = (self.views(&next, now)?, next.brake.clone());
@@ -404,10 +404,6 @@ impl Membership {
         *state = next;
         self.snapshot.send_replace(Arc::new(snapshot));
         self.transport.send_replace(Arc::new(transport));
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

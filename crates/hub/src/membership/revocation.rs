@@ -107,11 +107,7 @@ pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Resul
 }
 
 fn kept(data_dir: &DataDir) -> Result<Option<Kept>, RevocationError> {
-    match data_dir.revocations(KEPT_BYTES_MAX) {
-        Ok(bytes) => Ok(Some(codec::decode(&bytes, KEPT_BYTES_MAX)?)),
-        Err(DataDirError::Missing { .. }) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+    Ok(data_dir.revocations(KEPT_BYTES_MAX)?.map(|bytes| codec::decode(&bytes, KEPT_BYTES_MAX)).transpose()?)
 }
 
 fn read(data_dir: &DataDir, der: &[u8], now: UnixSeconds) -> Result<RevocationList, RevocationError> {

@@ -61,14 +61,14 @@ pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
 
 /// Applies the policy that the roster and the log call for. Until then nothing is released.
 pub fn settle(policy: &Policy) -> Result<(), PolicyError> {
-    let _changing = policy.changing();
+    let _changing = policy.change.lock();
     settle_alone(policy, &policy.alone())
 }
 
 pub(super) fn settle_alone(policy: &Policy, alone: &Alone<'_>) -> Result<(), PolicyError> {
     let settled = try_to_settle(policy, alone);
     if let Err(fault) = &settled {
-        let known = policy.write().fault.replace(fault.clone());
+        let known = policy.in_force.write().fault.replace(fault.clone());
         if known.is_none_or(|known| known.to_string() != fault.to_string()) {
             tracing::warn!(%fault, "the policy that should be in force is not");
         }
@@ -109,7 +109,7 @@ pub(super) fn log_and_enact(
                 return Err(PolicyError::NotLogged);
             }
             // Until the append's outcome is known, it is unclear which policy a decision would be logged under.
-            policy.write().fault = Some(PolicyError::Unsure);
+            policy.in_force.write().fault = Some(PolicyError::Unsure);
             return Err(PolicyError::Unsure);
         }
     }
@@ -119,7 +119,7 @@ pub(super) fn log_and_enact(
 }
 
 fn enact(policy: &Policy, selection: &Selection, engine: Arc<Engine>) {
-    *policy.write() = InForce { engine, consortium: selection.consortium(), fault: None };
+    *policy.in_force.write() = InForce { engine, consortium: selection.consortium(), fault: None };
 }
 
 /// A barrier: after every earlier decision and before every later one, in any lane.

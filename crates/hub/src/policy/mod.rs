@@ -21,7 +21,7 @@ use std::sync::Arc;
 use cresset_policy::{Engine, EngineError};
 use cresset_protocol::ids::{PolicyDigest, TreeSize};
 use cresset_provenance::Store;
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::config::SecondPerson;
 use crate::log::LocalLog;
@@ -97,7 +97,7 @@ impl Policy {
             let selection = selection::wanted(&self.store, &self.log.id, &self.membership)?;
             if !selection.is(self.current().bundles()) {
                 let engine = Arc::new(selection.engine()?);
-                *self.write() = InForce { engine, consortium: selection.consortium(), fault: None };
+                *self.in_force.write() = InForce { engine, consortium: selection.consortium(), fault: None };
             }
         }
         *reloaded = Some(size);
@@ -106,12 +106,12 @@ impl Policy {
 
     /// The engine in force, for everything but a release.
     pub fn current(&self) -> Arc<Engine> {
-        self.read().engine.clone()
+        self.in_force.read().engine.clone()
     }
 
     /// The engine in force, if it is the one that log and roster call for. Nothing is released under any other.
     pub fn for_release(&self, snapshot: &Snapshot) -> Result<Arc<Engine>, PolicyError> {
-        let in_force = self.read();
+        let in_force = self.in_force.read();
         match &in_force.fault {
             Some(fault) => Err(fault.clone()),
             None if in_force.consortium != snapshot.roster.body().policy => Err(PolicyError::Changing),
@@ -121,18 +121,18 @@ impl Policy {
 
     /// Why nothing is released, if the policy is the reason.
     pub fn fault(&self) -> Option<PolicyError> {
-        self.read().fault.clone()
+        self.in_force.read().fault.clone()
     }
 
     /// The engine for the first POLICY leaf of a new log; `None` if the required policy is unavailable.
     pub(crate) fn to_begin_with(&self) -> Option<Arc<Engine>> {
-        let in_force = self.read();
+        let in_force = self.in_force.read();
         matches!(in_force.fault, None | Some(PolicyError::NotLogged)).then(|| in_force.engine.clone())
     }
 
     /// Records that the first leaves of a new log, which name the policy, are queued.
     pub(crate) fn log_begins(&self) {
-        let fault = &mut self.write().fault;
+        let fault = &mut self.in_force.write().fault;
         if matches!(fault, Some(PolicyError::NotLogged)) {
             *fault = None;
         }
@@ -146,18 +146,6 @@ impl Policy {
     /// Waits until every decision is with the writer, and blocks new ones.
     fn alone(&self) -> Alone<'_> {
         Alone { _held: self.turn.write() }
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, InForce> {
-        self.in_force.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, InForce> {
-        self.in_force.write()
-    }
-
-    fn changing(&self) -> MutexGuard<'_, ()> {
-        self.change.lock()
     }
 }
 
@@ -175,7 +163,7 @@ pub struct Turn<'a> {
 impl Turn<'_> {
     /// Whether a decision made under these bundles is still valid.
     pub fn allows(&self, bundles: &[PolicyDigest]) -> bool {
-        let in_force = self.policy.read();
+        let in_force = self.policy.in_force.read();
         in_force.fault.is_none() && in_force.engine.bundles() == bundles
     }
 }

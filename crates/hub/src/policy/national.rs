@@ -39,7 +39,7 @@ pub fn adopt(
     proposal: &Proposal,
     word: &OperatorApproval,
 ) -> Result<Ordered<PolicyBundle>, AdoptionError> {
-    let _changing = policy.changing();
+    let _changing = policy.change.lock();
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
     let (adopted, _) = adopted(policy)?;
     let mut newest = 0;
@@ -100,7 +100,7 @@ pub fn try_out(policy: &Policy, policies: &str) -> Result<Engine, AdoptionError>
 
 /// Restores the previous national bundle, or none if the current one was the first.
 pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Option<PolicyBundle>>, AdoptionError> {
-    let _changing = policy.changing();
+    let _changing = policy.change.lock();
     let (adopted, missing) = adopted(policy)?;
     let now = adopted.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
     let first = adopted.iter().position(|digest| *digest == Some(now)).unwrap_or(0);

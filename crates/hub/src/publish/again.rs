@@ -69,11 +69,8 @@ fn replan(
     markings_may_change: bool,
 ) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
-    let mut order = file
-        .objects
-        .first()
-        .map(|object| PublishOrder::of(&object.table, object.overrides))
-        .ok_or(Changed::Document)?;
+    let first = file.objects.first().ok_or(Changed::Document)?;
+    let mut order = PublishOrder::of(&first.table, first.overrides);
     order.amendments =
         file.objects.iter().flat_map(|object| PublishOrder::amendments_of(&object.table, object.overrides)).collect();
     order.media_type.clone_from(&file.media_type);

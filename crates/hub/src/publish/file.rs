@@ -77,16 +77,12 @@ impl Publisher {
         if !is_accepted {
             return Ok((document, notes, layout));
         }
-        let accepted = tokio::task::spawn_blocking(move || accept_uninspected(&document)).await;
-        Ok((
-            accepted.map_err(|_| ServiceError::internal("publishing stopped"))?.map_err(PublishError::Intake)?,
-            notes,
-            layout,
-        ))
+        let accepted = self.blocking(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?)).await?;
+        Ok((accepted, notes, layout))
     }
 
     async fn convert(
-        &self,
+        self: &Arc<Self>,
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
@@ -99,18 +95,16 @@ impl Publisher {
             (Some(_), false) => return Ok((file, Vec::new(), None)),
             (None, _) => {}
         }
-        let formats = self.catalog.formats.clone();
-        let imported = tokio::task::spawn_blocking(move || {
+        let imported = self.blocking(move |service| {
             let about = About { format: format.as_deref(), title: title.as_deref(), file_name: None };
             let columns = columns.iter().flat_map(|all| all.split([';', '\n'])).filter(|one| !one.trim().is_empty());
             let columns: Vec<ColumnChoice> =
                 columns.map(str::parse).collect::<Result<_, _>>().map_err(PublishError::Intake)?;
             let (imported, layout) =
-                import_with_columns(&formats, file, about, &columns).map_err(PublishError::Intake)?;
-            Ok::<_, ServiceError>((imported.stated_media_type(), imported.document, imported.notes, layout))
+                import_with_columns(&service.catalog.formats, file, about, &columns).map_err(PublishError::Intake)?;
+            Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
         });
-        let (media_type, document, notes, layout) =
-            imported.await.map_err(|_| ServiceError::internal("publishing stopped"))??;
+        let (media_type, document, notes, layout) = imported.await?;
         query.media_type = media_type.map(str::to_owned);
         Ok((document, notes, layout))
     }

@@ -43,10 +43,8 @@ impl KnownVersion {
 impl Publisher {
     /// Why nothing can be published at the moment, whatever the document.
     pub fn check_ready(&self) -> Result<(), String> {
-        self.first_contact
-            .check(self.log.now())
-            .and_then(|()| self.log.leaving.check())
-            .map_err(|error| error.message)?;
+        self.first_contact.check(self.log.now()).map_err(|error| error.message)?;
+        self.log.leaving.check().map_err(|error| error.message)?;
         let snapshot = self.membership.snapshot();
         if snapshot.stopped.is_some() {
             return Err("`cresset orders` says who stopped all releases".to_owned());

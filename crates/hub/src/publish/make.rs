@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::{panic, thread};
 
-use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Draft, Payload, encrypt_direct, encrypt_for_audience};
+use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
 use cresset_policy::plan::{Carriage, PlannedView};
 use cresset_protocol::envelope::Relay;
@@ -25,14 +25,13 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::queues::Delivery;
 use cresset_provenance::{Bulk, NewLeaf, StoreError};
 
 use super::supersede::{Notice, notice_key};
 use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
 use crate::catalog::ownership::versions_taken;
 use crate::catalog::stored_view::{self, StoredViewError};
-use crate::log::audiences::{Audiences, named_keys, roster_terms};
+use crate::log::audiences::{named_keys, roster_terms};
 use crate::log::records::{LeafMaker, record};
 use crate::membership::Snapshot;
 
@@ -66,7 +65,7 @@ impl Made {
 /// store has any record of its UUID.
 pub(super) fn make(
     service: &Publisher,
-    audiences: &Audiences,
+
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     planned: &Planned,
@@ -88,12 +87,12 @@ pub(super) fn make(
     let (own_copy, made) = thread::scope(|scope| {
         let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
         let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, own).ok()).flatten();
-        let made = leaves_of(service, audiences, snapshot, maker, planned, &tree);
+        let made = leaves_of(service, snapshot, maker, planned, &tree);
         (helper.map_or_else(own, |helper| helper.join().unwrap_or_else(|cause| panic::resume_unwind(cause))), made)
     });
     // Keys that were granted for this object never reach the log.
     let granted = made.iter().flat_map(|made| &made.granted);
-    let own_copy = own_copy.inspect_err(|_| granted.for_each(|key| audiences.forget(key)))?;
+    let own_copy = own_copy.inspect_err(|_| granted.for_each(|key| service.log.audiences.forget(key)))?;
     let mut made = made?;
     if let Some(release) = made.leaves.first_mut() {
         release.object = Some(own_copy);
@@ -104,7 +103,7 @@ pub(super) fn make(
 /// Adds the leaves of a notice. The own hub keeps no copy of it: here the real version counts.
 pub(super) fn add_notice(
     service: &Publisher,
-    audiences: &Audiences,
+
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     notice: &Notice,
@@ -113,7 +112,7 @@ pub(super) fn add_notice(
     let Notice { held, planned } = notice;
     let seed = planned.seed.clone().map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?;
     let tree = AttributeTree::build(&planned.parsed.object, seed)?;
-    let mut made = leaves_of(service, audiences, snapshot, maker, planned, &tree)?;
+    let mut made = leaves_of(service, snapshot, maker, planned, &tree)?;
     let keyed = made.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
     keyed.zip(&planned.plan.views).for_each(|(key, view)| *key = notice_key(&planned.plan.object, *held, &view.hubs));
     to.leaves.append(&mut made.leaves);
@@ -123,7 +122,7 @@ pub(super) fn add_notice(
 
 fn leaves_of(
     service: &Publisher,
-    audiences: &Audiences,
+
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     planned: &Planned,
@@ -149,7 +148,7 @@ fn leaves_of(
         let content = ViewContent { share: share.to_bytes(), audit: audit.to_bytes(), payload: Sent(&payload) };
         let leaf = match view.carriage {
             Carriage::Audience => {
-                let grant = audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
+                let grant = service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
                 if let Some(leaf) = grant.grant {
                     granted.push(grant.key.clone());
                     leaves.push(leaf);
@@ -193,13 +192,7 @@ fn announced_view(
     key: &AudienceKey,
 ) -> Result<NewLeaf, PublishError> {
     let record = record(content.share, content.audit)?;
-    let draft = Draft {
-        consortium: maker.consortium,
-        log: maker.log,
-        relay: view.relay.into(),
-        opening: &record.opening,
-        payload: &content.payload,
-    };
+    let draft = maker.draft(view.relay.into(), &record.opening, &content.payload);
     let mut body = service.store.envelopes.spool()?;
     let header = encrypt_for_audience(&draft, key, &mut body)?;
     Ok(maker.with_envelope(LeafKind::Publish, record, &header, body.finish()?))
@@ -214,23 +207,13 @@ fn direct_view(
 ) -> Result<NewLeaf, PublishError> {
     let record = record(content.share, content.audit)?;
     let (period, keys) = named_keys(snapshot, &view.hubs, maker.time)?;
-    let draft = Draft {
-        consortium: maker.consortium,
-        log: maker.log,
-        relay: Relay::Nobody,
-        opening: &record.opening,
-        payload: &content.payload,
-    };
+    let draft = maker.draft(Relay::Nobody, &record.opening, &content.payload);
     let mut body = Vec::new();
     let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
     if body.len() as u64 > DELIVERY_BYTES_MAX {
         return Err(PublishError::DirectTooLarge(body.len()));
     }
-    let leaf = maker.private(record, Binding(header.digest().0));
-    let delivery =
-        |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: maker.time };
-    let deliveries = view.hubs.iter().map(delivery).collect();
-    Ok(NewLeaf { envelope: Some(body.into()), deliveries, ..leaf })
+    Ok(maker.direct(record, &header, body, &view.hubs))
 }
 
 fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -> Result<NewLeaf, PublishError> {

@@ -106,37 +106,6 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Builds the service from its dependencies.
-    pub(crate) fn new(
-        benign: Arc<Benign>,
-        policy: Arc<Policy>,
-        suppressions: Arc<Suppressions>,
-        review: Arc<ReviewQueue>,
-        first_contact: FirstContact,
-        detectors: Detectors,
-        checks: Checks,
-    ) -> Self {
-        let log = benign.log.clone();
-        Self {
-            me: log.me,
-            store: log.store.clone(),
-            membership: log.membership.clone(),
-            holds: Holds::default(),
-            under_way: UnderWay::default(),
-            related: related::Related::default(),
-            retention_classes: BTreeMap::new(),
-            log,
-            policy,
-            catalog: suppressions.catalog.clone(),
-            suppressions,
-            review,
-            first_contact,
-            detectors,
-            checks,
-            benign,
-        }
-    }
-
     /// The format of a document for which this media type was stated.
     pub fn format(&self, media_type: Option<&str>) -> &(dyn Format + Send + Sync) {
         self.catalog.formats.for_document(media_type)
@@ -286,16 +255,7 @@ pub fn plan(service: &Publisher, native: &[u8], order: &PublishOrder) -> Result<
     plan_document(service, &snapshot, &engine, native, order)
 }
 
-/// Plans under another engine, for dry runs only.
-pub(crate) fn plan_as_if(
-    service: &Publisher,
-    engine: &Engine,
-    native: &[u8],
-    order: &PublishOrder,
-) -> Result<Vec<Planned>, PublishError> {
-    plan_document(service, &service.membership.snapshot(), engine, native, order)
-}
-
+/// Plans a document under an engine. One that is not in force is for dry runs only.
 fn plan_document(
     service: &Publisher,
     snapshot: &Snapshot,
@@ -383,7 +343,6 @@ pub fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<Recipient> {
 
 /// The plans as the review queue reads them.
 fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>> {
-    let distribution = |planned: &Planned| planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution);
     plans
         .iter()
         // The queue must not keep what was erased.
@@ -393,7 +352,7 @@ fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>>
             object: &planned.parsed.object,
             plan: &planned.plan,
             overrides: planned.overrides,
-            distribution: distribution(planned),
+            distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
         })
         .collect()
 }

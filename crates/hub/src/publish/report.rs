@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_policy::plan::HubPlan;
 use cresset_policy::plan::file::PlannedObject;
-use cresset_policy::{Carriage, Engine};
+use cresset_policy::{Carriage, Engine, ReleaseAudit};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
@@ -16,6 +16,7 @@ use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
 use super::Publisher;
 use crate::error::ServiceError;
+use crate::membership::Snapshot;
 use crate::publish::hold::HeldPublish;
 use crate::publish::response::{
     Carrier, EarlierVersion, HeldObject, HeldUnit, HoldAnswer, HubRelease, LeafPosition, LeafState, NotReleased,
@@ -23,7 +24,6 @@ use crate::publish::response::{
 };
 use crate::publish::{Outcome, Planned, Published};
 use crate::review;
-use crate::review::quality::report::Quality;
 
 /// The response for a fresh plan and its leaves.
 pub(crate) fn planned_answer(
@@ -55,7 +55,6 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
         words: open.rule.words.clone(),
         units: open.units,
     });
-    let rules = plan.audit.second_person_rules(engine);
     let earlier = planned.earlier.iter().map(|holders| {
         let hubs = plan.hubs.iter().filter(|hub| holders.hubs.contains(&hub.hub));
         EarlierVersion {
@@ -75,10 +74,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
         release: None,
         refused: super::returning::check(planned).err().map(|error| error.to_string()),
         unclear: unclear.collect(),
-        second_person: rules
-            .iter()
-            .map(|rule| RuleWords { rule: rule.id.clone(), words: rule.words.clone() })
-            .collect(),
+        second_person: second_person(&plan.audit, engine),
         quality: planned.quality.clone(),
         warnings: planned.parsed.warnings.iter().map(ToString::to_string).collect(),
         overridden: planned.interventions().map(|interventions| interventions.to_string()),
@@ -106,26 +102,20 @@ pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObj
         Some(if released.any(|tlp| *tlp == Tlp::Red) { Carriage::Direct } else { Carriage::Audience })
     };
     let domain = |hub: &HubId| snapshot.roster.hub(hub).map(|hub| hub.domain.clone()).unwrap_or_default();
-    let rules = table.second_person_rules(&engine);
     PublishedObject {
         uuid: table.object.hyphenated(),
         version: table.version.0,
         units: names.len(),
         hubs: hub_releases(&table.hub_plans(&engine, &domain), &carriage, &label),
-        views: Vec::new(),
-        release: None,
-        refused: None,
-        unclear: Vec::new(),
-        second_person: rules
-            .iter()
-            .map(|rule| RuleWords { rule: rule.id.clone(), words: rule.words.clone() })
-            .collect(),
-        quality: Quality::default(),
-        warnings: Vec::new(),
+        second_person: second_person(table, &engine),
         overridden: object.overrides.map(|overrides| overrides.to_string()),
-        not_released: None,
-        earlier: Vec::new(),
+        ..PublishedObject::default()
     }
+}
+
+fn second_person(table: &ReleaseAudit, engine: &Engine) -> Vec<RuleWords> {
+    let rules = table.second_person_rules(engine);
+    rules.iter().map(|rule| RuleWords { rule: rule.id.clone(), words: rule.words.clone() }).collect()
 }
 
 /// Hubs that share their lists in the plan share them here: there is a line for each unit, and an event can have 200,000.
@@ -226,11 +216,7 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
         .iter()
         .filter_map(|leaf| Some((leaf, published.planned.plan.views.get(leaf.view)?)))
         .map(|(leaf, view)| PublishedView {
-            recipients: view
-                .hubs
-                .iter()
-                .filter_map(|hub| snapshot.roster.hub(hub).map(|hub| hub.country.to_string()))
-                .collect(),
+            recipients: countries(&snapshot, &view.hubs),
             units: view.units.len(),
             bytes: leaf.bytes,
             direct: view.carriage == Carriage::Direct,
@@ -252,14 +238,17 @@ pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish)
         let out = versions.iter().any(|r| r.object.version == *version && r.standing == ObjectStatus::Own);
         HeldObject { uuid: uuid.hyphenated(), version: version.0, out }
     });
-    let countries = held.hubs.iter().filter_map(|hub| snapshot.roster.hub(hub).map(|hub| hub.country.to_string()));
     HoldAnswer {
         id: number.0,
         since: held.since.0,
         due: held.due.0,
         by: held.publisher,
         objects: objects.collect(),
-        recipients: countries.collect(),
+        recipients: countries(&snapshot, &held.hubs),
         refused: held.refused.clone(),
     }
+}
+
+fn countries<'h>(snapshot: &Snapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {
+    hubs.into_iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.country.to_string())).collect()
 }

@@ -4,61 +4,45 @@ use serde::{Deserialize, Serialize};
 
 /// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
     /// The format of the document. Without a registered media type it is MISP.
-    #[serde(default)]
     pub media_type: Option<String>,
     /// For `publish_file`, instead of `media_type`: the name of the file's format. Without both it is recognised by its content.
-    #[serde(default)]
     pub format: Option<String>,
     /// For `publish_file`: the title of a list, a rule file or a signed file.
-    #[serde(default)]
     pub title: Option<String>,
     /// For `publish_file`: release a signed file although the hub cannot read all of it for labels.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub not_inspected: bool,
     /// For `publish_file`: what columns of a list mean, as `NAME=MEANING`, separated by `;` or line breaks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub columns: Option<String>,
     /// Sharing groups by name or hexadecimal id, comma-separated.
-    #[serde(default)]
     pub group: Option<String>,
     /// Hubs by country, domain or hexadecimal id, comma-separated.
-    #[serde(default)]
     pub to: Option<String>,
     /// Release GREEN and CLEAR to the addressed hubs only.
-    #[serde(default)]
     pub only: bool,
     /// TLP for events without one: `clear`, `green`, `amber`, `amber+strict` or `red`.
-    #[serde(default)]
     pub label: Option<String>,
     /// MISP distribution for events with a narrower one: `connected` or `all`.
-    #[serde(default)]
     pub distribution: Option<String>,
     /// `urgent` or `normal`.
-    #[serde(default)]
     pub lane: Lane,
     /// Seconds until release. If absent, the configured hold window, which does not apply to the URGENT lane.
-    #[serde(default)]
     pub hold_s: Option<u64>,
     /// When every holder has to destroy it: an RFC 3339 time, or a date.
-    #[serde(default)]
     pub destroy_by: Option<String>,
     /// The same by a retention class: a name in `[publish.retention]`, or a period such as `90d`.
-    #[serde(default)]
     pub retention: Option<String>,
     /// Decide and explain, release nothing.
-    #[serde(default)]
     pub dry_run: bool,
     /// With `dry_run`: the body starts with this many bytes of Cedar text, used in place of the national policies.
-    #[serde(default)]
     pub policy_bytes: Option<u64>,
     /// With `dry_run`: also give the plan as a file.
-    #[serde(default)]
     pub plan_out: bool,
     /// The body starts with a plan file of this many bytes. Exactly that plan is released, or nothing.
-    #[serde(default)]
     pub plan_bytes: Option<u64>,
 }
 

@@ -50,7 +50,7 @@ pub struct UnclearUnits {
 }
 
 /// The result for one object.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PublishedObject {
     /// Hyphenated UUID.
     pub uuid: String,

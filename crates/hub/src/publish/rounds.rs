@@ -18,7 +18,6 @@ use super::supersede::{self, Succession};
 use super::{Outcome, Planned, PublishError, Published, Publisher};
 use crate::log::audiences::Audiences;
 use crate::log::is_durable;
-use crate::log::records::LeafMaker;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
 use crate::parallel;
@@ -178,12 +177,7 @@ fn prepare<'a>(
         check_second_person(service, planned)?;
         check_quality(service, planned)?;
     }
-    let maker = LeafMaker {
-        consortium: &service.log.consortium,
-        log: &service.log.id,
-        time: service.log.now(),
-        urgent: order.urgent,
-    };
+    let maker = service.log.maker(order.urgent);
     let views = planned.plan.views.iter().chain(notices.iter().flat_map(|notice| &notice.planned.plan.views));
     let announced = views.filter(|view| view.carriage == Carriage::Audience).map(|view| view.hubs.as_slice());
     if let Some(granting) = granting {
@@ -191,11 +185,10 @@ fn prepare<'a>(
     } else if !audiences.are_in_force(&snapshot, service.me, maker.time, announced) {
         return Ok(Prepared::NeedsGrant);
     }
-    let mut made =
-        if is_new { make(service, audiences, &snapshot, &maker, planned, has_versions)? } else { Made::default() };
+    let mut made = if is_new { make(service, &snapshot, &maker, planned, has_versions)? } else { Made::default() };
     // In the same append, so that a crash cannot separate a version from its notices.
     for notice in &notices {
-        match add_notice(service, audiences, &snapshot, &maker, notice, &mut made) {
+        match add_notice(service, &snapshot, &maker, notice, &mut made) {
             Ok(()) => {}
             Err(error) if made.leaves.is_empty() => return Err(error),
             // The version itself must not wait for that. Publishing it again sends the notice.
@@ -224,10 +217,7 @@ pub(crate) fn check_second_person(service: &Publisher, planned: &Planned) -> Res
 
 /// Fails if the object lacks something that the operator requires.
 pub(crate) fn check_quality(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
-    match service.checks.refusal(&planned.quality) {
-        Some(lacks) => Err(PublishError::Incomplete(lacks)),
-        None => Ok(()),
-    }
+    service.checks.refusal(&planned.quality).map_or(Ok(()), |lacks| Err(PublishError::Incomplete(lacks)))
 }
 
 /// Fails if the membership no longer allows the plan.

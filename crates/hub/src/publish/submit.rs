@@ -122,10 +122,9 @@ impl Publisher {
         user: Option<u32>,
         order: PublishOrder,
     ) -> Result<(Vec<u8>, PublishOrder), ServiceError> {
-        let service = self.clone();
-        blocking(move || {
+        self.blocking(move |service| {
             let format = service.format(order.media_type.as_deref());
-            let (native, amendments) = intake::take_in(&service, format, bytes, options, user)?;
+            let (native, amendments) = intake::take_in(service, format, bytes, options, user)?;
             Ok((native, PublishOrder { amendments, ..order }))
         })
         .await
@@ -138,16 +137,15 @@ impl Publisher {
         user: Option<u32>,
         plan_out: bool,
     ) -> Result<PublishAnswer, ServiceError> {
-        let service = self.clone();
-        blocking(move || {
-            let mut plans = publish::plan(&service, &native, &order)?;
-            returning::screen(&service, &mut plans, user)?;
+        self.blocking(move |service| {
+            let mut plans = publish::plan(service, &native, &order)?;
+            returning::screen(service, &mut plans, user)?;
             if plan_out || plans.len() == 1 {
                 plans.iter().try_for_each(returning::check)?;
             }
-            plans.iter_mut().try_for_each(|planned| publish::preview(&service, planned, &order))?;
-            let objects = plans.iter().map(|planned| planned_answer(&service, planned, Vec::new(), None)).collect();
-            let plan = if plan_out { Some(write_down(&service, &plans, &order)?) } else { None };
+            plans.iter_mut().try_for_each(|planned| publish::preview(service, planned, &order))?;
+            let objects = plans.iter().map(|planned| planned_answer(service, planned, Vec::new(), None)).collect();
+            let plan = if plan_out { Some(write_down(service, &plans, &order)?) } else { None };
             Ok(PublishAnswer { objects, plan, hold: None })
         })
         .await
@@ -160,10 +158,9 @@ impl Publisher {
         native: Vec<u8>,
         order: PublishOrder,
     ) -> Result<PublishAnswer, ServiceError> {
-        let service = self.clone();
-        blocking(move || {
+        self.blocking(move |service| {
             let engine = national::try_out(&service.policy, &policies)?;
-            let plans = publish::plan_as_if(&service, &engine, &native, &order)?;
+            let plans = publish::plan_document(service, &service.membership.snapshot(), &engine, &native, &order)?;
             let objects = plans.iter().map(|planned| plan_answer(&engine, planned)).collect();
             Ok(PublishAnswer { objects, plan: None, hold: None })
         })
@@ -172,14 +169,13 @@ impl Publisher {
 
     /// Publishes a document now, or puts it on hold.
     pub async fn release(self: &Arc<Self>, request: Request) -> Result<PublishAnswer, ServiceError> {
-        let service = self.clone();
-        blocking(move || {
-            if !related::applies_to(request.format(&service)) {
-                return release(&service, &request);
+        self.blocking(move |service| {
+            if !related::applies_to(request.format(service)) {
+                return release(service, &request);
             }
             let before = service.catalog.head()?;
-            let mut answer = release(&service, &request)?;
-            related::after_release(&service, before, &mut answer);
+            let mut answer = release(service, &request)?;
+            related::after_release(service, before, &mut answer);
             Ok(answer)
         })
         .await
@@ -217,6 +213,17 @@ impl Publisher {
             _ => Ok(()),
         }
     }
+
+    /// Runs a step of publishing on a thread that may block.
+    pub(super) async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let service = self.clone();
+        tokio::task::spawn_blocking(move || work(&service))
+            .await
+            .map_err(|_| ServiceError::internal("publishing stopped"))?
+    }
 }
 
 /// Reads `--label` and `--distribution`.
@@ -245,12 +252,6 @@ pub(super) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, Ser
     let length = usize::try_from(length).ok().filter(|length| *length <= body.len());
     let document = body.split_off(length.ok_or_else(|| ServiceError::usage("the body is shorter than it says"))?);
     Ok(std::mem::replace(body, document))
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, ServiceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("publishing stopped"))?
 }
 
 fn write_down(service: &Publisher, plans: &[Planned], order: &PublishOrder) -> Result<PlanOut, ServiceError> {

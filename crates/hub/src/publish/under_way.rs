@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::ObjectUuid;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 /// The locked objects.
 #[derive(Debug, Default)]
@@ -22,21 +22,17 @@ impl UnderWay {
     /// Waits until all of these are free, and locks them at once to avoid deadlock.
     pub(super) fn enter(&self, objects: BTreeSet<ObjectUuid>) -> Passage<'_> {
         let is_busy = |taken: &mut BTreeSet<ObjectUuid>| !taken.is_disjoint(&objects);
-        let mut taken = self.lock();
+        let mut taken = self.objects.lock();
         self.ended.wait_while(&mut taken, is_busy);
         taken.extend(&objects);
         drop(taken);
         Passage { under_way: self, objects }
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<ObjectUuid>> {
-        self.objects.lock()
-    }
 }
 
 impl Drop for Passage<'_> {
     fn drop(&mut self) {
-        self.under_way.lock().retain(|object| !self.objects.contains(object));
+        self.under_way.objects.lock().retain(|object| !self.objects.contains(object));
         self.under_way.ended.notify_all();
     }
 }

@@ -96,12 +96,12 @@ pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) ->
 
 /// Whether a reviewer has closed the case of this version or a later one.
 pub(crate) fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
-    Ok(mark(queue, &settled_key(uuid))?.is_some_and(|upto| version.0 <= upto))
+    Ok(queue.store.cursors.number(&settled_key(uuid))?.is_some_and(|upto| version.0 <= upto))
 }
 
 /// The open case of an object, if any. The cursor is only a hint and may be stale.
 fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, OwnCase)>, StoreError> {
-    let Some(number) = mark(queue, &open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
+    let Some(number) = queue.store.cursors.number(&open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
     let entry = queue.store.queues.entry(Queue::Review, number)?;
     Ok(match entry.map(|entry| Case::from_bytes(&entry)) {
         Some(Ok(Case::Own(case))) if case.uuid == *uuid => Some((number, case)),
@@ -112,10 +112,6 @@ fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumb
 /// The number of an object's open case.
 pub(crate) fn open_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
     Ok(open_case(queue, uuid)?.map(|(number, _)| number))
-}
-
-fn mark(queue: &ReviewQueue, name: &str) -> Result<Option<u64>, StoreError> {
-    Ok(queue.store.cursors.cursor(name)?.and_then(|bytes| Some(u64::from_be_bytes(*bytes.first_chunk()?))))
 }
 
 fn settled_key(uuid: &ObjectUuid) -> String {
@@ -180,11 +176,7 @@ pub fn note(
             continue;
         }
         // A member's distribution is the member's decision, and a MISP server has many such events.
-        let distribution = planned.distribution;
-        let distribution = match distribution.filter(|_| publisher.is_some()) {
-            Some(level) if !queue.drafts.may_have(&uuid) => Some(level),
-            _ => None,
-        };
+        let distribution = planned.distribution.filter(|_| publisher.is_some() && !queue.drafts.may_have(&uuid));
         let case = case(queue, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));
         if let Some((number, before)) = before {
             // A feed repeats objects every few minutes, sometimes older versions.

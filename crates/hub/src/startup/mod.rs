@@ -46,7 +46,7 @@ use crate::review::{Drafts, ReviewQueue, ReviewTerms};
 use crate::sightings::{self, Sightings};
 use crate::state::backend::Backend;
 use crate::state::clock::system_clock;
-use crate::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key, wrapping_key};
 use crate::state::shared_keys::SharedKeys;
 use crate::state::stamp::Stamp;
 use crate::subject::{Ledger, Subjects};
@@ -265,39 +265,72 @@ impl Services {
             data_dir,
             outbox: Notify::new(),
         });
-        let first_contact = FirstContact::new(membership, peers.clone());
+        let first_contact = FirstContact::new(membership.clone(), peers.clone());
         let policy = Arc::new(Policy::open(log.clone(), config.policy.second_person)?);
-        let catalog = Arc::new(Catalog::new(me, store, formats));
+        let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
         let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
         let key = Key::derive(secret.secret_bytes());
-        let publisher = Publisher::new(
-            Arc::new(Benign::open(log.clone(), checks.lists().clone(), &config.policy)?),
-            policy.clone(),
-            Arc::new(Suppressions::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
-            review.clone(),
-            first_contact.clone(),
+        let publisher = Arc::new(Publisher {
+            me,
+            store: store.clone(),
+            membership: membership.clone(),
+            log: log.clone(),
+            policy: policy.clone(),
+            catalog: catalog.clone(),
+            review: review.clone(),
+            benign: Arc::new(Benign::open(log.clone(), checks.lists().clone(), &config.policy)?),
+            suppressions: Arc::new(Suppressions::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
+            first_contact: first_contact.clone(),
             detectors,
             checks,
-        );
-        let publisher = Arc::new(Publisher { retention_classes: config.publish.retention.clone(), ..publisher });
+            retention_classes: config.publish.retention.clone(),
+            holds: Default::default(),
+            under_way: Default::default(),
+            related: Default::default(),
+        });
         let ledger = Arc::new(Ledger::open(backend.fence(config), backend.lease().is_some())?);
         let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
         let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), ledger));
         let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
-        let retention_s = u64::from(config.storage.relay_retention_days) * DAY_S;
-        let ingest = Arc::new(Ingest::new(log.clone(), policy.clone(), catalog.clone(), review.clone(), retention_s));
+        let ingest = Arc::new(Ingest {
+            me,
+            store: store.clone(),
+            membership: membership.clone(),
+            log: log.clone(),
+            policy: policy.clone(),
+            catalog: catalog.clone(),
+            review: review.clone(),
+            relay_retention_s: u64::from(config.storage.relay_retention_days) * DAY_S,
+            intake: Default::default(),
+            received: Default::default(),
+            not_taken: Default::default(),
+        });
         let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
-        let sync = Arc::new(Replicator::new(
-            log.clone(),
-            peers.clone(),
+        let sync = Arc::new(Replicator {
+            me,
+            store: store.clone(),
+            membership: membership.clone(),
+            log: log.clone(),
+            network: peers.clone(),
             first_contact,
-            policy.clone(),
-            ingest.clone(),
-            recalls.clone(),
+            policy: policy.clone(),
+            ingest: ingest.clone(),
+            withdrawals: recalls.clone(),
             notes,
-        ));
-        let lifecycle = Arc::new(Lifecycle::new(log.clone(), keys, peers, publisher.clone(), sync.clone()));
+            contacts: Notify::new(),
+        });
+        let lifecycle = Arc::new(Lifecycle {
+            me,
+            store,
+            membership,
+            log: log.clone(),
+            keys,
+            network: peers,
+            publisher: publisher.clone(),
+            sync: sync.clone(),
+            renewal: Default::default(),
+        });
         let (status, replication) = watch::channel(ReplicationStatus::default());
         let services = Self {
             backend,
@@ -358,11 +391,7 @@ pub async fn find_log(config: &HubConfig, backend: &Backend, keys: Arc<dyn KeySt
 
 /// Rewraps under the new token what the former one wrapped. Signing keys change through the roster.
 fn take_over_wrapping(data_dir: &DataDir, keys: &dyn KeyStore) -> Result<(), StartError> {
-    let wrapping = wrapping_key()?;
-    match keys.generate_wrapping(&wrapping) {
-        Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
-        Err(error) => return Err(error.into()),
-    }
+    ensure_wrapping_key(keys, &wrapping_key()?)?;
     Ok(data_dir.rewrap(keys)?)
 }
 

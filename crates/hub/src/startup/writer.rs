@@ -23,7 +23,6 @@ use super::StartError;
 use crate::config::HubConfig;
 use crate::lifecycle::{Lifecycle, pull};
 use crate::log::log_keys;
-use crate::log::records::LeafMaker;
 use crate::log::status::LogStatus;
 use crate::membership::Membership;
 use crate::policy;
@@ -107,12 +106,7 @@ fn close(lifecycle: &Lifecycle, before: &Prologue) -> Result<(), StartError> {
 
 /// First leaves of a new log: GENESIS twice, in a later generation CONTINUES, then the policy, if it is known, and roster in force.
 fn open_log(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
-    let maker = LeafMaker {
-        consortium: &lifecycle.log.consortium,
-        log: &lifecycle.log.id,
-        time: lifecycle.log.now(),
-        urgent: false,
-    };
+    let maker = lifecycle.log.maker(false);
     let suite = Suite::Hybrid2026;
     let genesis =
         |copy| PublicShare::Genesis(GenesisShare { kind: KindTag, suite, copy, manifest: manifest.bytes().to_vec() });

@@ -4,10 +4,13 @@
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::at_rest::DataKey;
-use cresset_protocol::codec::Canonical;
+use cresset_protocol::codec::{self, Canonical};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ConsortiumId, KeyPeriod, LogId, UnixSeconds};
-use cresset_protocol::limits::{GROUPS_MAX, HUBS_MAX, OFFICERS_MAX, REASON_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::limits::{
+    GROUPS_MAX, HUBS_MAX, LOG_MANIFEST_BYTES_MAX, OFFICERS_MAX, REASON_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX,
+    STATEMENT_BYTES_MAX,
+};
 use cresset_protocol::log::bundle;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
@@ -112,8 +115,7 @@ impl DataDir {
 
     /// The roster chain, verified from the consortium id on.
     pub fn chain(&self, now: UnixSeconds, verifier: &dyn SignatureVerifier) -> Result<RosterChain, DataDirError> {
-        let file =
-            RosterFile::from_bytes(&self.roster.read("chain.cbor", cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?)?;
+        let file = RosterFile::from_bytes(&self.roster.read("chain.cbor", ROSTER_CHAIN_BYTES_MAX)?)?;
         Ok(RosterChain::verify_file(&self.consortium()?, &file, now, verifier)?)
     }
 
@@ -139,24 +141,17 @@ impl DataDir {
 
     /// Officers' suspensions that were accepted, not yet verified again.
     pub fn suspensions(&self) -> Result<Vec<SignedSuspension>, DataDirError> {
-        match self.roster.read(SUSPENSIONS, SUSPENSIONS_BYTES_MAX) {
-            Ok(bytes) => Ok(cresset_protocol::codec::decode(&bytes, SUSPENSIONS_BYTES_MAX)?),
-            Err(DataDirError::Missing { .. }) => Ok(Vec::new()),
-            Err(error) => Err(error),
-        }
+        Ok(self.roster.decode(SUSPENSIONS, SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
     }
 
     /// Replaces the suspensions.
     pub(crate) fn set_suspensions(&self, suspensions: &Vec<SignedSuspension>) -> Result<(), DataDirError> {
-        self.roster.write(SUSPENSIONS, &cresset_protocol::codec::encode(suspensions))
+        self.roster.write(SUSPENSIONS, &codec::encode(suspensions))
     }
 
     /// Every suspension that this hub acted on, as auditors get it; empty if there was none.
     pub fn past_suspensions(&self) -> Result<Vec<u8>, DataDirError> {
-        match self.roster.read(PAST_SUSPENSIONS, bundle::SUSPENSIONS_BYTES_MAX) {
-            Err(DataDirError::Missing { .. }) => Ok(Vec::new()),
-            read => read,
-        }
+        Ok(self.roster.read_optional(PAST_SUSPENSIONS, bundle::SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
     }
 
     /// Adds suspensions to those.
@@ -164,51 +159,40 @@ impl DataDir {
         let known = self.past_suspensions()?;
         let mut all: Vec<SignedSuspension> = match known.as_slice() {
             [] => Vec::new(),
-            known => cresset_protocol::codec::decode(known, bundle::SUSPENSIONS_BYTES_MAX)?,
+            known => codec::decode(known, bundle::SUSPENSIONS_BYTES_MAX)?,
         };
         past_suspensions::add(&mut all, new);
-        let bytes = cresset_protocol::codec::encode(&all);
+        let bytes = codec::encode(&all);
         // Even stolen officer keys would take years to fill this; when it is full, the oldest are kept.
         if bytes.len() > bundle::SUSPENSIONS_BYTES_MAX { Ok(()) } else { self.roster.write(PAST_SUSPENSIONS, &bytes) }
     }
 
     /// The operators' blocks and emergency stop.
     pub fn brake(&self) -> Result<Restrictions, DataDirError> {
-        match self.roster.read(BRAKE, BRAKE_BYTES_MAX) {
-            Ok(bytes) => Ok(cresset_protocol::codec::decode(&bytes, BRAKE_BYTES_MAX)?),
-            Err(DataDirError::Missing { .. }) => Ok(Restrictions::default()),
-            Err(error) => Err(error),
-        }
+        Ok(self.roster.decode(BRAKE, BRAKE_BYTES_MAX)?.unwrap_or_default())
     }
 
     /// Replaces them.
     pub(crate) fn set_brake(&self, brake: &Restrictions) -> Result<(), DataDirError> {
-        self.roster.write(BRAKE, &cresset_protocol::codec::encode(brake))
+        self.roster.write(BRAKE, &codec::encode(brake))
     }
 
     /// The order to leave the consortium, if there is one.
     pub fn leaving(&self) -> Result<Option<LeavingOrder>, DataDirError> {
-        match self.roster.read(LEAVING, LEAVING_BYTES_MAX) {
-            Ok(bytes) => Ok(Some(cresset_protocol::codec::decode(&bytes, LEAVING_BYTES_MAX)?)),
-            Err(DataDirError::Missing { .. }) => Ok(None),
-            Err(error) => Err(error),
-        }
+        self.roster.decode(LEAVING, LEAVING_BYTES_MAX)
     }
 
     /// Stores the order to leave the consortium.
     pub fn set_leaving(&self, order: &LeavingOrder) -> Result<(), DataDirError> {
-        self.roster.write(LEAVING, &cresset_protocol::codec::encode(order))
+        self.roster.write(LEAVING, &codec::encode(order))
     }
 
     /// This hub's certificates.
     pub fn certificates(&self) -> Result<Certificates, DataDirError> {
         let path = self.roster.path("certificates.cbor");
         let bytes = self.roster.read("certificates.cbor", CERTIFICATES_BYTES_MAX)?;
-        let mut chain: Vec<Vec<u8>> =
-            cresset_protocol::codec::decode::<Vec<CertificateDer>>(&bytes, CERTIFICATES_BYTES_MAX)?
-                .into_iter()
-                .map(|der| der.0)
-                .collect();
+        let chain: Vec<CertificateDer> = codec::decode(&bytes, CERTIFICATES_BYTES_MAX)?;
+        let mut chain: Vec<Vec<u8>> = chain.into_iter().map(|der| der.0).collect();
         let root = chain.pop().filter(|_| !chain.is_empty());
         let root = root.ok_or(DataDirError::Damaged { path, what: "a certificate chain" })?;
         Ok(Certificates { chain, root })
@@ -216,12 +200,12 @@ impl DataDir {
 
     /// Stores the certificates of a welcome bundle: leaf, issuing CA, root.
     pub(crate) fn set_certificates(&self, certificates: &[CertificateDer]) -> Result<(), DataDirError> {
-        self.roster.write("certificates.cbor", &cresset_protocol::codec::encode(&certificates.to_vec()))
+        self.roster.write("certificates.cbor", &codec::encode(&certificates.to_vec()))
     }
 
     /// What the issuing CA has revoked.
-    pub(crate) fn revocations(&self, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
-        self.roster.read("revocations.cbor", bytes_max)
+    pub(crate) fn revocations(&self, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
+        self.roster.read_optional("revocations.cbor", bytes_max)
     }
 
     /// Replaces it.
@@ -231,7 +215,7 @@ impl DataDir {
 
     /// The manifest of the log that this hub writes.
     pub fn manifest(&self) -> Result<Canonical<LogManifest>, DataDirError> {
-        Ok(LogManifest::decode(&self.keys.read(MANIFEST, cresset_protocol::limits::LOG_MANIFEST_BYTES_MAX)?)?)
+        Ok(LogManifest::decode(&self.keys.read(MANIFEST, LOG_MANIFEST_BYTES_MAX)?)?)
     }
 
     /// Stores the manifest, which changes only with the log's generation.
@@ -241,11 +225,8 @@ impl DataDir {
 
     /// The manifest of a next generation that this hub asked for, by its log's id.
     pub(crate) fn next_manifest(&self, log: &LogId) -> Result<Option<Canonical<LogManifest>>, DataDirError> {
-        match self.keys.read(&next_manifest_name(log), cresset_protocol::limits::LOG_MANIFEST_BYTES_MAX) {
-            Ok(bytes) => Ok(Some(LogManifest::decode(&bytes)?)),
-            Err(DataDirError::Missing { .. }) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let bytes = self.keys.read_optional(&next_manifest_name(log), LOG_MANIFEST_BYTES_MAX)?;
+        Ok(bytes.map(|bytes| LogManifest::decode(&bytes)).transpose()?)
     }
 
     /// Stores the manifest of a next generation beside earlier requests, since the officers may list any of them.
@@ -357,14 +338,9 @@ impl DataDir {
     }
 
     fn kept_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {
-        match self.keys.read(PSEUDONYMS, WRAPPED_BYTES_MAX) {
-            Ok(wrapped) => {
-                let secret = keys.unwrap(&wrapping_key()?, &pseudonyms_context(), &wrapped)?;
-                Ok(Some(DataKey::from_secret_bytes(&secret)?))
-            }
-            Err(DataDirError::Missing { .. }) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let Some(wrapped) = self.keys.read_optional(PSEUDONYMS, WRAPPED_BYTES_MAX)? else { return Ok(None) };
+        let secret = keys.unwrap(&wrapping_key()?, &pseudonyms_context(), &wrapped)?;
+        Ok(Some(DataKey::from_secret_bytes(&secret)?))
     }
 
     fn keep_pseudonym_key(&self, keys: &dyn KeyStore, key: &DataKey) -> Result<(), DataDirError> {
@@ -374,16 +350,12 @@ impl DataDir {
     /// Group documents that were opened with keys which are destroyed by now.
     pub(crate) fn group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
         let path = self.keys.path(GROUPS);
-        let stored: KeptGroups = match self.keys.read(GROUPS, GROUPS_BYTES_MAX) {
-            Ok(bytes) => cresset_protocol::codec::decode(&bytes, GROUPS_BYTES_MAX)?,
-            Err(DataDirError::Missing { .. }) => return Ok(Vec::new()),
-            Err(error) => return Err(error),
-        };
+        let Some(stored) = self.keys.decode::<KeptGroups>(GROUPS, GROUPS_BYTES_MAX)? else { return Ok(Vec::new()) };
         let key = keys.unwrap(&wrapping_key()?, &groups_context(), &stored.key)?;
         let damaged = |_| DataDirError::Damaged { path, what: "group documents" };
         let documents =
             DataKey::from_secret_bytes(&key).and_then(|key| key.decrypt(&groups_context(), &stored.documents));
-        Ok(cresset_protocol::codec::decode(&documents.map_err(damaged)?, GROUPS_BYTES_MAX)?)
+        Ok(codec::decode(&documents.map_err(damaged)?, GROUPS_BYTES_MAX)?)
     }
 
     /// Keeps the group documents that this hub can read, under a key that the token wraps.
@@ -395,9 +367,9 @@ impl DataDir {
         let key = DataKey::generate()?;
         let stored = KeptGroups {
             key: keys.wrap(&wrapping_key()?, &groups_context(), key.secret_bytes())?,
-            documents: key.encrypt(&groups_context(), &cresset_protocol::codec::encode(&documents.to_vec()))?,
+            documents: key.encrypt(&groups_context(), &codec::encode(&documents.to_vec()))?,
         };
-        self.keys.write(GROUPS, &cresset_protocol::codec::encode(&stored))
+        self.keys.write(GROUPS, &codec::encode(&stored))
     }
 }
 
@@ -416,6 +388,14 @@ struct KeptGroups {
 /// The token key under which everything secret at rest is wrapped.
 pub fn wrapping_key() -> Result<KeyName, KeyStoreError> {
     KeyName::new("wrap")
+}
+
+/// Generates the wrapping key, unless the key store has it.
+pub(crate) fn ensure_wrapping_key(keys: &dyn KeyStore, name: &KeyName) -> Result<(), KeyStoreError> {
+    match keys.generate_wrapping(name) {
+        Err(KeyStoreError::AlreadyExists { .. }) => Ok(()),
+        generated => generated,
+    }
 }
 
 fn next_manifest_name(log: &LogId) -> String {

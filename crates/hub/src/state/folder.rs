@@ -7,8 +7,10 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cresset_protocol::codec;
 use cresset_provenance::postgres::Files;
 use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
 
 use super::error::DataDirError;
 
@@ -65,15 +67,29 @@ impl Folder {
         }
     }
 
+    /// Like [`Self::read`], with `None` for a missing file.
+    pub(crate) fn read_optional(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
+        match self.read(name, bytes_max) {
+            Err(DataDirError::Missing { .. }) => Ok(None),
+            bytes => bytes.map(Some),
+        }
+    }
+
+    /// Decodes a CBOR file, if it exists.
+    pub(super) fn decode<T>(&self, name: &str, bytes_max: usize) -> Result<Option<T>, DataDirError>
+    where
+        T: Encode<()> + for<'b> Decode<'b, ()>,
+    {
+        Ok(self.read_optional(name, bytes_max)?.map(|bytes| codec::decode(&bytes, bytes_max)).transpose()?)
+    }
+
     /// Reads what [`Folder::write_secret`] wrote. `None` if it is missing, or was encrypted under data keys that are lost.
     pub fn read_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         let row = format!("{SECRET_ROWS}{name}");
-        let (secret, is_file) = match (self.read(name, bytes_max), &self.store) {
-            (Err(DataDirError::Missing { .. }), Some(store)) => {
-                (store.cursors.cursor(&row).map_err(self.failed(name))?, false)
-            }
-            (Err(DataDirError::Missing { .. }), None) => (None, false),
-            (content, _) => (Some(content?), true),
+        let (secret, is_file) = match (self.read_optional(name, bytes_max)?, &self.store) {
+            (None, Some(store)) => (store.cursors.cursor(&row).map_err(self.failed(name))?, false),
+            (None, None) => (None, false),
+            (content, _) => (content, true),
         };
         // After a migration or an upgrade, it is not where this back end keeps it.
         let must_move = is_file == self.is_shared() && self.store.as_ref().is_some_and(|store| !store.is_read_only());
@@ -185,7 +201,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
 }
 
-fn at(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
+pub(super) fn at(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
     let path = path.to_owned();
     move |source| DataDirError::Io { path: path.clone(), source }
 }

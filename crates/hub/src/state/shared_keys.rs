@@ -32,7 +32,7 @@ impl SharedKeys {
     pub fn restore(backend: &Backend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
         let Some(stamp) = Stamp::of(backend, config) else { return Ok(None) };
         let (local, folder) = (SoftwareKeys::new(config), folder(backend, config));
-        let stored = read(&folder)?;
+        let stored = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
         // Copying a stale file gives it a new time. Only a change of token or a restore can leave the database behind this disk.
         let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;
         stored.as_ref().map(|snapshot| local.apply(snapshot, keep_newer)).transpose()?;
@@ -42,7 +42,10 @@ impl SharedKeys {
     /// Deletes the snapshot where this disk may have newer keys, or will get some. If the snapshot is newer, its keys are taken first.
     pub fn discard(backend: &Backend, config: &HubConfig) -> Result<(), DataDirError> {
         let Some(folder) = backend.lease().map(|_| folder(backend, config)) else { return Ok(()) };
-        read(&folder)?.map(|snapshot| SoftwareKeys::new(config).restore(&snapshot)).transpose()?;
+        folder
+            .decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?
+            .map(|snapshot| SoftwareKeys::new(config).restore(&snapshot))
+            .transpose()?;
         folder.remove(FILE)
     }
 
@@ -71,11 +74,4 @@ impl SharedKeys {
 
 fn folder(backend: &Backend, config: &HubConfig) -> Folder {
     backend.folder("software-keys", config.data_dir.clone())
-}
-
-fn read(folder: &Folder) -> Result<Option<KeySnapshot>, DataDirError> {
-    match folder.read(FILE, FILE_BYTES_MAX) {
-        Err(DataDirError::Missing { .. }) => Ok(None),
-        bytes => Ok(Some(codec::decode(&bytes?, FILE_BYTES_MAX)?)),
-    }
 }

@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 
 use crate::config::HubConfig;
 use crate::state::error::DataDirError;
-use crate::state::folder::{create_private, read, write};
+use crate::state::folder::{at, create_private, read, write};
 
 /// Names of the folders of `[keys]` and `[former_keys]` in backups and snapshots.
 const FOLDERS: [&str; 2] = ["software-keys", "former-software-keys"];
@@ -98,7 +98,7 @@ impl SoftwareKeys {
                     Err(_) => create_private(directory)?,
                 }
                 write(&path, content)?;
-                File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error(&path))?;
+                File::open(&path).and_then(|file| file.set_modified(taken)).map_err(at(&path))?;
                 written += 1;
             }
         }
@@ -128,14 +128,10 @@ fn is_key_file(name: &str) -> bool {
 fn key_files(directory: &Path) -> Result<BTreeMap<String, PathBuf>, DataDirError> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(io_error(directory))?,
+        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(at(directory))?,
     };
     let named = entries.iter().filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())));
     Ok(named.filter(|(name, _)| is_key_file(name)).collect())
-}
-
-fn io_error(path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
-    move |source| DataDirError::Io { path: path.to_owned(), source }
 }
 
 #[cfg(test)]

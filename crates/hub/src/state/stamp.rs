@@ -56,11 +56,9 @@ impl Stamp {
 }
 
 fn read(folder: &Folder) -> Result<u64, DataDirError> {
-    match folder.read(FILE, FILE_BYTES_MAX) {
-        Err(DataDirError::Missing { .. }) => Ok(0),
-        bytes => codec::decode(&bytes?, FILE_BYTES_MAX)
-            .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a writer's stamp" }),
-    }
+    let Some(bytes) = folder.read_optional(FILE, FILE_BYTES_MAX)? else { return Ok(0) };
+    codec::decode(&bytes, FILE_BYTES_MAX)
+        .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a writer's stamp" })
 }
 
 #[cfg(test)]

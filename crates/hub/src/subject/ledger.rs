@@ -70,12 +70,9 @@ fn write_copy(folder: &Folder, bytes: &[u8]) -> Result<(), DataDirError> {
 }
 
 fn read(folder: &Folder, name: &str) -> Result<BTreeSet<ObjectRef>, DataDirError> {
-    match folder.read(name, FILE_BYTES_MAX) {
-        Ok(bytes) => codec::decode(&bytes, FILE_BYTES_MAX)
-            .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "list of erased objects" }),
-        Err(DataDirError::Missing { .. }) => Ok(BTreeSet::new()),
-        Err(error) => Err(error),
-    }
+    let Some(bytes) = folder.read_optional(name, FILE_BYTES_MAX)? else { return Ok(BTreeSet::new()) };
+    codec::decode(&bytes, FILE_BYTES_MAX)
+        .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "list of erased objects" })
 }
 
 impl Subjects {

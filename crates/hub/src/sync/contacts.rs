@@ -8,24 +8,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_crypto::RandomnessError;
-use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, encrypt_direct};
+use cresset_crypto::envelope::{DirectRecipients, EncryptError, encrypt_direct};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::Relay;
-use cresset_protocol::ids::{Binding, HeaderDigest, HubId, LogId, UnixSeconds};
+use cresset_protocol::ids::{HeaderDigest, HubId, LogId, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::membership::contacts::ContactsShare;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::contacts::StoredContacts;
-use cresset_provenance::envelopes::{EnvelopeHolding, EnvelopeStatus};
+use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::queues::Delivery;
-use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use cresset_provenance::{NewLeaf, StoreError};
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::Replicator;
 use crate::log::audiences::{AudienceError, named_keys, roster_terms};
+use crate::log::is_durable;
 use crate::log::records::{LeafMaker, record};
 use crate::membership::Snapshot;
 
@@ -151,7 +151,7 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
     if lacking.is_empty() && !is_new {
         return Ok(());
     }
-    let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
+    let maker = sync.log.maker(false);
     let mut leaves = Vec::new();
     for hubs in lacking.chunks(HUBS_PER_ENVELOPE) {
         let (header, leaf) = leaf(&maker, &snapshot, &card, hubs)?;
@@ -166,7 +166,7 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
     sync.store.cursors.set_cursor(SENT, &codec::encode(&noted))?;
     if !leaves.is_empty() {
         match sync.log.writer.append_and_wait(leaves, Lane::Normal) {
-            AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued => {}
+            answer if is_durable(&answer) => {}
             answer => return Err(ContactsError::NotWritten(format!("{answer:?}"))),
         }
     }
@@ -186,15 +186,11 @@ fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreE
     }
     for header in &last.envelopes {
         // This runs every minute, and must not write each time.
-        if !sync.store.envelopes.status(header)?.is_some_and(is_erased) {
+        if !sync.store.envelopes.is_erased(header)? {
             sync.store.envelopes.erase_envelope(header)?;
         }
     }
     Ok(())
-}
-
-fn is_erased(standing: EnvelopeStatus) -> bool {
-    standing.holding == EnvelopeHolding::Erased
 }
 
 /// The card behind a PRIVATE leaf, with one delivery per hub.
@@ -207,20 +203,10 @@ fn leaf(
     let share = ContactsShare { kind: KindTag, suite: Suite::Hybrid2026, issued: card.issued };
     let record = record(codec::encode(&share), Vec::new())?;
     let (period, keys) = named_keys(snapshot, hubs, maker.time)?;
-    let draft = Draft {
-        consortium: maker.consortium,
-        log: maker.log,
-        relay: Relay::Nobody,
-        opening: &record.opening,
-        payload: &card.card,
-    };
+    let draft = maker.draft(Relay::Nobody, &record.opening, &card.card);
     let mut body = Vec::new();
     let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
-    let delivery =
-        |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: maker.time };
-    let deliveries = hubs.iter().map(delivery).collect();
-    let leaf = maker.private(record, Binding(header.digest().0));
-    Ok((header.digest(), NewLeaf { envelope: Some(body.into()), deliveries, ..leaf }))
+    Ok((header.digest(), maker.direct(record, &header, body, hubs)))
 }
 
 /// The delivery state; an unreadable one counts as nothing sent.
@@ -231,7 +217,7 @@ fn sent(sync: &Replicator) -> Result<Sent, StoreError> {
         let mut known = Vec::new();
         for header in sent.envelopes {
             let standing = sync.store.envelopes.status(&header)?;
-            known.extend(standing.filter(|standing| !is_erased(*standing)).map(|_| header));
+            known.extend(standing.filter(|standing| standing.holding != EnvelopeHolding::Erased).map(|_| header));
         }
         sent.envelopes = known;
     }

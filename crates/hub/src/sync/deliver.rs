@@ -6,13 +6,11 @@ use std::time::{Duration, Instant};
 
 use cresset_network::{Delivery, DeliveryAck, DeliveryHead, Refusal, RequestError};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
-use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::sync::directory::NoteRefused;
 use cresset_provenance::StoreError;
-use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::deferred::Retry;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
 use tokio::sync::Notify;
@@ -186,8 +184,7 @@ fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, Store
 
 fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
     let leaf = queued.index.and_then(|index| find_leaf(sync, index, &queued.body));
-    let standing = leaf.and_then(|(_, _, digest)| sync.store.envelopes.status(&digest).ok().flatten());
-    standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased)
+    leaf.is_some_and(|(_, _, digest)| sync.store.envelopes.is_erased(&digest).unwrap_or(false))
 }
 
 /// The leaf that binds a header: in the log that this hub writes, or in a generation before.
@@ -230,7 +227,8 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
     let checkpoint = known.verify_note(note, &cresset_crypto::Verifier).map_err(|_| Refusal::DoesNotVerify)?;
     // This may be the only copy of the note, so compare it like any other head.
     let _ = sync.notes.try_send((from, head.log, head.note.clone()));
-    if !header_fits || !is_included(&head.leaf.hash(), head.index, &head.proof, &checkpoint) {
+    let tree = &checkpoint.checkpoint;
+    if !header_fits || verify_inclusion(&head.leaf.hash(), head.index, tree.size, &head.proof, &tree.root).is_err() {
         return Err(Refusal::DoesNotVerify);
     }
     // A leaf behind a fork counts nowhere, and the mirror may never reach it.
@@ -273,14 +271,4 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
             Err(if error.is_final() { Refusal::DoesNotVerify } else { Refusal::Failed })
         }
     }
-}
-
-fn is_included(
-    leaf: &cresset_protocol::ids::NodeHash,
-    index: LeafIndex,
-    proof: &[cresset_protocol::ids::NodeHash],
-    checkpoint: &SignedCheckpoint,
-) -> bool {
-    let size: TreeSize = checkpoint.checkpoint.size;
-    verify_inclusion(leaf, index, size, proof, &checkpoint.checkpoint.root).is_ok()
 }

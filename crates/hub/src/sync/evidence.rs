@@ -14,7 +14,6 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{NewLeaf, StoreError};
 
 use crate::log::LocalLog;
-use crate::log::records::LeafMaker;
 
 /// The status of another hub's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,16 +77,11 @@ impl std::fmt::Display for LogStanding {
 
 /// Writes the EVIDENCE leaf, once.
 pub(crate) fn testify(local: &LocalLog, share: &EvidenceShare) {
-    let maker = LeafMaker { consortium: &local.consortium, log: &local.id, time: local.now(), urgent: true };
     let key = PublishKey(domain::LOG.digest(&[b"evidence", &codec::encode(share)]));
-    match maker.public(&PublicShare::Evidence(Box::new(share.clone())), Binding([0; 32])) {
+    match local.maker(true).public(&PublicShare::Evidence(Box::new(share.clone())), Binding([0; 32])) {
         Ok(leaf) => {
-            let leaf = NewLeaf { publish_key: Some(key), ..leaf };
-            local.writer.append(
-                vec![leaf],
-                Lane::Urgent,
-                Box::new(|answer| tracing::info!(?answer, "evidence logged")),
-            );
+            let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
+            local.writer.append(leaves, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "evidence logged")));
         }
         Err(error) => tracing::error!(%error, "evidence cannot be logged"),
     }

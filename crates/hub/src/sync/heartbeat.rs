@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_crypto::random_bytes;
-use cresset_protocol::ids::{Binding, HubId, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{HEADS_PER_LEAF_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_STATEMENTS_MAX};
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::kinds::KindTag;
@@ -17,14 +17,14 @@ use cresset_protocol::log::slot::{Slot, SlotAudit, Statement};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::heartbeat::{Due, Heartbeat};
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::queues::{Delivery, QueueNumber};
+use cresset_provenance::queues::QueueNumber;
 use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Replicator;
 use crate::log::opening_backup::{self, OpeningBackupError};
-use crate::log::records::{LeafMaker, record};
+use crate::log::records::record;
 use crate::sync::gate;
 use crate::sync::replicate::statement;
 
@@ -90,8 +90,7 @@ impl HeartbeatWriter {
 
     /// Runs until the node stops.
     pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
-        let last_slot = self.sync.store.cursors.cursor(LAST_SLOT).ok().flatten();
-        let last_slot = last_slot.and_then(|bytes| Some(UnixSeconds(u64::from_be_bytes(bytes.try_into().ok()?))));
+        let last_slot = self.sync.store.cursors.number(LAST_SLOT).ok().flatten().map(UnixSeconds);
         let mut heartbeat = Heartbeat::resume(None, last_slot);
         let mut overdue = VecDeque::new();
         let mut beat = None;
@@ -166,7 +165,7 @@ impl HeartbeatWriter {
             roster_version: snapshot.roster.version(),
             roster_digest: snapshot.roster.digest(),
         });
-        let leaf = self.maker().public(&share, table.root())?;
+        let leaf = self.sync.log.maker(false).public(&share, table.root())?;
         match self.append(leaf) {
             // It may still be written; another one right behind it would say nothing new.
             Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(false),
@@ -191,30 +190,13 @@ impl HeartbeatWriter {
         // The auditor builds the slot again; each owner gets its own statements, with paths.
         let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
         let backup = opening_backup::next(&self.sync.log, &record.opening)?;
-        let header = &backup.header;
-        let (next_try, body) = (self.sync.log.now(), header.to_wire());
-        let delivery = |to: &HubId| Delivery { to: *to, index: None, body: body.clone(), attempts: 0, next_try };
-        let leaf = self.maker().private(record, Binding(header.digest().0));
-        self.append(NewLeaf {
-            statements: queued.into_iter().map(|(number, _)| number).collect(),
-            envelope: Some(backup.body.clone().into()),
-            deliveries: backup.keepers.iter().map(delivery).collect(),
-            ..leaf
-        })?;
+        let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
+        self.append(NewLeaf { statements: queued.into_iter().map(|(number, _)| number).collect(), ..leaf })?;
         opening_backup::done(&self.sync.log, &backup)?;
         if !backup.more {
             self.sync.store.cursors.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
         }
         Ok(backup.more)
-    }
-
-    fn maker(&self) -> LeafMaker<'_> {
-        LeafMaker {
-            consortium: &self.sync.log.consortium,
-            log: &self.sync.log.id,
-            time: self.sync.log.now(),
-            urgent: false,
-        }
     }
 
     /// Uses the urgent lane, because a peer's report of this log's head goes stale.
@@ -279,8 +261,13 @@ mod tests {
     async fn a_long_log_is_read_in_steps_that_can_be_cancelled() {
         let hub = TestHub::start(|_| ()).await;
         let heartbeat = HeartbeatWriter::resume(hub.services.sync.clone());
-        let leaf =
-            |_| heartbeat.maker().private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()));
+        let leaf = |_| {
+            heartbeat
+                .sync
+                .log
+                .maker(false)
+                .private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()))
+        };
         let answer = hub.services.log.writer.append_and_wait((0..ENTRIES_PER_READ).map(leaf).collect(), Lane::Urgent);
         assert!(matches!(answer, AppendAnswer::Signed { .. }), "{answer:?}");
 

@@ -22,7 +22,10 @@ use std::sync::Arc;
 
 use cresset_network::NetworkHandle;
 use cresset_protocol::ids::{HubId, LogId};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::writer::Head;
 use cresset_provenance::Store;
+use cresset_provenance::logs::StoredHead;
 use tokio::sync::{Notify, mpsc};
 
 use crate::ingest::Ingest;
@@ -59,29 +62,12 @@ pub struct Replicator {
 }
 
 impl Replicator {
-    /// Builds the service from its dependencies.
-    pub(crate) fn new(
-        log: Arc<LocalLog>,
-        network: NetworkHandle,
-        first_contact: FirstContact,
-        policy: Arc<Policy>,
-        ingest: Arc<Ingest>,
-        withdrawals: Arc<Withdrawals>,
-        notes: mpsc::Sender<SeenNote>,
-    ) -> Self {
-        Self {
-            me: log.me,
-            store: log.store.clone(),
-            membership: log.membership.clone(),
-            contacts: Notify::new(),
-            log,
-            network,
-            first_contact,
-            policy,
-            ingest,
-            withdrawals,
-            notes,
-        }
+    /// A verified checkpoint as the store keeps it. `None` if the roster has no keys of the log for its time.
+    pub(crate) fn stored_head(&self, log: &LogId, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
+        let snapshot = self.membership.snapshot();
+        let note = checkpoint.to_note(snapshot.directory.log(log)?.keys_at(checkpoint.timestamp)?);
+        let head = Head { size: checkpoint.checkpoint.size, root: checkpoint.checkpoint.root };
+        Some(StoredHead { head, timestamp: checkpoint.timestamp, note })
     }
 }
 

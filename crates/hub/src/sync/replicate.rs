@@ -8,10 +8,7 @@ use cresset_crypto::Verifier;
 use cresset_network::{EntriesRequest, NetworkEvent, PathRequest, RequestError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
-use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::entry::{CheckedEntry, Entry};
-use cresset_protocol::log::evidence::LeafPath;
-use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::manifest::log_id_of;
 use cresset_protocol::log::public::{PublicShare, RosterShare};
@@ -20,7 +17,6 @@ use cresset_protocol::sync::comparison::WantedNote;
 use cresset_protocol::sync::engine::{Commit, Engine, Input, MirrorState, Offence, Output};
 use cresset_protocol::sync::envelope_queue::QueueInput;
 use cresset_provenance::StoreError;
-use cresset_provenance::logs::StoredHead;
 use cresset_provenance::logs::peers::Observation;
 use tokio::sync::mpsc;
 
@@ -36,22 +32,13 @@ const BAD_GENESIS: &str = "genesis leaf of a mirror";
 /// The tick of the engine.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The result of a request, for the engine.
-enum Arrived {
-    Heads(HubId, Vec<LogHead>),
-    Notes(HubId, Vec<(LogId, String)>),
-    Path(HubId, LogId, LeafIndex, Option<LeafPath>),
-    Package(HubId, LogId, Vec<u8>),
-    FetchEnded(HubId, LogId),
-}
-
 /// The task's own state.
 pub struct Replication {
     sync: Arc<Replicator>,
     engine: Engine,
     lanes: Lanes,
-    arrived: mpsc::Sender<Arrived>,
-    inbox: mpsc::Receiver<Arrived>,
+    arrived: mpsc::Sender<Input>,
+    inbox: mpsc::Receiver<Input>,
     noteworthy: mpsc::Sender<()>,
     status: tokio::sync::watch::Sender<ReplicationStatus>,
 }
@@ -80,7 +67,7 @@ impl Replication {
                     Some(event) => self.network(event, &mut couriers).await,
                     None => return,
                 },
-                Some(arrived) = self.inbox.recv() => self.arrived(arrived).await,
+                Some(input) = self.inbox.recv() => self.step(input).await,
                 Some((from, log, note)) = seen_notes.recv() => {
                     self.step(Input::Notes { from, notes: vec![(log, note)] }).await;
                 }
@@ -113,16 +100,6 @@ impl Replication {
             NetworkEvent::Announcement { id, from, bytes } => {
                 self.step(Input::Announcement { from, id, bytes }).await;
             }
-        }
-    }
-
-    async fn arrived(&mut self, arrived: Arrived) {
-        match arrived {
-            Arrived::Heads(from, heads) => self.step(Input::Heads { from, heads }).await,
-            Arrived::Notes(from, notes) => self.step(Input::Notes { from, notes }).await,
-            Arrived::Path(from, log, index, path) => self.step(Input::Path { from, log, index, path }).await,
-            Arrived::Package(from, log, bytes) => self.step(Input::Package { from, log, bytes }).await,
-            Arrived::FetchEnded(from, log) => self.step(Input::FetchEnded { from, log }).await,
         }
     }
 
@@ -165,7 +142,9 @@ impl Replication {
                 }
             }
             Output::OwnHead { from, log, head } => {
-                tokio::task::block_in_place(|| self.own_head(from, &log, &head));
+                if log == self.sync.log.id {
+                    tokio::task::block_in_place(|| gate::report_head(&self.sync, from, &head));
+                }
             }
             Output::Misbehaviour { peer, what } => self.misbehaviour(peer, what).await,
             Output::AskPath { peer, log, index, size, root } => {
@@ -190,7 +169,7 @@ impl Replication {
         let entries: Vec<Entry> = commit.entries.iter().map(|entry| entry.entry().clone()).collect();
         self.register(commit)?;
         let complete = commit.frontier.size() == commit.checkpoint.checkpoint.size;
-        let head = if complete { self.stored_head(&commit.log, &commit.checkpoint) } else { None };
+        let head = if complete { self.sync.stored_head(&commit.log, &commit.checkpoint) } else { None };
         let awaited = (commit.first.0..).map(LeafIndex).zip(&commit.entries);
         // A header that this version cannot read goes to the inbox too, which defers it.
         let awaited = awaited.filter(|(_, entry)| {
@@ -266,7 +245,7 @@ impl Replication {
             }
             match heads::compare(&sync, hub).await {
                 Ok(heads) if heads.is_empty() => {}
-                Ok(heads) => drop(arrived.send(Arrived::Heads(hub, heads)).await),
+                Ok(heads) => drop(arrived.send(Input::Heads { from: hub, heads }).await),
                 Err(error) => tracing::debug!(%hub, %error, "heads were not compared"),
             }
         });
@@ -278,7 +257,7 @@ impl Replication {
             match network.request_notes(hub, wanted).await {
                 Ok(notes) => {
                     let notes = notes.into_iter().map(|head| (head.log, head.note)).collect();
-                    let _ = arrived.send(Arrived::Notes(hub, notes)).await;
+                    let _ = arrived.send(Input::Notes { from: hub, notes }).await;
                 }
                 Err(error) => tracing::debug!(%hub, %error, "notes were not given"),
             }
@@ -290,7 +269,7 @@ impl Replication {
         tokio::spawn(async move {
             let path = network.request_path(hub, request).await;
             let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "a peer has another history")).ok();
-            let _ = arrived.send(Arrived::Path(hub, request.log, request.index, path)).await;
+            let _ = arrived.send(Input::Path { from: hub, log: request.log, index: request.index, path }).await;
         });
     }
 
@@ -301,7 +280,7 @@ impl Replication {
             let fetched: Result<(), RequestError> = async {
                 let mut packages = network.fetch_entries(hub, request).await?;
                 while let Some(bytes) = packages.next().await? {
-                    let _ = arrived.send(Arrived::Package(hub, log, bytes)).await;
+                    let _ = arrived.send(Input::Package { from: hub, log, bytes }).await;
                 }
                 Ok(())
             }
@@ -309,15 +288,8 @@ impl Replication {
             if let Err(error) = fetched {
                 tracing::debug!(%hub, %log, %error, "a fetch of entries ended early");
             }
-            let _ = arrived.send(Arrived::FetchEnded(hub, log)).await;
+            let _ = arrived.send(Input::FetchEnded { from: hub, log }).await;
         });
-    }
-
-    fn own_head(&self, from: HubId, log: &LogId, head: &SignedCheckpoint) {
-        if *log != self.sync.log.id {
-            return;
-        }
-        gate::report_head(&self.sync, from, head);
     }
 
     async fn misbehaviour(&mut self, peer: HubId, what: Offence) {
@@ -330,13 +302,6 @@ impl Replication {
 
     fn count(&self, reason: String) {
         self.status.send_modify(|status| *status.refused.entry(reason).or_default() += 1);
-    }
-
-    fn stored_head(&self, log: &LogId, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
-        let directory = self.sync.membership.snapshot().directory.clone();
-        let keys = directory.log(log)?.keys_at(checkpoint.timestamp)?.clone();
-        let head = Head { size: checkpoint.checkpoint.size, root: checkpoint.checkpoint.root };
-        Some(StoredHead { head, timestamp: checkpoint.timestamp, note: checkpoint.to_note(&keys) })
     }
 
     fn restart_engine(&mut self) {

@@ -138,8 +138,7 @@ impl Withdrawals {
             cause,
             erased,
         });
-        let leaf = self.maker(false).public(&share, Binding(target.leaf.0));
-        let leaf = leaf.map_err(ServiceError::internal)?;
+        let leaf = self.log.maker(false).public(&share, Binding(target.leaf.0)).map_err(ServiceError::internal)?;
         Ok(NewLeaf { publish_key: Some(PublishKey(domain::LOG.digest(&[b"erase", &target.leaf.0]))), ..leaf })
     }
 

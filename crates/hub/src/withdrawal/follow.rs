@@ -75,11 +75,8 @@ impl Withdrawals {
         if origin.id == self.log.me && !found.is_empty() {
             let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
             let with_reason = |(found, index)| {
-                let reason = self
-                    .store
-                    .logs
-                    .audit_part(log, index)?
-                    .map(|part| String::from_utf8_lossy(&part.audit).into_owned());
+                let audit = self.store.logs.audit_part(log, index)?;
+                let reason = audit.map(|part| String::from_utf8_lossy(&part.audit).into_owned());
                 Ok((found, reason.unwrap_or_default()))
             };
             self.apply_own(found.into_iter().zip(reasons).map(with_reason).collect::<Result<_, StoreError>>()?)?;
@@ -227,8 +224,7 @@ impl Withdrawals {
     }
 
     fn followed(&self, log: &LogId) -> Result<u64, StoreError> {
-        let bytes = self.store.cursors.cursor(&format!("{FOLLOWED}/{log}"))?;
-        Ok(bytes.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes))
+        Ok(self.store.cursors.number(&format!("{FOLLOWED}/{log}"))?.unwrap_or(0))
     }
 
     fn set_followed(&self, log: &LogId, size: u64) -> Result<(), StoreError> {

@@ -21,7 +21,7 @@ use crate::catalog::ownership::{own_versions, versions_taken};
 use crate::error::ServiceError;
 use crate::log::erasures::version_at;
 use crate::log::is_kept;
-use crate::log::records::{LeafMaker, record};
+use crate::log::records::record;
 use crate::publish::hold;
 
 /// Leaves in one append.
@@ -126,16 +126,12 @@ impl Withdrawals {
             let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(|| {
                 ServiceError::not_found("the record of its release").hint("`cresset recover` brings lost records back")
             })?;
-            self.maker(true).private(record, withdrawal_binding(&opening.r, order.class))
+            self.log.maker(true).private(record, withdrawal_binding(&opening.r, order.class))
         } else {
-            self.maker(true).withdraw(record, target.leaf, order.class)
+            self.log.maker(true).withdraw(record, target.leaf, order.class)
         };
         let key = PublishKey(domain::LOG.digest(&[b"withdraw", &target.leaf.0, &[order.class as u8]]));
         Ok(NewLeaf { publish_key: Some(key), ..leaf })
-    }
-
-    pub(super) fn maker(&self, urgent: bool) -> LeafMaker<'_> {
-        LeafMaker { consortium: &self.log.consortium, log: &self.log.id, time: self.log.now(), urgent }
     }
 
     /// Makes leaves durable, and returns whether they are signed.
@@ -193,16 +189,11 @@ impl Withdrawals {
         needs_person: bool,
     ) -> Result<(), StoreError> {
         let withdrawn = |record: &ObjectRecord| {
-            (
-                Found { log: record.object.log, index: record.object.index, class, at, needs_person },
-                Some(record.clone()),
-            )
+            let found = Found { log: record.object.log, index: record.object.index, class, at, needs_person };
+            (found, Some(record.clone()))
         };
-        self.open_cases_for(
-            self.log.me,
-            self.store.logs.log_size(&self.log.id)?.0,
-            records.iter().map(withdrawn).collect(),
-        )
+        let size = self.store.logs.log_size(&self.log.id)?.0;
+        self.open_cases_for(self.log.me, size, records.iter().map(withdrawn).collect())
     }
 
     /// Why there is nothing to withdraw.

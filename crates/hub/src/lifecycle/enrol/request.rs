@@ -8,12 +8,13 @@ use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::enrolment::{CheckedRequest, DESIGNATION, EnrolmentBody, EnrolmentRequest, Evidence};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, Endpoint};
-use cresset_protocol::signing::{EncryptionPublicKey, LogKeys, MlDsa65PublicKey, P384PublicKey};
+use cresset_protocol::signing::{EncryptionPublicKey, LogKeys};
 use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
-use cresset_token::{KeyName, KeyStore, KeyStoreError};
+use cresset_token::{KeyName, KeyStore};
 
 use super::EnrolError;
-use crate::state::data_dir::{DataDir, DataDirError};
+use crate::log::log_keys::{ml_dsa, p384};
+use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key};
 
 /// The first log of a hub.
 const FIRST_GENERATION: u32 = 1;
@@ -118,13 +119,9 @@ fn encryption_keys(
     wrapping: &KeyName,
     active_from: UnixSeconds,
 ) -> Result<Vec<EncryptionKeyEntry>, EnrolError> {
-    match keys.generate_wrapping(wrapping) {
-        Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
-        Err(error) => return Err(error.into()),
-    }
+    ensure_wrapping_key(keys, wrapping)?;
     let held = data_dir.encryption_keys(keys, wrapping)?;
-    let first = held.into_iter().next();
-    let (period, pair) = match first {
+    let (period, pair) = match held.into_iter().next() {
         Some(first) => first,
         None => {
             let pair = EncryptionKeyPair::generate()?;
@@ -133,20 +130,6 @@ fn encryption_keys(
         }
     };
     Ok(vec![EncryptionKeyEntry { period, active_from, key: pair.public().clone() }])
-}
-
-fn p384(keys: &dyn KeyStore, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-    match keys.p384(name) {
-        Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(name),
-        found => found,
-    }
-}
-
-fn ml_dsa(keys: &dyn KeyStore, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-    match keys.ml_dsa_65(name) {
-        Err(KeyStoreError::NotFound { .. }) => keys.generate_ml_dsa_65(name),
-        found => found,
-    }
 }
 
 #[cfg(test)]

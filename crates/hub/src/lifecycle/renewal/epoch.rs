@@ -7,14 +7,13 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{KeyEpochShare, PublicShare};
 use cresset_protocol::signing::LogKeys;
 use cresset_protocol::suite::Suite;
+use cresset_provenance::NewLeaf;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::{AppendAnswer, NewLeaf};
 
 use super::{RenewalError, listing};
 use crate::lifecycle::Lifecycle;
-use crate::log::records::LeafMaker;
-use crate::log::{mark, set_mark};
+use crate::log::{is_kept, mark, set_mark};
 use crate::membership::Snapshot;
 
 /// Mark with the number of the log-key period in use. GENESIS records the first.
@@ -52,7 +51,7 @@ fn note(
     log_keys: Option<LogKeys>,
     encryption_period: Option<KeyPeriod>,
 ) -> Result<(), RenewalError> {
-    let noted = mark(&lifecycle.log, name)?.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes);
+    let noted = mark(&lifecycle.log, name)?;
     if noted >= number {
         return Ok(());
     }
@@ -64,22 +63,13 @@ fn note(
         log_keys,
         encryption_period,
     });
-    let maker = LeafMaker {
-        consortium: &lifecycle.log.consortium,
-        log: &lifecycle.log.id,
-        time: lifecycle.log.now(),
-        urgent: false,
-    };
-    let leaf = maker.public(&share, Binding([0; 32]))?;
+    let leaf = lifecycle.log.maker(false).public(&share, Binding([0; 32]))?;
     // The idempotency key prevents a duplicate leaf after a crash between leaf and mark.
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
     match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
-        AppendAnswer::Signed { .. }
-        | AppendAnswer::Pending { .. }
-        | AppendAnswer::Queued
-        | AppendAnswer::Repeated { .. } => {}
+        answer if is_kept(&answer) => {}
         answer => return Err(RenewalError::NotWritten(format!("{answer:?}"))),
     }
     tracing::info!(name, number, "new keys are in use");
-    Ok(set_mark(&lifecycle.log, name, &number.to_be_bytes())?)
+    Ok(set_mark(&lifecycle.log, name, number)?)
 }

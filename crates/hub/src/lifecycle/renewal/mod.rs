@@ -54,10 +54,6 @@ impl Renewals {
     fn note_key_change(&self) {
         self.key_changes.fetch_add(1, Ordering::Relaxed);
     }
-
-    fn set_foreign(&self, names: Vec<&'static str>) {
-        *self.foreign.lock() = names;
-    }
 }
 
 /// Watches the roster and the clock.
@@ -69,8 +65,11 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
         let snapshot = changes.borrow_and_update().clone();
         tokio::task::block_in_place(|| {
             let newest = Some(snapshot.roster.digest());
-            if told_of != newest && told(&lifecycle, &snapshot) {
-                told_of = newest;
+            if told_of != newest {
+                match tell(&lifecycle, &snapshot) {
+                    Ok(()) => told_of = newest,
+                    Err(error) => tracing::warn!(%error, "the roster's keys cannot be compared with the token's"),
+                }
             }
             // A leaving hub has destroyed listed keys, and starts no new ones.
             if lifecycle.log.leaving.is_ordered() {
@@ -90,18 +89,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
     }
 }
 
-/// Gives the writer the roster's keys, and raises an alarm about any that are not this hub's. False if the token
-/// failed.
-fn told(lifecycle: &Lifecycle, snapshot: &Snapshot) -> bool {
-    match tell(lifecycle, snapshot) {
-        Ok(()) => true,
-        Err(error) => {
-            tracing::warn!(%error, "the roster's keys cannot be compared with the token's");
-            false
-        }
-    }
-}
-
+/// Gives the writer the roster's keys, and raises an alarm about any that are not this hub's.
 fn tell(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
     if let Some((_, log)) = snapshot.roster.log(&lifecycle.log.id) {
         lifecycle.log.writer.roster_changed(log_keys::held(&*lifecycle.keys, log)?, snapshot.active().len());
@@ -116,7 +104,7 @@ fn tell(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> 
             "the roster lists keys for this hub that it does not have; if nobody here asked for them, call the officers"
         );
     }
-    lifecycle.renewal.set_foreign(foreign);
+    *lifecycle.renewal.foreign.lock() = foreign;
     Ok(())
 }
 

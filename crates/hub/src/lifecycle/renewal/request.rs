@@ -7,12 +7,14 @@ use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry};
-use cresset_protocol::signing::LogSignatures;
+use cresset_protocol::signing::{MlDsa65PublicKey, P384PublicKey};
 use cresset_provenance::log_writer::LogKeyNames;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 use super::RenewalError;
-use super::connection_keys::{ConnectionKeys, authentication_keys, next_authentication_key, next_tls_key, tls_keys};
+use super::connection_keys::{
+    ConnectionKeys, Held, authentication_keys, next_authentication_key, next_tls_key, tls_keys,
+};
 use super::listing::keeps;
 use super::supplement::Supplement;
 use crate::lifecycle::Lifecycle;
@@ -58,13 +60,13 @@ pub struct Renewal {
     pub supplement: Option<Vec<u8>>,
 }
 
-/// Who signs a request, by name in the key store: one for each key that it names.
+/// The keys that a request names. Each of them signs it.
 struct Signers<'a> {
-    tls: &'a KeyName,
+    tls: &'a Held<P384PublicKey>,
     authentication: &'a KeyName,
-    log: Option<&'a LogKeyNames>,
-    next_tls: Option<&'a KeyName>,
-    next_authentication: Option<&'a KeyName>,
+    log: Option<&'a (NextLogKeys, LogKeyNames)>,
+    next_tls: Option<&'a Held<P384PublicKey>>,
+    next_authentication: Option<&'a Held<MlDsa65PublicKey>>,
 }
 
 /// Builds a request for a certificate only. It needs just the token, so a hub without its disk can make it. If there
@@ -75,51 +77,20 @@ pub fn certificate(
     hub: HubId,
     now: UnixSeconds,
 ) -> Result<RenewalRequest, KeyStoreError> {
-    let (tls, authentication) = (tls_keys(keys)?, authentication_keys(keys)?);
-    let (Some((tls_name, tls_key)), Some((authentication_name, _))) = (tls.first(), authentication.first()) else {
+    let (all_tls, all_authentication) = (tls_keys(keys)?, authentication_keys(keys)?);
+    let (Some(tls), Some((authentication, _))) = (all_tls.first(), all_authentication.first()) else {
         return Err(KeyStoreError::NotFound { name: "tls or auth".into() });
     };
-    let (next_tls, next_authentication) = (tls.get(1), authentication.get(1));
-    let body = RenewalBody {
-        consortium,
-        hub,
-        created: now,
-        tls_key: tls_key.clone(),
-        log: None,
-        encryption_keys: Vec::new(),
-        next_tls_key: next_tls.map(|(_, key)| key.clone()),
-        next_authentication_key: next_authentication.map(|(_, key)| key.clone()),
-    };
-    let signers = Signers {
-        tls: tls_name,
-        authentication: authentication_name,
-        log: None,
-        next_tls: next_tls.map(|(name, _)| name),
-        next_authentication: next_authentication.map(|(name, _)| name),
-    };
-    sign(keys, &body, &signers)
+    let (next_tls, next_authentication) = (all_tls.get(1), all_authentication.get(1));
+    let signers = Signers { tls, authentication, log: None, next_tls, next_authentication };
+    sign(keys, consortium, hub, now, Vec::new(), &signers)
 }
 
 /// [`certificate`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
 pub(super) fn certificate_for(lifecycle: &Lifecycle, keys: &ConnectionKeys) -> Result<RenewalRequest, RenewalError> {
-    let body = RenewalBody {
-        consortium: lifecycle.log.consortium,
-        hub: lifecycle.me,
-        created: lifecycle.log.now(),
-        tls_key: keys.tls.1.clone(),
-        log: None,
-        encryption_keys: Vec::new(),
-        next_tls_key: keys.next_tls.as_ref().map(|(_, key)| key.clone()),
-        next_authentication_key: None,
-    };
-    let signers = Signers {
-        tls: &keys.tls.0,
-        authentication: &keys.authentication.0,
-        log: None,
-        next_tls: keys.next_tls.as_ref().map(|(name, _)| name),
-        next_authentication: None,
-    };
-    Ok(sign(&*lifecycle.keys, &body, &signers)?)
+    let (tls, authentication, next_tls) = (&keys.tls, &keys.authentication.0, keys.next_tls.as_ref());
+    let signers = Signers { tls, authentication, log: None, next_tls, next_authentication: None };
+    Ok(sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, lifecycle.log.now(), Vec::new(), &signers)?)
 }
 
 /// Makes keys and request. Blocks on the token.
@@ -138,31 +109,19 @@ pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalErro
         true => Some(next_tls_key(lifecycle, &current)?),
         false => current.next_tls.clone(),
     };
-    let next_authentication = match order.authentication {
-        true => Some(next_authentication_key(lifecycle, &current)?),
-        false => None,
-    };
+    let next_authentication = order.authentication.then(|| next_authentication_key(lifecycle, &current)).transpose()?;
     lifecycle.renewal.note_key_change();
     let entry = |(key, pair): &(EncryptionKeyEntry, Arc<EncryptionKeyPair>)| (key.period, pair.clone());
     let pairs: Vec<_> = encryption.iter().map(entry).collect();
-    let body = RenewalBody {
-        consortium: lifecycle.log.consortium,
-        hub: lifecycle.me,
-        created: lifecycle.log.now(),
-        tls_key: current.tls.1.clone(),
-        log: log.as_ref().map(|(next, _)| next.clone()),
-        encryption_keys: encryption.into_iter().map(|(key, _)| key).collect(),
-        next_tls_key: next_tls.as_ref().map(|(_, key)| key.clone()),
-        next_authentication_key: next_authentication.as_ref().map(|(_, key)| key.clone()),
-    };
     let signers = Signers {
-        tls: &current.tls.0,
+        tls: &current.tls,
         authentication: &current.authentication.0,
-        log: log.as_ref().map(|(_, names)| names),
-        next_tls: next_tls.as_ref().map(|(name, _)| name),
-        next_authentication: next_authentication.as_ref().map(|(name, _)| name),
+        log: log.as_ref(),
+        next_tls: next_tls.as_ref(),
+        next_authentication: next_authentication.as_ref(),
     };
-    let request = sign(&*lifecycle.keys, &body, &signers)?;
+    let (entries, now) = (encryption.into_iter().map(|(key, _)| key).collect(), lifecycle.log.now());
+    let request = sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
     let software_keys = lifecycle.log.data_dir.software_keys().snapshot(lifecycle.log.now())?;
     let supplement = if pairs.is_empty() && software_keys.is_none() {
         None
@@ -174,7 +133,7 @@ pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalErro
     Ok(Renewal {
         digest: request.digest(),
         request: request.to_bytes(),
-        log_keys: body.log.is_some(),
+        log_keys: log.is_some(),
         tls_key: order.tls,
         authentication_key: order.authentication,
         periods: pairs.into_iter().map(|(period, _)| period).collect(),
@@ -183,20 +142,32 @@ pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalErro
 }
 
 /// Every key that the request names signs it.
-fn sign(keys: &dyn KeyStore, body: &RenewalBody, signers: &Signers<'_>) -> Result<RenewalRequest, KeyStoreError> {
-    let message = body.signing_bytes();
-    let sign_log = |names: &LogKeyNames| -> Result<LogSignatures, KeyStoreError> {
-        Ok(LogSignatures {
-            p384: keys.sign_p384(&names.p384, &message)?,
-            ml_dsa_65: keys.sign_ml_dsa_65(&names.ml_dsa_65, &message)?,
-        })
+fn sign(
+    keys: &dyn KeyStore,
+    consortium: ConsortiumId,
+    hub: HubId,
+    created: UnixSeconds,
+    encryption_keys: Vec<EncryptionKeyEntry>,
+    signers: &Signers<'_>,
+) -> Result<RenewalRequest, KeyStoreError> {
+    let Signers { tls, authentication, log, next_tls, next_authentication } = *signers;
+    let body = RenewalBody {
+        consortium,
+        hub,
+        created,
+        tls_key: tls.1.clone(),
+        log: log.map(|(next, _)| next.clone()),
+        encryption_keys,
+        next_tls_key: next_tls.map(|(_, key)| key.clone()),
+        next_authentication_key: next_authentication.map(|(_, key)| key.clone()),
     };
+    let message = body.signing_bytes();
     Ok(body.with_possession(RenewalPossession {
-        tls: keys.sign_p384(signers.tls, &message)?,
-        authentication: keys.sign_ml_dsa_65(signers.authentication, &message)?,
-        log: signers.log.map(sign_log).transpose()?,
-        next_tls: signers.next_tls.map(|name| keys.sign_p384(name, &message)).transpose()?,
-        next_authentication: signers.next_authentication.map(|name| keys.sign_ml_dsa_65(name, &message)).transpose()?,
+        tls: keys.sign_p384(&tls.0, &message)?,
+        authentication: keys.sign_ml_dsa_65(authentication, &message)?,
+        log: log.map(|(_, names)| log_keys::sign(keys, names, &message)).transpose()?,
+        next_tls: next_tls.map(|(name, _)| keys.sign_p384(name, &message)).transpose()?,
+        next_authentication: next_authentication.map(|(name, _)| keys.sign_ml_dsa_65(name, &message)).transpose()?,
     }))
 }
 

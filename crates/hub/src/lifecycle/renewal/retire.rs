@@ -68,9 +68,7 @@ fn encryption_keys(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -
     for period in held.into_keys().filter(|period| is_succeeded(hub, *period, everywhere)) {
         // Grants and deliveries that were made with it may still be on their way.
         let name = format!("{FOLLOWED}/{period}");
-        let since =
-            lifecycle.store.cursors.cursor(&name)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
-        match since {
+        match lifecycle.store.cursors.number(&name)? {
             None => lifecycle.store.cursors.set_cursor(&name, &everywhere.0.to_be_bytes())?,
             Some(since) if everywhere.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
             Some(_) => destroy(lifecycle, snapshot, period)?,
