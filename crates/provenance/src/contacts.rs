@@ -99,9 +99,7 @@ impl Store {
     }
 
     fn put_contacts_row(&self, hub: &HubId, row: &ContactsRow) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.put_row(Cf::Contact, Key::hub(hub), row);
-        batch.commit()?;
+        self.db.write(|batch| batch.put_row(Cf::Contact, Key::hub(hub), row))?;
         self.db.compact(Cf::Contact, hub.as_bytes());
         Ok(())
     }

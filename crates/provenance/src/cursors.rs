@@ -26,9 +26,7 @@ impl Cursors {
 
     /// Deletes a progress mark. Not synced.
     pub fn remove_cursor(&self, name: &str) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.delete(Cf::Cursor, name);
-        batch.commit_unsynced()
+        self.db.write_unsynced(|batch| batch.delete(Cf::Cursor, name))
     }
 
     /// A progress mark.

@@ -312,11 +312,7 @@ pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &str) -> Result<u64> {
 pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &str, count: u64) -> Result<u64> {
     let key = Key::bytes(counter.as_bytes());
     let next = match batch.db().get(Cf::Meta, &key)? {
-        Some(bytes) => {
-            let bytes: [u8; 8] =
-                bytes.as_slice().try_into().map_err(|_| StoreError::Inconsistent { what: "counter" })?;
-            u64::from_be_bytes(bytes)
-        }
+        Some(bytes) => u64::from_be_bytes(bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "counter" })?),
         None => 0,
     };
     batch.put(Cf::Meta, key, (next + count).to_be_bytes());

@@ -115,7 +115,7 @@ impl Envelopes {
     pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: Bulk) -> Result<()> {
         let bytes = self.spooled(bytes)?;
         let _commit = self.db.lock_commit();
-        if self.status(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased) {
+        if self.is_erased(header)? {
             return Err(StoreError::Erased);
         }
         let mut batch = self.db.batch();
@@ -180,7 +180,7 @@ impl Envelopes {
         let commit = self.db.lock_commit();
         let (mut batch, mut held, mut is_changed) = (self.db.batch(), Vec::<&HeaderDigest>::new(), false);
         for header in headers {
-            if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Erased) {
+            if !self.is_erased(header)? {
                 is_changed = true;
                 held.extend(self.destroy_envelope(&mut batch, header)?.then_some(header));
             }

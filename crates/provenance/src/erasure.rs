@@ -5,20 +5,18 @@
 //! data key each, encrypted under it; a segment has its full length from the start, so that adding a key costs one data
 //! sync. Destroying a key rewrites its segment without it; the old file's blocks are freed.
 
-use std::fs::{File, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use cresset_crypto::random_bytes;
 use cresset_protocol::domain::AT_REST;
 use cresset_token::keystore::{KeyName, KeyStore};
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::error::{Result, StoreError};
+use crate::files::{create_private, read_if_present, sync_folder, write_whole};
 use crate::postgres::KeySlots;
 use crate::schema::SLOTS_PER_SEGMENT;
 
@@ -68,21 +66,20 @@ impl DataKeys {
     /// # Errors
     /// The key store's refusal, [`StoreError::DataKeys`] for a damaged file, I/O errors.
     pub fn open(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<Self> {
-        create_private_dir(dir)?;
+        create_private(dir)?;
         let path = dir.join(KEK);
-        let kek = match std::fs::read(&path) {
-            Ok(wrapped) => keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+        let kek = match read_if_present(&path)? {
+            Some(wrapped) => keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?,
+            None => {
                 // Segments of a lost key must not pass for those of the new one.
                 for segment in segments::list(dir)?.into_values() {
                     std::fs::rename(&segment, segment.with_extension("orphaned")).map_err(StoreError::io(&segment))?;
                 }
                 let kek = Zeroizing::new(random::<KEY_BYTES>(dir)?.to_vec());
                 let wrapped = keys.wrap(name, AT_REST.as_bytes(), &kek)?;
-                write_whole(dir, &path, &wrapped)?;
+                write_whole(&path, &wrapped)?;
                 kek
             }
-            Err(error) => return Err(StoreError::io(&path)(error)),
         };
         Self::with_kek(&kek, dir, None, next_slot(dir)?)
     }
@@ -112,7 +109,7 @@ impl DataKeys {
         }
         handle()?;
         std::fs::remove_file(&marker).map_err(StoreError::io(&marker))?;
-        sync_dir(dir)
+        sync_folder(dir)
     }
 
     /// Runs `work` on the directory while no key is added or destroyed.
@@ -143,7 +140,7 @@ impl DataKeys {
         }
         let wrapped = std::fs::read(&path).map_err(StoreError::io(&path))?;
         let kek = keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?;
-        write_whole(dir, &path, &keys.wrap(name, AT_REST.as_bytes(), &kek)?)
+        write_whole(&path, &keys.wrap(name, AT_REST.as_bytes(), &kek)?)
     }
 
     /// Encrypts each plaintext under a data key of its own. The keys are on disk when this returns; `context(i)` is
@@ -164,7 +161,7 @@ impl DataKeys {
     /// Encrypts one payload under a key of its own, which is still to be kept.
     pub(crate) fn seal(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
         let key = self.fresh()?;
-        let cipher = gcm(&*key.0).ok_or_else(|| damaged(&self.dir))?;
+        let cipher = self.cipher_of(&key)?;
         // The key encrypts this one payload, so its nonce may be constant.
         let sealed = seal(&cipher, [0; NONCE_LEN], context, plaintext).ok_or_else(|| damaged(&self.dir))?;
         Ok((key, sealed))
@@ -176,7 +173,8 @@ impl DataKeys {
     /// I/O errors; nothing is promised then.
     pub(crate) fn keep(&self, keys: &[DataKey]) -> Result<Vec<DataKeyId>> {
         let ids = self.allocate(keys.len() as u64);
-        let slots = ids.clone().zip(keys).map(|(id, key)| self.slot(id, &*key.0)).collect::<Result<Vec<_>>>()?;
+        let slots = ids.clone().zip(keys).map(|(id, key)| self.seal_with_nonce(&self.kek, &slot_context(id), &*key.0));
+        let slots = slots.collect::<Result<Vec<_>>>()?;
         self.write_slots(ids.clone(), &slots)?;
         Ok(ids.map(DataKeyId).collect())
     }
@@ -191,7 +189,11 @@ impl DataKeys {
     }
 
     fn cipher(&self, id: DataKeyId) -> Result<LessSafeKey> {
-        gcm(&*self.stored(id)?.0).ok_or_else(|| damaged(&self.dir))
+        self.cipher_of(&self.stored(id)?)
+    }
+
+    fn cipher_of(&self, key: &DataKey) -> Result<LessSafeKey> {
+        gcm(&*key.0).ok_or_else(|| damaged(&self.dir))
     }
 
     /// Decrypts a payload if the data key is its own. Where `erase/` was lost, a row from before names one that was never made, or that by
@@ -222,18 +224,15 @@ impl DataKeys {
         for segment in ids.chunk_by(|a, b| a / SLOTS_PER_SEGMENT == b / SLOTS_PER_SEGMENT) {
             let Some(first) = segment.first() else { continue };
             let path = segments::path(&self.dir, first / SLOTS_PER_SEGMENT);
-            let mut bytes = match std::fs::read(&path) {
-                // Lost with its segment.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
-                bytes => Zeroizing::new(bytes.map_err(StoreError::io(&path))?),
-            };
+            // Lost with its segment.
+            let Some(mut bytes) = read_if_present(&path)?.map(Zeroizing::new) else { continue };
             for id in segment {
                 let start = usize::try_from(slot_offset(*id)).unwrap_or(usize::MAX);
                 if let Some(slot) = start.checked_add(SLOT_BYTES).and_then(|end| bytes.get_mut(start..end)) {
                     slot.fill(ERASED);
                 }
             }
-            write_whole(&self.dir, &path, &bytes)?;
+            write_whole(&path, &bytes)?;
         }
         Ok(())
     }
@@ -243,9 +242,7 @@ impl DataKeys {
     /// # Errors
     /// Only if the operating system has no randomness.
     pub fn wrap(&self, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
-        let nonce = random::<NONCE_LEN>(&self.dir)?;
-        let sealed = seal(&self.kek, nonce, &AT_REST.message(&[context]), secret).ok_or_else(|| damaged(&self.dir))?;
-        Ok([nonce.as_slice(), &sealed].concat())
+        self.seal_with_nonce(&self.kek, &AT_REST.message(&[context]), secret)
     }
 
     /// Undoes [`DataKeys::wrap`].
@@ -253,17 +250,18 @@ impl DataKeys {
     /// # Errors
     /// [`StoreError::DataKeys`] if anything does not fit.
     pub fn unwrap(&self, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        self.open_sealed(&AT_REST.message(&[context]), wrapped)
+        self.open_sealed(&self.kek, &AT_REST.message(&[context]), wrapped)
     }
 
-    fn open_sealed(&self, aad: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+    fn open_sealed(&self, key: &LessSafeKey, aad: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = wrapped.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged(&self.dir))?;
-        open(&self.kek, *nonce, aad, sealed.to_vec()).ok_or_else(|| damaged(&self.dir))
+        open(key, *nonce, aad, sealed.to_vec()).ok_or_else(|| damaged(&self.dir))
     }
 
-    fn slot(&self, id: u64, key: &[u8]) -> Result<Vec<u8>> {
+    /// Encrypts under a random nonce, which precedes the ciphertext.
+    fn seal_with_nonce(&self, key: &LessSafeKey, aad: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         let nonce = random::<NONCE_LEN>(&self.dir)?;
-        let sealed = seal(&self.kek, nonce, &slot_context(id), key).ok_or_else(|| damaged(&self.dir))?;
+        let sealed = seal(key, nonce, aad, secret).ok_or_else(|| damaged(&self.dir))?;
         Ok([nonce.as_slice(), &sealed].concat())
     }
 
@@ -322,6 +320,10 @@ fn damaged(dir: &Path) -> StoreError {
     StoreError::DataKeys { path: dir.to_owned() }
 }
 
+fn random<const N: usize>(dir: &Path) -> Result<[u8; N]> {
+    random_bytes().map_err(|_| damaged(dir))
+}
+
 fn gcm(key: &[u8]) -> Option<LessSafeKey> {
     UnboundKey::new(&AES_256_GCM, key).ok().map(LessSafeKey::new)
 }
@@ -338,33 +340,4 @@ fn open(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], sealed: Vec<u8>) 
     let len = key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut buffer).ok()?.len();
     buffer.truncate(len);
     Some(buffer)
-}
-
-fn random<const N: usize>(dir: &Path) -> Result<[u8; N]> {
-    let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| damaged(dir))?;
-    Ok(bytes)
-}
-
-pub(crate) fn create_private_dir(dir: &Path) -> Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(StoreError::io(dir))
-}
-
-fn private() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.write(true).mode(0o600);
-    options
-}
-
-pub(crate) fn write_whole(dir: &Path, path: &Path, bytes: &[u8]) -> Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = private().create(true).truncate(true).open(&temporary).map_err(StoreError::io(&temporary))?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(StoreError::io(&temporary))?;
-    std::fs::rename(&temporary, path).map_err(StoreError::io(path))?;
-    sync_dir(dir)
-}
-
-pub(crate) fn sync_dir(dir: &Path) -> Result<()> {
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(StoreError::io(dir))
 }

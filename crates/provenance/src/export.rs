@@ -185,11 +185,7 @@ impl Store {
     fn export_tiles(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
         let tree = self.logs.tree(&record.id)?;
         for (tile, width) in tiles_of(size) {
-            let hashes = tree.tile(tile.level, tile.index)?.ok_or(StoreError::Inconsistent { what: "tile" })?;
-            let hashes = usize::try_from(width).ok().and_then(|width| hashes.get(..width));
-            let hashes = hashes.ok_or(StoreError::Inconsistent { what: "tile" })?;
-            let bytes: Vec<u8> = hashes.iter().flat_map(|hash| hash.0).collect();
-            writer.add(&LogPaths(record.id).tile(tile, width), &bytes)?;
+            writer.add(&LogPaths(record.id).tile(tile, width), &tree.tile_bytes(tile.level, tile.index, width)?)?;
         }
         Ok(())
     }
@@ -256,11 +252,10 @@ impl Store {
         for (number, width) in leaf_bundles(size) {
             let start = number * TILE_WIDTH;
             for (index, entry) in (start..).zip(self.logs.entries(&record.id, start..start + width)?) {
-                let is_slot = entry.leaf.kind == LeafKind::Private;
-                let kept = is_slot
-                    .then(|| self.envelopes.kept_backup(&HeaderDigest(entry.leaf.binding.0)))
-                    .transpose()?
-                    .flatten();
+                if entry.leaf.kind != LeafKind::Private {
+                    continue;
+                }
+                let kept = self.envelopes.kept_backup(&HeaderDigest(entry.leaf.binding.0))?;
                 if let Some((_, backup)) = kept.filter(|(log, _)| *log == record.id) {
                     writer.add(&LogPaths(record.id).backup(LeafIndex(index)), &backup)?;
                 }

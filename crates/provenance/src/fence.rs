@@ -4,8 +4,8 @@
 //! The file has two slots that are written in turn, so that a torn write leaves the former value, and a move costs one
 //! data sync and no change of metadata. With PostgreSQL the same bytes are a row, and the epoch keeps a second writer out.
 
-use std::fs::{File, OpenOptions};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -15,6 +15,7 @@ use cresset_protocol::log::writer::FenceValue;
 use minicbor::{Decode, Encode};
 
 use crate::error::{PostgresError, Result, StoreError};
+use crate::files::{private, read_if_present};
 use crate::postgres::{FENCES, Tables};
 
 /// The fence of one log.
@@ -60,7 +61,7 @@ impl Fence {
         let generation = origin.generation();
         std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
         let lock_path = dir.join(format!("prov-{generation}.lock"));
-        let lock = options().create(true).truncate(false).open(&lock_path).map_err(StoreError::io(&lock_path))?;
+        let lock = private().create(true).truncate(false).open(&lock_path).map_err(StoreError::io(&lock_path))?;
         lock.try_lock().map_err(|error| match error {
             std::fs::TryLockError::WouldBlock => StoreError::Locked { path: dir.to_owned() },
             std::fs::TryLockError::Error(source) => StoreError::Io { path: lock_path.clone(), source },
@@ -107,7 +108,7 @@ impl Fence {
         }
         let offset = (sequence % 2) * SLOT_BYTES as u64;
         let result = match newest {
-            Some(_) => options().open(&self.file).and_then(|file| {
+            Some(_) => private().open(&self.file).and_then(|file| {
                 file.write_all_at(&encode_slot(&slot), offset)?;
                 file.sync_data()
             }),
@@ -119,7 +120,7 @@ impl Fence {
     /// The file appears with its first slot or not at all: half a file would keep the next run from starting.
     fn create(&self, slot: &Slot) -> std::io::Result<()> {
         let temporary = self.file.with_extension("new");
-        let file = options().create(true).truncate(true).open(&temporary)?;
+        let file = private().create(true).truncate(true).open(&temporary)?;
         file.set_len(2 * SLOT_BYTES as u64)?;
         file.write_all_at(&encode_slot(slot), 0)?;
         file.sync_all()?;
@@ -135,10 +136,7 @@ impl Fence {
     fn content(&self) -> Result<Option<Vec<u8>>> {
         match &self.medium {
             Medium::Row(tables) => Ok(tables.get(FENCES, self.name())?),
-            Medium::File { .. } => match std::fs::read(&self.file) {
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-                read => read.map(Some).map_err(StoreError::io(&self.file)),
-            },
+            Medium::File { .. } => read_if_present(&self.file),
         }
     }
 
@@ -180,12 +178,6 @@ fn decode_slot(bytes: &[u8; SLOT_BYTES]) -> Option<Slot> {
     let content = rest.get(..usize::from(u16::from_be_bytes(*length)))?;
     let intact = digest(&SHA256, content).as_ref() == expected;
     codec::decode(content, CONTENT_BYTES_MAX).ok().filter(|_| intact)
-}
-
-fn options() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.write(true).mode(0o600);
-    options
 }
 
 #[cfg(test)]

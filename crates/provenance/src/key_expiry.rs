@@ -62,9 +62,9 @@ impl Store {
 
     /// The highest serial of a log's grants, those of destroyed keys included; 0 before the first.
     pub fn highest_grant_serial(&self, log: &LogId) -> Result<GrantSerial> {
-        let destroyed = self.cursors.cursor(&serial_cursor(log))?.and_then(|bytes| bytes.try_into().ok());
+        let destroyed = self.cursors.number(&serial_cursor(log))?;
         let held = self.keys.audiences(log)?.into_iter().map(|(_, info)| info.serial.0);
-        Ok(GrantSerial(held.chain(destroyed.map(u64::from_be_bytes)).max().unwrap_or(0)))
+        Ok(GrantSerial(held.chain(destroyed).max().unwrap_or(0)))
     }
 
     /// Whether this hub had an audience key and destroyed it when its time was over.

@@ -122,17 +122,13 @@ impl Keys {
         let key = context(log, audience);
         let Some(mut row) = self.db.get_row::<AudienceKeyRow>(Cf::AudienceKey, &key)? else { return Ok(()) };
         row.info.destroy_after = Some(destroy_after);
-        let mut batch = self.db.batch();
-        batch.put_row(Cf::AudienceKey, &key, &row);
-        batch.commit()
+        self.db.write(|batch| batch.put_row(Cf::AudienceKey, &key, &row))
     }
 
     /// Destroys an audience key.
     pub fn destroy_audience_key(&self, log: &LogId, audience: &AudienceId) -> Result<()> {
         let key = context(log, audience);
-        let mut batch = self.db.batch();
-        batch.delete(Cf::AudienceKey, &key);
-        batch.commit()?;
+        self.db.write(|batch| batch.delete(Cf::AudienceKey, &key))?;
         self.db.compact(Cf::AudienceKey, &key);
         Ok(())
     }

@@ -49,6 +49,7 @@ pub mod withdrawal;
 
 mod db;
 mod deprecated;
+mod files;
 mod key_expiry;
 mod migration;
 mod open;

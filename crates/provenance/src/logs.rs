@@ -83,9 +83,7 @@ impl Logs {
         let mut numbers = self.numbers.write().unwrap_or_else(PoisonError::into_inner);
         let number = numbers.values().map(|log| log.0 + 1).max().unwrap_or(0);
         let record = LogRecord { number, id: *id, origin: origin.to_owned(), manifest: manifest.to_vec() };
-        let mut batch = self.db.batch();
-        batch.put_row(Cf::Log, id, &record);
-        batch.commit()?;
+        self.db.write(|batch| batch.put_row(Cf::Log, id, &record))?;
         numbers.insert(*id, LocalLog(number));
         Ok(())
     }
@@ -346,8 +344,7 @@ impl Logs {
     fn put_head(&self, batch: &mut Batch<'_>, id: &LogId, number: LocalLog, head: &StoredHead) -> Result<bool> {
         let newer = self.head(id)?.is_none_or(|last| last.head.size < head.head.size);
         if newer {
-            batch.put_row(Cf::Head, Key::log(number).then_byte(HEAD_SIGNED), head);
-            batch.put_row(Cf::Checkpoint, Key::log(number).then_number(head.head.size.0), head);
+            Self::put_own_head(batch, number, head);
         }
         Ok(newer)
     }

@@ -85,9 +85,7 @@ impl Store {
             self.db.rewrite_files(cf);
         }
         self.db.remove_old_info_logs()?;
-        let mut batch = self.db.batch();
-        batch.delete(Cf::Meta, PLAINTEXT_KEY);
-        batch.commit()?;
+        self.db.write(|batch| batch.delete(Cf::Meta, PLAINTEXT_KEY))?;
         tracing::info!(
             "database: titles and values are encrypted; backups made before now still hold them in the clear"
         );

@@ -265,9 +265,7 @@ impl Store {
         if queued.is_empty() {
             return Ok(());
         }
-        let mut batch = self.db.batch();
-        queued.iter().for_each(|(row, _)| batch.delete(Cf::Intake, Key::number(*row)));
-        batch.commit()
+        self.db.write(|batch| queued.iter().for_each(|(row, _)| batch.delete(Cf::Intake, Key::number(*row))))
     }
 
     /// Whether a CLOSE leaf waits for the writer.

@@ -44,9 +44,7 @@ impl Policies {
         if self.policy(digest)?.as_deref() == Some(bundle) {
             return Ok(());
         }
-        let mut batch = self.db.batch();
-        batch.put(Cf::Policy, digest, bundle);
-        batch.commit()
+        self.db.write(|batch| batch.put(Cf::Policy, digest, bundle))
     }
 
     /// A policy bundle.

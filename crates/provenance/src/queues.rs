@@ -132,16 +132,12 @@ impl Queues {
 
     /// Notes an attempt.
     pub fn update_delivery(&self, number: QueueNumber, delivery: &Delivery) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number.0), delivery);
-        batch.commit_unsynced()
+        self.db.write_unsynced(|batch| batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number.0), delivery))
     }
 
     /// Drops an acknowledged delivery.
     pub fn finish_delivery(&self, hub: &HubId, number: QueueNumber) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.delete(Cf::Outbox, outbox_key(hub, number.0));
-        batch.commit()
+        self.db.write(|batch| batch.delete(Cf::Outbox, outbox_key(hub, number.0)))
     }
 
     /// Statements that wait for a slot leaf, oldest first, at most `limit`.

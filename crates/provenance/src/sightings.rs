@@ -150,9 +150,7 @@ impl Sightings {
 
     /// Notes that other hubs have heard of sightings, or never will.
     pub fn settle_sightings(&self, names: &[SightingName]) -> Result<()> {
-        let mut batch = self.db.batch();
-        names.iter().for_each(|name| batch.delete(Cf::Sighting, Row::due(name)));
-        batch.commit()
+        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, Row::due(name))))
     }
 
     /// Forgets a sighting.
@@ -192,9 +190,7 @@ impl Sightings {
 
     /// Forgets every sighting.
     pub fn remove_sightings(&self) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.delete_from(Cf::Sighting, &[], &[]);
-        batch.commit()?;
+        self.db.write(|batch| batch.delete_from(Cf::Sighting, &[], &[]))?;
         self.recent_sightings().record_all();
         self.db.compact(Cf::Sighting, &[]);
         Ok(())

@@ -105,9 +105,7 @@ impl Store {
             Some(bound) if bound.log == identity.log => return Ok(()),
             _ => {}
         }
-        let mut batch = self.db.batch();
-        batch.put_row(Cf::Meta, Key::bytes(IDENTITY_KEY), identity);
-        batch.commit()
+        self.db.write(|batch| batch.put_row(Cf::Meta, Key::bytes(IDENTITY_KEY), identity))
     }
 
     /// Whom the directory belongs to, if it is bound.
@@ -125,9 +123,7 @@ impl Store {
     /// # Errors
     /// The disk's.
     pub fn try_writing(&self) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, "disk/probe", []);
-        batch.commit()
+        self.db.write(|batch| batch.put(Cf::Cursor, "disk/probe", []))
     }
 
     /// Writes and syncs a small file beside the database. Where this works and the database still refuses, only opening it anew

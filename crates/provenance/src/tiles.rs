@@ -16,6 +16,7 @@ use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::tile::{TILE_WIDTH, number_path, tiles_of};
 
 use crate::error::{Result, StoreError};
+use crate::files::sync_folder;
 use crate::logs::StoredHead;
 use crate::store::Store;
 
@@ -57,15 +58,12 @@ impl Store {
         for (tile, width) in tiles_of(size) {
             files.add(&tile.path(width), width, || {
                 // A tree of its own for each tile: it keeps what it reads.
-                let hashes = self.logs.tree(log)?.tile(tile.level, tile.index)?.unwrap_or_default();
-                let hashes = usize::try_from(width).ok().and_then(|width| hashes.get(..width));
-                let hashes = hashes.ok_or(StoreError::Inconsistent { what: "tile" })?;
-                Ok(hashes.iter().flat_map(|hash| hash.0).collect())
+                self.logs.tree(log)?.tile_bytes(tile.level, tile.index, width)
             })?;
         }
-        files.folders.iter().try_for_each(|folder| sync(folder))?;
+        files.folders.iter().try_for_each(|folder| sync_folder(folder))?;
         write(&directory.join(CHECKPOINT), head.note.as_bytes())?;
-        sync(directory)?;
+        sync_folder(directory)?;
         Ok(TileExport { size, written: files.written, kept: files.kept })
     }
 
@@ -141,14 +139,7 @@ fn write(path: &Path, content: &[u8]) -> Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     std::fs::create_dir_all(folder).map_err(StoreError::io(folder))?;
     let new = folder.join(".new");
-    let written = File::create(&new).and_then(|mut file| {
-        file.write_all(content)?;
-        file.sync_all()
-    });
+    let written = File::create(&new).and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()));
     written.map_err(StoreError::io(&new))?;
     std::fs::rename(&new, path).map_err(StoreError::io(path))
-}
-
-fn sync(folder: &Path) -> Result<()> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(StoreError::io(folder))
 }

@@ -9,7 +9,7 @@ mod side;
 
 use std::path::Path;
 
-use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use cresset_crypto::random_bytes;
 use thiserror::Error;
 
 use crate::db::Move;
@@ -172,8 +172,7 @@ fn run(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress))
         (None, Some(_)) if target.is_other_hub_than(source)? => return Err(MigrateError::TargetInUse),
         (None, _) => {
             source.check_keys()?;
-            let mut id = [0; 16];
-            SystemRandom::new().fill(&mut id).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
+            let id = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
             target.db.set_move_state(Some(Move::Arriving(id)))?;
             target.clear()?;
             copy(source, target, progress)?;

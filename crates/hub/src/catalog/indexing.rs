@@ -22,21 +22,12 @@ const BATCH: usize = 256;
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
 impl Catalog {
-    /// An object ready for the store, with its title, summary and index terms.
+    /// An object ready for the store, with its title, summary and index terms. With the digest of its payload, later
+    /// reads need not rebuild the attribute tree.
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys.
-    pub fn new_object(
-        &self,
-        record: ObjectRecord,
-        units: &Units,
-        payload: NewPayload,
-    ) -> Result<NewObject, StoreError> {
-        self.new_verified_object(record, units, payload, None)
-    }
-
-    /// [`Self::new_object`] with the digest of its payload, so that later reads need not rebuild the attribute tree.
-    pub(crate) fn new_verified_object(
+    pub(crate) fn new_object(
         &self,
         record: ObjectRecord,
         units: &Units,

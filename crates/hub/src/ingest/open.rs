@@ -264,7 +264,7 @@ fn indexed(
         observables: Vec::new(),
         retain_until: share.retention,
     };
-    Ok(ingest.catalog.new_verified_object(record, view.units(), payload, Some(digest))?)
+    Ok(ingest.catalog.new_object(record, view.units(), payload, Some(digest))?)
 }
 
 fn unreadable(part: &str) -> Opened {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_network::PathRequest;
-use cresset_protocol::ids::{HubId, LeafIndex, NodeHash, TreeSize};
+use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_provenance::StoreError;
 use thiserror::Error;
@@ -49,11 +49,6 @@ pub(super) async fn agrees(
     let path = lifecycle.network.request_path(hub, request).await.map_err(|_| CommonPrefixError::NoAnswer(hub))?;
     let there = path.frontier_before(index, checkpoint).map_err(|_| CommonPrefixError::NoAnswer(hub))?;
     Ok(there == here)
-}
-
-/// Root over the first `size` leaves here.
-pub(crate) fn root_at(lifecycle: &Lifecycle, size: TreeSize) -> Result<NodeHash, StoreError> {
-    Ok(lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?.root())
 }
 
 /// Why the common prefix is unknown.

@@ -8,10 +8,7 @@ use std::time::Duration;
 
 use cresset_interop::Parsed;
 use cresset_policy::Overrides;
-use cresset_policy::plan::approval::Approval;
 use cresset_policy::release::ReleaseAudit;
-use cresset_protocol::object::attribute_tree::AttributeSeed;
-use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 use cresset_provenance::restored::ClosedPublish;
 
@@ -78,8 +75,13 @@ fn pass(lifecycle: &Lifecycle) -> Result<usize, StoreError> {
 }
 
 fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
-    let Asked { mut object, order, seed, approval, was_kept_at_home } =
-        read(lifecycle, closed).map_err(Refused::ForGood)?;
+    let for_good = |error: &dyn std::error::Error| Refused::ForGood(error.to_string());
+    let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| for_good(&error))?;
+    let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| for_good(&error))?;
+    let object = publish::embargo::stored_object(&lifecycle.publisher, &view, &asked);
+    let mut object = object.ok_or_else(|| Refused::ForGood("the object is not complete".to_owned()))?;
+    let order = PublishOrder::of(&asked, Overrides::of_record(&closed.audit.audit));
+    let was_kept_at_home = asked.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.
     lifecycle.publisher.policy.current().label(&mut object);
     let parsed = Parsed { object, warnings: Vec::new() };
@@ -87,10 +89,10 @@ fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
     plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
     // With another seed, hubs that have the earlier copy would see two contents for one version.
     for planned in &mut plans {
-        planned.seed = seed.clone();
+        planned.seed = view.seed().cloned();
         planned.keep_at_home = was_kept_at_home;
         // An approval is valid only if the same units go to the same hubs.
-        planned.plan.audit.approval = approval.clone();
+        planned.plan.audit.approval = asked.approval.clone();
         if planned.plan.audit.check_approval().is_err() {
             planned.plan.audit.approval = None;
         }
@@ -113,26 +115,4 @@ fn refused(error: PublishError) -> Refused {
         | PublishError::OtherContent { .. } => Refused::ForGood(error.to_string()),
         error => Refused::ForNow(error.to_string()),
     }
-}
-
-/// The original publish.
-struct Asked {
-    object: CtiObject,
-    order: PublishOrder,
-    /// Seed of the object's attribute tree.
-    seed: Option<AttributeSeed>,
-    approval: Option<Approval>,
-    /// No other hub got it.
-    was_kept_at_home: bool,
-}
-
-fn read(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<Asked, String> {
-    let words = |error: &dyn std::error::Error| error.to_string();
-    let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| words(&error))?;
-    let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| words(&error))?;
-    let object =
-        publish::embargo::stored_object(&lifecycle.publisher, &view, &asked).ok_or("the object is not complete")?;
-    let (order, was_kept_at_home) =
-        (PublishOrder::of(&asked, Overrides::of_record(&closed.audit.audit)), asked.groups_of_recipients().is_empty());
-    Ok(Asked { object, order, seed: view.seed().cloned(), approval: asked.approval, was_kept_at_home })
 }

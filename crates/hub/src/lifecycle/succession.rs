@@ -134,7 +134,7 @@ async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash),
             }
         }
     }
-    Ok((size, common_prefix::root_at(lifecycle, size)?))
+    Ok((size, lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?.root()))
 }
 
 /// Why there is no request.

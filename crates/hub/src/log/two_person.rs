@@ -8,7 +8,6 @@
 
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use crate::config::SecondPerson;
 use crate::error::ServiceError;
@@ -19,30 +18,19 @@ pub const CONSOLE_USER_BIT: u32 = 1 << 31;
 /// Seconds within which the second approval must follow.
 const WORD_LIFE_S: u64 = 600;
 
-/// How somebody has proved who they are.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum SignInMethod {
-    /// As a Unix user at the control socket.
-    UnixUser,
-    /// By a one-time link, which any operator can make for any account.
-    #[default]
-    Link,
-    /// With a client certificate.
-    Certificate,
-    /// By OpenID Connect.
-    Oidc,
-}
-
-impl SignInMethod {
-    /// Its name in the service log.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::UnixUser => "unix-user",
-            Self::Link => "link",
-            Self::Certificate => "certificate",
-            Self::Oidc => "oidc",
-        }
+crate::states! {
+    /// How somebody has proved who they are.
+    #[derive(Default)]
+    SignInMethod {
+        /// As a Unix user at the control socket.
+        UnixUser = "unix-user",
+        /// By a one-time link, which any operator can make for any account.
+        #[default]
+        Link = "link",
+        /// With a client certificate.
+        Certificate = "certificate",
+        /// By OpenID Connect.
+        Oidc = "oidc",
     }
 }
 

@@ -62,7 +62,7 @@ pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
 /// Applies the policy that the roster and the log call for. Until then nothing is released.
 pub fn settle(policy: &Policy) -> Result<(), PolicyError> {
     let _changing = policy.change.lock();
-    settle_alone(policy, &policy.alone())
+    settle_alone(policy, &policy.turn.write())
 }
 
 pub(super) fn settle_alone(policy: &Policy, alone: &Alone<'_>) -> Result<(), PolicyError> {

@@ -142,17 +142,10 @@ impl Policy {
     pub fn turn(&self) -> Turn<'_> {
         Turn { policy: self, _held: self.turn.read() }
     }
-
-    /// Waits until every decision is with the writer, and blocks new ones.
-    fn alone(&self) -> Alone<'_> {
-        Alone { _held: self.turn.write() }
-    }
 }
 
 /// Exclusive guard for a policy change.
-struct Alone<'a> {
-    _held: RwLockWriteGuard<'a, ()>,
-}
+type Alone<'a> = RwLockWriteGuard<'a, ()>;
 
 /// Shared guard that keeps the policy unchanged.
 pub struct Turn<'a> {

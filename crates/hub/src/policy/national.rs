@@ -67,7 +67,7 @@ pub fn adopt(
     }
     // Store it before the log names it.
     policy.store.policies.put_policy(&bundle.digest(), &bytes)?;
-    log_and_enact(policy, &policy.alone(), &selection, engine.into(), word.at)?;
+    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
     Ok(Ordered::Done(bundle))
 }
 
@@ -115,7 +115,7 @@ pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Opt
     if let Some(until) = second_word(policy, &engine, word)? {
         return Ok(Ordered::SecondWord(until));
     }
-    log_and_enact(policy, &policy.alone(), &selection, engine.into(), word.at)?;
+    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
     Ok(Ordered::Done(before))
 }
 

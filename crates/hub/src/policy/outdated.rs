@@ -29,7 +29,7 @@ pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
 /// After the log is pulled back: applies its last policy, also to queued publishes, before anything is written.
 pub(crate) fn log_is_back(policy: &Policy) -> Result<(), StoreError> {
     let _changing = policy.change.lock();
-    let alone = policy.alone();
+    let alone = policy.turn.write();
     // An error is kept, and blocks releases.
     let _ = change::settle_alone(policy, &alone);
     take_back(&policy.store, &policy.log.id)

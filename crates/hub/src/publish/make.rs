@@ -264,7 +264,7 @@ fn own_object(
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
     };
-    Ok(service.catalog.new_verified_object(record, &object.units, payload.finish()?, verified)?)
+    Ok(service.catalog.new_object(record, &object.units, payload.finish()?, verified)?)
 }
 
 /// The seed of this version: the same document published to further hubs has the same root everywhere.

@@ -58,6 +58,6 @@ mod tests {
             }
         };
         std::thread::scope(|scope| (0..4).for_each(|first| drop(scope.spawn(move || publish(first)))));
-        assert!(under_way.lock().is_empty());
+        assert!(under_way.objects.lock().is_empty());
     }
 }

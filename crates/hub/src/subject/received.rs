@@ -157,7 +157,7 @@ impl Subjects {
         front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
         // No envelope has this copy, which is what `ownership::is_redacted_here` knows it by.
         let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
-        catalog.new_object(record, view.units(), stored.finish()?)
+        catalog.new_object(record, view.units(), stored.finish()?, None)
     }
 }
 

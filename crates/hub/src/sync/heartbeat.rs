@@ -252,6 +252,7 @@ pub enum HeartbeatError {
 
 #[cfg(test)]
 mod tests {
+    use cresset_protocol::ids::Binding;
     use futures::FutureExt;
 
     use super::*;
@@ -261,13 +262,8 @@ mod tests {
     async fn a_long_log_is_read_in_steps_that_can_be_cancelled() {
         let hub = TestHub::start(|_| ()).await;
         let heartbeat = HeartbeatWriter::resume(hub.services.sync.clone());
-        let leaf = |_| {
-            heartbeat
-                .sync
-                .log
-                .maker(false)
-                .private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()))
-        };
+        let maker = hub.services.log.maker(false);
+        let leaf = |_| maker.private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()));
         let answer = hub.services.log.writer.append_and_wait((0..ENTRIES_PER_READ).map(leaf).collect(), Lane::Urgent);
         assert!(matches!(answer, AppendAnswer::Signed { .. }), "{answer:?}");
 

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::files::{copy_synced, create_private, read_checksummed, sync_folder, write_checksummed};
 use crate::erasure::segments;
 use crate::error::{Result, StoreError};
+use crate::files::{
+    copy_synced, create_private, entries, read_checksummed, read_if_present, sync_folder, write_checksummed,
+    write_synced,
+};
 
 /// Folder of the copies. Each is named after the backup that started it.
 const COPIES: &str = "data-keys";
@@ -20,11 +22,10 @@ pub(super) const REFERENCE: &str = "shared-copy";
 /// Brings the shared copy up to date with the segments in `keys`. Returns the content of [`REFERENCE`] and the bytes written.
 pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
     let existing = copies(directory)?;
+    let read = |path: &Path| Ok(read_checksummed(path)?.filter(|file| file.is_intact).map(|file| file.content));
     let mut chosen = None;
     for (name, copy) in existing.iter().rev() {
-        if supersedes(keys, copy, |path| {
-            Ok(read_checksummed(path)?.filter(|file| file.is_intact).map(|file| file.content))
-        })? {
+        if supersedes(keys, copy, read)? {
             chosen = Some(name.clone());
             break;
         }
@@ -78,7 +79,7 @@ pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
     for (number, path) in wanted {
         let file = read_checksummed(&path)?;
         if let Some(file) = &file {
-            super::files::write_synced(&segments::path(staged, number), &file.content)?;
+            write_synced(&segments::path(staged, number), &file.content)?;
         }
         if !file.is_some_and(|file| file.is_intact) {
             faulty.push(path);
@@ -98,7 +99,7 @@ pub(super) fn replace_faulty(live: &Path, staged: &Path, faulty: &[PathBuf]) -> 
     for path in faulty {
         let name = path.file_name().unwrap_or_default();
         match read_if_present(&live.join(name))? {
-            Some(segment) => super::files::write_synced(&staged.join(name), &segment)?,
+            Some(segment) => write_synced(&staged.join(name), &segment)?,
             None => left.push(path.clone()),
         }
     }
@@ -138,22 +139,10 @@ fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<O
 }
 
 fn copies(directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
-    let folder = directory.join(COPIES);
-    let entries = match fs::read_dir(&folder) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        entries => entries.map_err(StoreError::io(&folder))?,
-    };
-    let folders = entries.flatten().filter(|entry| entry.path().is_dir());
+    let folders = entries(&directory.join(COPIES))?.into_iter().filter(|entry| entry.path().is_dir());
     Ok(folders.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path()))).collect())
 }
 
 fn read_reference(folder: &Path) -> Result<Option<String>> {
     Ok(read_if_present(&folder.join(REFERENCE))?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
-}
-
-fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(StoreError::io(path)),
-    }
 }

@@ -8,8 +8,8 @@ use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
 
 use super::POOL;
-use super::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, read_checksummed, write_checksummed};
 use crate::error::Result;
+use crate::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, read_checksummed, write_checksummed};
 use crate::store::Identity;
 
 const FILE: &str = "manifest.cbor";

@@ -11,7 +11,6 @@
 //! Deliberately absent: the fence, which must never go back.
 
 mod data_keys;
-mod files;
 mod manifest;
 mod restore;
 mod rows;
@@ -25,10 +24,10 @@ use cresset_protocol::ids::UnixSeconds;
 
 use crate::erasure::KEK;
 use crate::error::{Result, StoreError};
+use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
 use crate::postgres::{Databases, Snapshot};
 use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
-use files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
 
 pub use data_keys::other_key_copies;
 pub use manifest::{BackedUpFile, BackupManifest, Place};

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::ids::ConsortiumId;
 use thiserror::Error;
 
-use super::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
 use super::{BackupManifest, LAYOUT_OF_ROWS, data_keys, rows};
 use crate::erasure::RESTORED;
 use crate::error::StoreError;
+use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
 use crate::schema::SCHEMA_VERSION;
 
 /// Folders that a backup may hold. A foreign one could otherwise bring a fence of its own.

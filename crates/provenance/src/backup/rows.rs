@@ -8,9 +8,9 @@ use std::path::Path;
 use aws_lc_rs::digest::{SHA256, digest};
 
 use super::BackedUpFile;
-use super::files::{create_private, remove};
 use crate::db::{Db, StoreOptions};
 use crate::error::{Result, StoreError};
+use crate::files::{create_private, remove};
 use crate::postgres::Snapshot;
 use crate::schema::Cf;
 

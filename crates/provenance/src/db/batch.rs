@@ -60,6 +60,20 @@ impl Db {
             without_pieces: BTreeSet::new(),
         }
     }
+
+    /// Fills a batch and commits it, synced.
+    pub(crate) fn write(&self, fill: impl FnOnce(&mut Batch<'_>)) -> Result<()> {
+        let mut batch = self.batch();
+        fill(&mut batch);
+        batch.commit()
+    }
+
+    /// Like [`Self::write`], but not synced.
+    pub(crate) fn write_unsynced(&self, fill: impl FnOnce(&mut Batch<'_>)) -> Result<()> {
+        let mut batch = self.batch();
+        fill(&mut batch);
+        batch.commit_unsynced()
+    }
 }
 
 impl<'a> Batch<'a> {
@@ -149,16 +163,15 @@ impl<'a> Batch<'a> {
             }
         };
         db.troubles.wrote(&written);
-        if written.is_ok() {
-            db.counters.wrote(rows, bytes);
-        }
-        if written.is_ok() && last_change.is_some() {
+        written?;
+        db.counters.wrote(rows, bytes);
+        if last_change.is_some() {
             db.notify_change();
         }
-        if written.is_ok() && deletes_pieces {
+        if deletes_pieces {
             // They are large: their room is given back at once. The tables, which are all that is read for it, are small.
             db.compact(Cf::Piece, &[]);
         }
-        written
+        Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use cresset_crypto::random_bytes;
 use minicbor::{Decode, Encode};
 
 use crate::db::Db;
@@ -30,9 +30,7 @@ impl PiecesId {
     }
 
     fn random() -> Result<Self> {
-        let mut id = [0; Self::LEN];
-        SystemRandom::new().fill(&mut id).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
-        Ok(Self(id))
+        random_bytes().map(Self).map_err(|_| StoreError::Inconsistent { what: "random source" })
     }
 
     fn piece(&self, number: u32) -> Key {

@@ -1,11 +1,10 @@
 //! Keys that are derived from the key-encryption key, and small secrets that share the data key of a payload.
 
-use aws_lc_rs::aead::NONCE_LEN;
 use aws_lc_rs::hmac;
 use cresset_protocol::domain::AT_REST;
 use zeroize::Zeroizing;
 
-use super::{Context, DataKey, DataKeyId, DataKeys, damaged, gcm, open, random, seal, slot_context};
+use super::{Context, DataKey, DataKeyId, DataKeys, damaged, slot_context};
 use crate::error::Result;
 
 /// They need no file, so backups and a change of token cover them with the key-encryption key.
@@ -41,22 +40,17 @@ impl DataKeys {
     }
 
     fn unwrap_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
-        let key = self.open_sealed(&slot_context(id.0), slot)?;
+        let key = self.open_sealed(&self.kek, &slot_context(id.0), slot)?;
         Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| damaged(&self.dir))?)))
     }
 
     /// Encrypts a secret that is erased together with a payload. The nonce is random, because the secret can be replaced.
     pub(crate) fn seal_attached(&self, key: &DataKey, context: &Context, secret: &[u8]) -> Result<Vec<u8>> {
-        let nonce = random::<NONCE_LEN>(&self.dir)?;
-        let sealed = gcm(&*key.0).and_then(|cipher| seal(&cipher, nonce, &context.whole(), secret));
-        Ok([nonce.as_slice(), &sealed.ok_or_else(|| damaged(&self.dir))?].concat())
+        self.seal_with_nonce(&self.cipher_of(key)?, &context.whole(), secret)
     }
 
     /// Undoes [`DataKeys::seal_attached`].
     pub(crate) fn open_attached(&self, key: &DataKey, context: &Context, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged(&self.dir))?;
-        gcm(&*key.0)
-            .and_then(|cipher| open(&cipher, *nonce, &context.whole(), sealed.to_vec()))
-            .ok_or_else(|| damaged(&self.dir))
+        self.open_sealed(&self.cipher_of(key)?, &context.whole(), sealed)
     }
 }

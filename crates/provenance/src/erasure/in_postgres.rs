@@ -8,6 +8,7 @@ use zeroize::Zeroizing;
 
 use super::{DataKeys, KEK, KEY_BYTES, random, segments};
 use crate::error::{Result, StoreError};
+use crate::files::{create_private, write_whole};
 use crate::postgres::{KeySlots, Snapshot};
 use crate::schema::{SLOTS_PER_SEGMENT, last_number};
 
@@ -38,7 +39,7 @@ impl DataKeys {
 impl Snapshot<'_> {
     /// Writes the data keys as the files of `erase/`.
     pub(crate) fn write_data_keys(&self, dir: &Path) -> Result<()> {
-        super::create_private_dir(dir)?;
+        create_private(dir)?;
         for rows in self.key_slots() {
             let mut rows = rows.peekable();
             while rows.peek().is_some() {
@@ -47,7 +48,7 @@ impl Snapshot<'_> {
                 for (id, slot) in &step {
                     match last_number(id) {
                         Some(id) => slots.push((id, slot.as_slice())),
-                        None if id.is_empty() => super::write_whole(dir, &dir.join(KEK), slot)?,
+                        None if id.is_empty() => write_whole(&dir.join(KEK), slot)?,
                         None => return Err(StoreError::Inconsistent { what: "data key" }),
                     }
                 }

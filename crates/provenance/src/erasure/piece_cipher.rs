@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::compression::{compress, decompress};
 use super::context::{Encoding, Layout};
-use super::{Context, DataKey, DataKeyId, DataKeys, TAG_BYTES, damaged, gcm, open, seal};
+use super::{Context, DataKey, DataKeyId, DataKeys, TAG_BYTES, damaged, open, seal};
 use crate::error::Result;
 
 /// A key encrypts one secret, so the nonce of a whole one may be constant.
@@ -91,8 +91,7 @@ impl PieceCipher {
 impl DataKeys {
     /// For writing, under a key that is kept later.
     pub(crate) fn piece_cipher(&self, key: &DataKey, context: &Context) -> Result<PieceCipher> {
-        let cipher = gcm(&*key.0).ok_or_else(|| damaged(&self.dir))?;
-        Ok(PieceCipher { key: cipher, context: context.clone(), keys: self.dir.clone() })
+        Ok(PieceCipher { key: self.cipher_of(key)?, context: context.clone(), keys: self.dir.clone() })
     }
 
     /// For reading.

@@ -6,19 +6,15 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::{DataKeyId, ERASED, SEGMENT_DIGITS, SLOT_BYTES, private, slot_offset, sync_dir};
+use super::{DataKeyId, ERASED, SEGMENT_DIGITS, SLOT_BYTES, slot_offset};
 use crate::error::{Result, StoreError};
+use crate::files::{entries, private, sync_folder};
 use crate::schema::SLOTS_PER_SEGMENT;
 
 /// The segments in a directory, by number. A missing directory has none.
 pub(crate) fn list(dir: &Path) -> Result<BTreeMap<u64, PathBuf>> {
-    let entries = match std::fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        entries => entries.map_err(StoreError::io(dir))?,
-    };
     let mut segments = BTreeMap::new();
-    for entry in entries {
-        let entry = entry.map_err(StoreError::io(dir))?;
+    for entry in entries(dir)? {
         let is_segment = |name: &&str| name.len() == SEGMENT_DIGITS && name.bytes().all(|b| b.is_ascii_digit());
         let number = entry.file_name().to_str().filter(is_segment).and_then(|name| name.parse::<u64>().ok());
         segments.extend(number.map(|number| (number, entry.path())));
@@ -74,7 +70,7 @@ pub(crate) fn write_slots(dir: &Path, slots: &[(u64, &[u8])]) -> Result<()> {
         if is_new {
             let blank = vec![0; SLOTS_PER_SEGMENT as usize * SLOT_BYTES];
             file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::io(&path))?;
-            sync_dir(dir)?;
+            sync_folder(dir)?;
         }
         for run in segment.chunk_by(|a, b| a.0 + 1 == b.0) {
             let Some((first, _)) = run.first() else { continue };

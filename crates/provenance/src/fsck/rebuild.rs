@@ -152,9 +152,7 @@ impl Store {
     /// never signed is queued again, or, where it cannot be read, its idempotency keys become free. Returns the leaves that
     /// were lost so.
     pub(super) fn close_own(&self, log: LocalLog, plan: &Fsck<'_>) -> Result<Range<u64>> {
-        let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, OWN_LOG_LOST, [1]);
-        batch.commit()?;
+        self.db.write(|batch| batch.put(Cf::Cursor, OWN_LOG_LOST, [1]))?;
         let signed = self.compute_notes(log, plan)?;
         let _ = self.set_aside_unsigned(&plan.own).inspect_err(|error| {
             tracing::warn!(%error, "leaves that were never signed cannot be queued again");
@@ -256,9 +254,7 @@ impl Store {
     }
 
     fn adopt(&mut self, record: &LogRecord) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.put_row(Cf::Log, record.id, record);
-        batch.commit()?;
+        self.db.write(|batch| batch.put_row(Cf::Log, record.id, record))?;
         self.logs.reload_numbers()
     }
 

@@ -169,9 +169,7 @@ impl Store {
     }
 
     fn forget_openings(&self, log: LocalLog, leaves: Range<u64>) -> Result<()> {
-        let mut batch = self.db.batch();
-        leaves.for_each(|index| batch.delete(Cf::Opening, Key::leaf(log, LeafIndex(index))));
-        batch.commit()
+        self.db.write(|batch| leaves.for_each(|index| batch.delete(Cf::Opening, Key::leaf(log, LeafIndex(index)))))
     }
 
     /// Leaves of other hubs whose openings, objects, keys or places in the inbox were in a dropped stretch.

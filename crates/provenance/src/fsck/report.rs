@@ -116,7 +116,7 @@ impl Finding {
     }
 
     pub(super) fn rows(family: &'static str, fault: &StoreError) -> Self {
-        Self { log: None, part: Part::Rows(family), range: None, fault: Fault::of(fault), remedy: Remedy::Backup }
+        Self { fault: Fault::of(fault), ..Self::lost(family) }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use cresset_crypto::random_bytes;
 use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::log::entry::Entry;
@@ -91,7 +91,7 @@ impl Executor {
         let writer_config = WriterConfig {
             origin: config.origin,
             keys: periods(&config.keys),
-            boot: boot_id()?,
+            boot: BootId(random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?),
             active_hubs: config.active_hubs,
             pace: config.pace,
             verifier: Arc::new(cresset_crypto::Verifier),
@@ -281,12 +281,8 @@ impl Executor {
 
     fn persist(&mut self, flush: Flush) {
         let held = flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
-        let mut leaves: Vec<&PreparedLeaf> = Vec::new();
-        let mut intakes = Vec::new();
-        for held in held {
-            leaves.extend(&held.leaves);
-            intakes.extend(held.intake);
-        }
+        let leaves: Vec<&PreparedLeaf> = held.clone().flat_map(|held| &held.leaves).collect();
+        let intakes: Vec<u64> = held.filter_map(|held| held.intake).collect();
         match self.store.persist_flush(&self.log, flush.first, &leaves, flush.head, &intakes) {
             Ok(()) => {
                 self.flushed = Some(leaves.into_iter().map(|leaf| leaf.entry.clone()).collect());
@@ -462,10 +458,4 @@ fn announced_bytes(entry: &Entry) -> usize {
     const FRAMING: usize = 16;
     let opening = entry.opening.as_ref().map_or(0, |opening| opening.share.len() + 2 * 32 + FRAMING);
     cresset_protocol::log::leaf::LEAF_BYTES + FRAMING + entry.header.as_ref().map_or(0, Vec::len) + opening
-}
-
-fn boot_id() -> Result<BootId> {
-    let mut bytes = [0; 16];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
-    Ok(BootId(bytes))
 }

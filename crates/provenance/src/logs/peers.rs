@@ -33,9 +33,7 @@ impl Logs {
     /// [`StoreError::UnknownLog`] or the database's.
     pub fn put_observation(&self, hub: &HubId, log: &LogId, observation: &Observation) -> Result<()> {
         let key = Key::hub(hub).then(&self.number(log)?.0.to_be_bytes());
-        let mut batch = self.db.batch();
-        batch.put_row(Cf::Observation, key, observation);
-        batch.commit_unsynced()
+        self.db.write_unsynced(|batch| batch.put_row(Cf::Observation, key, observation))
     }
 
     /// What a hub holds of a log.

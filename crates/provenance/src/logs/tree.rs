@@ -174,6 +174,13 @@ impl<'a> LogTree<'a> {
         Ok(self.expanded(level, number)?.map(|tile| tile.levels.first().cloned().unwrap_or_default()))
     }
 
+    /// The first `width` hashes of a tile, as its file has them.
+    pub(crate) fn tile_bytes(&self, level: u8, number: u64, width: u64) -> Result<Vec<u8>> {
+        let hashes = self.tile(level, number)?.unwrap_or_default();
+        let hashes = usize::try_from(width).ok().and_then(|width| hashes.get(..width));
+        hashes.map(concat).ok_or(StoreError::Inconsistent { what: "tile" })
+    }
+
     fn expanded(&self, level: u8, number: u64) -> Result<Option<Rc<ExpandedTile>>> {
         if let Some(tile) = self.tiles.borrow().get(&(level, number)) {
             return Ok(Some(Rc::clone(tile)));

@@ -5,8 +5,9 @@ use std::path::Path;
 
 use super::Embedded;
 use crate::db::{Db, MOVE_KEY, StoreLock, StoreOptions};
-use crate::erasure::{self, KEK, RESTORED, segments};
+use crate::erasure::{KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
+use crate::files::{create_private, sync_folder, write_whole};
 use crate::open::open_embedded;
 use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, Pages, Writes};
 use crate::record::{IDENTITY_KEY, Identity};
@@ -140,7 +141,7 @@ impl<'a> Side<'a> {
             (Part::Kek, Rest::Directories(at)) => rows.iter().try_for_each(|(_, kek)| write(at.data_keys, KEK, kek)),
             (Part::Kek, Rest::Tables(_, to)) => Ok(rows.iter().try_for_each(|(_, kek)| to.set_kek(kek))?),
             (Part::Slots, Rest::Directories(at)) => {
-                erasure::create_private_dir(at.data_keys)?;
+                create_private(at.data_keys)?;
                 segments::write_slots(at.data_keys, &slots().collect::<Vec<_>>())
             }
             (Part::Slots, Rest::Tables(_, to)) => Ok(to.put(slots())?),
@@ -181,7 +182,7 @@ impl<'a> Side<'a> {
                     .into_values()
                     .chain([KEK, RESTORED].map(|name| at.data_keys.join(name)));
                 files.into_iter().try_for_each(|path| remove(&path))?;
-                erasure::sync_dir(at.data_keys)
+                sync_folder(at.data_keys)
             }
             Rest::Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
         }
@@ -228,8 +229,8 @@ fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>> {
 }
 
 fn write(dir: &Path, name: &str, content: &[u8]) -> Result<()> {
-    erasure::create_private_dir(dir)?;
-    erasure::write_whole(dir, &dir.join(name), content)
+    create_private(dir)?;
+    write_whole(&dir.join(name), content)
 }
 
 fn remove(path: &Path) -> Result<()> {

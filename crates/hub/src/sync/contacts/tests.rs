@@ -1,7 +1,9 @@
 //! A whole node sends its card to hubs that do not run.
 
+use cresset_protocol::ids::Binding;
 use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::log::public::{CloseShare, PublicShare};
+use cresset_provenance::AppendAnswer;
 
 use super::*;
 use crate::startup::fixture::TestHub;

@@ -1,4 +1,4 @@
-//! File operations of backup and restore. Whatever is written is synced and private to its owner.
+//! File operations: private modes, synced writes, checksums.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};
@@ -9,26 +9,54 @@ use aws_lc_rs::digest::{self, Context, SHA256};
 
 use crate::error::{Result, StoreError};
 
-pub(super) const DIGEST_BYTES: usize = 32;
+pub(crate) const DIGEST_BYTES: usize = 32;
 /// Largest file with a checksum in front: a manifest of some 500,000 files.
-pub(super) const CHECKSUMMED_BYTES_MAX: usize = 64 << 20;
+pub(crate) const CHECKSUMMED_BYTES_MAX: usize = 64 << 20;
 
 /// A file that starts with the SHA-256 of the rest.
-pub(super) struct Checksummed {
-    pub(super) content: Vec<u8>,
-    pub(super) is_intact: bool,
+pub(crate) struct Checksummed {
+    pub(crate) content: Vec<u8>,
+    pub(crate) is_intact: bool,
 }
 
 /// Writes SHA-256(content) and content, atomically.
-pub(super) fn write_checksummed(path: &Path, content: &[u8]) -> Result<()> {
+pub(crate) fn write_checksummed(path: &Path, content: &[u8]) -> Result<()> {
+    write_whole(path, &[digest::digest(&SHA256, content).as_ref(), content].concat())
+}
+
+/// Replaces a file atomically and durably.
+pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
     let new = path.with_extension("new");
-    write_synced(&new, &[digest::digest(&SHA256, content).as_ref(), content].concat())?;
+    write_synced(&new, bytes)?;
     fs::rename(&new, path).map_err(StoreError::io(path))?;
     sync_folder(path.parent().unwrap_or(Path::new(".")))
 }
 
+/// Options for writing a file that only its owner can read.
+pub(crate) fn private() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true).mode(0o600);
+    options
+}
+
+/// The content of a file, or `None` if it is missing.
+pub(crate) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(StoreError::io(path)),
+    }
+}
+
+/// The entries of a folder. A missing folder has none.
+pub(crate) fn entries(folder: &Path) -> Result<Vec<fs::DirEntry>> {
+    match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries.and_then(Iterator::collect).map_err(StoreError::io(folder)),
+    }
+}
+
 /// `None` if there is no such file.
-pub(super) fn read_checksummed(path: &Path) -> Result<Option<Checksummed>> {
+pub(crate) fn read_checksummed(path: &Path) -> Result<Option<Checksummed>> {
     let file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file.map_err(StoreError::io(path))?,
@@ -39,7 +67,7 @@ pub(super) fn read_checksummed(path: &Path) -> Result<Option<Checksummed>> {
     Ok(Some(Checksummed { is_intact: digest::digest(&SHA256, &content).as_ref() == bytes, content }))
 }
 
-pub(super) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {
+pub(crate) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {
     let mut file = File::open(path).map_err(StoreError::io(path))?;
     let mut context = Context::new(&SHA256);
     let mut buffer = vec![0; 1 << 20];
@@ -54,14 +82,9 @@ pub(super) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {
 }
 
 /// The regular files of a folder, without those that are being written. A missing folder has none.
-pub(super) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(StoreError::io(folder))?,
-    };
+pub(crate) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
     let mut files = Vec::new();
-    for entry in entries {
-        let entry = entry.map_err(StoreError::io(folder))?;
+    for entry in entries(folder)? {
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
         if path.is_file() && ![".new", ".partial", ".lock"].iter().any(|suffix| name.ends_with(suffix)) {
             files.push((name, path));
@@ -70,24 +93,24 @@ pub(super) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
     Ok(files)
 }
 
-pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> Result<()> {
-    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> Result<()> {
+    let file = private().create(true).truncate(true).open(path);
     file.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all())).map_err(StoreError::io(path))
 }
 
-pub(super) fn copy_synced(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy_synced(from: &Path, to: &Path) -> Result<()> {
     fs::copy(from, to).map_err(StoreError::io(to))?;
     File::open(to).and_then(|file| file.sync_all()).map_err(StoreError::io(to))
 }
 
-pub(super) fn create_private(folder: &Path) -> Result<()> {
+pub(crate) fn create_private(folder: &Path) -> Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(StoreError::io(folder))
 }
 
-pub(super) fn remove(folder: &Path) -> Result<()> {
+pub(crate) fn remove(folder: &Path) -> Result<()> {
     if folder.exists() { fs::remove_dir_all(folder).map_err(StoreError::io(folder)) } else { Ok(()) }
 }
 
-pub(super) fn sync_folder(folder: &Path) -> Result<()> {
+pub(crate) fn sync_folder(folder: &Path) -> Result<()> {
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(StoreError::io(folder))
 }
