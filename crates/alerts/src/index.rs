@@ -129,12 +129,8 @@ impl Index {
 
     /// The first deadline after a time.
     pub(crate) fn next_deadline(&self, now: u64) -> Option<u64> {
-        self.alerts
-            .values()
-            .filter(|row| !row.cleared)
-            .filter_map(|row| row.acknowledge_by)
-            .filter(|at| *at > now)
-            .min()
+        let open = self.alerts.values().filter(|row| !row.cleared);
+        open.filter_map(|row| row.acknowledge_by).filter(|at| *at > now).min()
     }
 
     fn referring_to(&self, id: ObjectUuid) -> impl Iterator<Item = &ObjectUuid> {

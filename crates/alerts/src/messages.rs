@@ -134,11 +134,8 @@ impl Alerts {
             }
             if !addressing.to.is_subset(audience) {
                 let hubs: Vec<String> = self.names_of(audience).into_iter().map(|hub| hub.country).collect();
-                return Err(Invalid::of(
-                    "to",
-                    format!("a message about this object may go to {} only", hubs.join(", ")),
-                )
-                .into());
+                let reason = format!("a message about this object may go to {} only", hubs.join(", "));
+                return Err(Invalid::of("to", reason).into());
             }
             addressing = only(if addressing.only { addressing.to } else { audience.clone() });
             (message.tlp, message.exercise, message.about_version) =

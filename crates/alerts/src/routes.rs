@@ -110,8 +110,7 @@ async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<Strin
     responses((status = 200, description = "What was sent.", body = Object))
 )]
 async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let id = uuid(&id)?;
-    let by = Author::of(&caller);
+    let (id, by) = (uuid(&id)?, Author::of(&caller));
     write(body, |form: UpdateForm| alerts.update(&by, id, form)).await
 }
 
@@ -121,8 +120,7 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
     responses((status = 200, description = "What was sent.", body = Object))
 )]
 async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let id = uuid(&id)?;
-    let by = Author::of(&caller);
+    let (id, by) = (uuid(&id)?, Author::of(&caller));
     write(body, |form: ClearForm| alerts.clear(&by, id, form.note)).await
 }
 
@@ -152,8 +150,7 @@ async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id):
     responses((status = 200, description = "What was sent.", body = Object))
 )]
 async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let id = uuid(&id)?;
-    let by = Author::of(&caller);
+    let (id, by) = (uuid(&id)?, Author::of(&caller));
     write(body, |form: EarlyWarningForm| alerts.send_early_warning(&by, id, form)).await
 }
 

@@ -43,7 +43,7 @@ async fn withdraw(
     State(misp): State<Arc<MispGateway>>,
     Path((name, event)): Path<(String, String)>,
 ) -> Answer<PublishAnswer> {
-    Ok(Json(find(&misp, &name)?.withdraw(&event).await.map_err(ServiceError::from)?))
+    Ok(Json(find(&misp, &name)?.withdraw(&event).await?))
 }
 
 async fn push(State(misp): State<Arc<MispGateway>>, Path(name): Path<String>) -> Answer<SyncReport> {

@@ -44,7 +44,6 @@ outbound_section! {
         #[serde(default, deserialize_with = "some_date")]
         pub since: Option<Date>,
         /// File with the value of the `Authorization` header.
-        #[serde(default)]
         pub key_file: Option<PathBuf>,
         /// Seconds between runs; 0 for never.
         #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]

@@ -106,8 +106,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Wanted {
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
     (status = 304, description = "The list is the one named in `If-None-Match`.")
 ))]
-pub(crate) async fn text(Extension(lists): Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
-    serve(lists, wanted, Syntax::Text).await
+pub(crate) async fn text(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
+    serve(lists.0, wanted, Syntax::Text).await
 }
 
 /// The domains and addresses of the block list as a DNS response policy zone.
@@ -115,8 +115,8 @@ pub(crate) async fn text(Extension(lists): Extension<Arc<BlockLists>>, wanted: W
     (status = 200, description = "A zone file for any zone name of up to 60 characters.", content_type = "text/plain", body = String),
     (status = 304, description = "The zone is the one named in `If-None-Match`.")
 ))]
-pub(crate) async fn rpz(Extension(lists): Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
-    serve(lists, wanted, Syntax::Rpz).await
+pub(crate) async fn rpz(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
+    serve(lists.0, wanted, Syntax::Rpz).await
 }
 
 /// The block list as Suricata rules that alert.
@@ -124,11 +124,8 @@ pub(crate) async fn rpz(Extension(lists): Extension<Arc<BlockLists>>, wanted: Wa
     (status = 200, description = "Rules whose numbers depend on their value only.", content_type = "text/plain", body = String),
     (status = 304, description = "The rules are those named in `If-None-Match`.")
 ))]
-pub(crate) async fn suricata(
-    Extension(lists): Extension<Arc<BlockLists>>,
-    wanted: Wanted,
-) -> Result<Response, HttpError> {
-    serve(lists, wanted, Syntax::Suricata).await
+pub(crate) async fn suricata(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
+    serve(lists.0, wanted, Syntax::Suricata).await
 }
 
 async fn serve(lists: Arc<BlockLists>, wanted: Wanted, syntax: Syntax) -> Result<Response, HttpError> {

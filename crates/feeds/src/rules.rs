@@ -68,11 +68,7 @@ impl Memo for Checked {
 #[utoipa::path(get, path = "/feeds/rules/yara", tag = "Rules and files", params(Parameters), responses(
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
-pub(crate) async fn yara(
-    State(context): State<GatewayContext>,
-    caller: Caller,
-    uri: Uri,
-) -> Result<Response, HttpError> {
+pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
     serve(context, caller, &uri, FileKind::Yara).await
 }
 
@@ -82,15 +78,16 @@ pub(crate) async fn yara(
 #[utoipa::path(get, path = "/feeds/rules/sigma", tag = "Rules and files", params(Parameters), responses(
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
-pub(crate) async fn sigma(
-    State(context): State<GatewayContext>,
-    caller: Caller,
-    uri: Uri,
-) -> Result<Response, HttpError> {
+pub(crate) async fn sigma(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
     serve(context, caller, &uri, FileKind::Sigma).await
 }
 
-async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKind) -> Result<Response, HttpError> {
+async fn serve(
+    context: State<GatewayContext>,
+    caller: Caller,
+    uri: &Uri,
+    kind: FileKind,
+) -> Result<Response, HttpError> {
     let parameters = axum::extract::Query::<Parameters>::try_from_uri(uri);
     let Parameters { tlp, define, externals } =
         parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;

@@ -88,19 +88,15 @@ pub struct OidcConfig {
     #[serde(default = "default_claim")]
     pub claim: String,
     /// File with the provider's key set (JWKS).
-    #[serde(default)]
     pub keys: Option<PathBuf>,
     /// URL of the key set, in place of `keys`.
-    #[serde(default)]
     pub keys_url: Option<String>,
     /// That server's certificate or authority in PEM; the system's authorities if absent.
-    #[serde(default)]
     pub ca: Option<PathBuf>,
     /// Non-public networks that the server may be in.
     #[serde(default, deserialize_with = "crate::outbound::networks")]
     pub networks: Vec<IpNet>,
     /// HTTP proxy for requests to that server.
-    #[serde(default)]
     pub proxy: Option<String>,
 }
 

@@ -38,7 +38,7 @@ pub use auth::RouteScopes;
 pub use caller::Caller;
 pub use error::{ErrorFormat, HttpError, status_of};
 pub use hub_info::HubInfo;
-pub use reading::{read_as, read_as_public};
+pub use reading::read_as;
 pub use router::{describe, router};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
 pub use services::{Gateway, GatewayContext};

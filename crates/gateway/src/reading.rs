@@ -9,31 +9,15 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::caller::Caller;
 use crate::error::HttpError;
 
-/// Reads on a blocking thread, as this caller and for this surface. Scans stop when the request is dropped.
+/// Reads on a blocking thread, as this caller and for this surface. Scans stop when the request is dropped. A public route has `None`
+/// as its caller: policy then decides what anybody may see.
 pub async fn read_as<T: Send + 'static>(
     access: &Arc<Access>,
-    caller: Caller,
+    caller: impl Into<Option<Caller>>,
     surface: Surface,
     work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
-    read(access, Some(caller), surface, work).await
-}
-
-/// [`read_as`] for a public route: policy decides what anybody may see.
-pub async fn read_as_public<T: Send + 'static>(
-    access: &Arc<Access>,
-    surface: Surface,
-    work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
-) -> Result<T, HttpError> {
-    read(access, None, surface, work).await
-}
-
-async fn read<T: Send + 'static>(
-    access: &Arc<Access>,
-    caller: Option<Caller>,
-    surface: Surface,
-    work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
-) -> Result<T, HttpError> {
+    let caller: Option<Caller> = caller.into();
     let (permit, request) = (access.permit().await.map_err(|error| HttpError::internal(&error))?, Arc::new(()));
     let (access, waiting) = (access.clone(), Arc::downgrade(&request));
     let work = move || {

@@ -21,7 +21,6 @@ pub struct TargetStatus {
     #[serde(default, with = "problem_text")]
     pub error: Option<Problem>,
     /// Since when every attempt has failed, in POSIX seconds.
-    #[serde(default)]
     pub failing_since: Option<u64>,
 }
 

@@ -1,7 +1,6 @@
 //! `GET /intelmq/events`.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::{Body, Bytes};
@@ -10,9 +9,8 @@ use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::{CHUNK_BYTES, Streaming};
 use cresset_gateway::limits::pad_search;
-use cresset_gateway::storage::Storage;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{Access, Reader};
+use cresset_hub::access::Reader;
 use cresset_hub::detection::{self, Detector};
 use cresset_hub::duration;
 use cresset_policy::Surface;
@@ -21,17 +19,10 @@ use tokio::time::Instant;
 use utoipa::IntoParams;
 
 use crate::consumers::{Consumer, Progress};
-use crate::page::{Filter, Page, Pager, Position};
+use crate::page::{Page, Pager, Position};
 
 const LIMIT_DEFAULT: usize = 10_000;
 const LIMIT_MAX: usize = 100_000;
-
-/// Serves events.
-pub(crate) struct Collector {
-    access: Arc<Access>,
-    storage: Storage,
-    pager: Pager,
-}
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -70,16 +61,16 @@ pub(crate) struct Options {
     )))
 )]
 pub(crate) async fn get(
-    State(collector): State<Arc<Collector>>,
+    State(context): State<GatewayContext>,
     caller: Caller,
     options: Result<Query<Options>, QueryRejection>,
 ) -> Result<Response, HttpError> {
     let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     let consumer =
-        options.consumer.as_deref().map(|name| Consumer::new(&collector.storage, caller.id, name)).transpose()?;
-    let (started, access) = (Instant::now(), collector.access.clone());
+        options.consumer.as_deref().map(|name| Consumer::new(&context.storage, caller.id, name)).transpose()?;
+    let (started, access) = (Instant::now(), context.access.clone());
     let read = move |reader: &Reader<'_>| {
-        let (page, progress) = collector.read(reader, &options, consumer.as_ref())?;
+        let (page, progress) = read_page(&context, reader, &options, consumer.as_ref())?;
         Ok((page, consumer.zip(Some(progress))))
     };
     let (page, consumer) = read_as(&access, caller, Surface::Intelmq, read).await?;
@@ -97,59 +88,47 @@ pub(crate) async fn get(
     })
 }
 
-impl Collector {
-    pub(crate) fn new(context: &GatewayContext) -> Self {
-        let pager = Pager {
-            hub: context.hub.clone(),
-            formats: context.access.formats().clone(),
-            sightings: context.sightings.clone(),
-        };
-        Self { access: context.access.clone(), storage: context.storage.clone(), pager }
+fn read_page(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    options: &Options,
+    consumer: Option<&Consumer>,
+) -> Result<(Page, Progress), HttpError> {
+    let limit = options.limit.unwrap_or(LIMIT_DEFAULT);
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
     }
-
-    fn read(
-        &self,
-        reader: &Reader<'_>,
-        options: &Options,
-        consumer: Option<&Consumer>,
-    ) -> Result<(Page, Progress), HttpError> {
-        let limit = options.limit.unwrap_or(LIMIT_DEFAULT);
-        if !(1..=LIMIT_MAX).contains(&limit) {
-            return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
-        }
-        if options.overlap && consumer.is_none() {
-            return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
-        }
-        let span = options.last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?;
-        let since = span.map_or(0, |span| self.pager.hub.now().0.saturating_sub(span));
-        let min_score =
-            options.min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
-        let detector = Detector::new(reader, &self.pager.sightings)?.with_min_score(min_score.unwrap_or(0));
-        let filter = Filter { detector, since };
-        let page_at = |cursor: &str, limit| match cursor.parse() {
-            Ok(position) => self.pager.page(reader, &position, limit, &filter),
-            Err(()) => Ok(None),
-        };
-        let before = consumer.map(Consumer::progress).transpose()?.flatten().filter(|_| options.cursor.is_none());
-        let start = Position::default().to_string();
-        let mut cursor = options.cursor.as_ref().or(before.as_ref().map(|before| &before.next)).unwrap_or(&start);
-        let mut page = page_at(cursor, limit)?;
-        if page.is_none() && before.is_some() {
-            // Nobody is there to read an error, and duplicates are better than a gap.
-            tracing::warn!("the cursor of an IntelMQ consumer is no longer valid: it starts again");
-            cursor = &start;
-            page = page_at(cursor, limit)?;
-        }
-        let invalid =
-            || HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.");
-        let mut page = page.ok_or_else(invalid)?;
-        let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string() };
-        if let Some((cursor, events)) = before.as_ref().map(|before| &before.previous).filter(|_| options.overlap) {
-            let again = if *events > 0 { page_at(cursor, *events)? } else { None };
-            page.text.insert_str(0, &again.unwrap_or_default().text);
-        }
-        Ok((page, progress))
+    if options.overlap && consumer.is_none() {
+        return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
     }
+    let span = options.last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?;
+    let since = span.map_or(0, |span| context.hub.now().0.saturating_sub(span));
+    let min_score =
+        options.min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
+    let detector = Detector::new(reader, &context.sightings)?.with_min_score(min_score.unwrap_or(0));
+    let pager = Pager { context, reader, detector, since };
+    let page_at = |cursor: &str, limit| match cursor.parse() {
+        Ok(position) => pager.page(&position, limit),
+        Err(()) => Ok(None),
+    };
+    let before = consumer.map(Consumer::progress).transpose()?.flatten().filter(|_| options.cursor.is_none());
+    let start = Position::default().to_string();
+    let mut cursor = options.cursor.as_ref().or(before.as_ref().map(|before| &before.next)).unwrap_or(&start);
+    let mut page = page_at(cursor, limit)?;
+    if page.is_none() && before.is_some() {
+        // Nobody is there to read an error, and duplicates are better than a gap.
+        tracing::warn!("the cursor of an IntelMQ consumer is no longer valid: it starts again");
+        cursor = &start;
+        page = page_at(cursor, limit)?;
+    }
+    let invalid = || HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.");
+    let mut page = page.ok_or_else(invalid)?;
+    let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string() };
+    if let Some((cursor, events)) = before.as_ref().map(|before| &before.previous).filter(|_| options.overlap) {
+        let again = if *events > 0 { page_at(cursor, *events)? } else { None };
+        page.text.insert_str(0, &again.unwrap_or_default().text);
+    }
+    Ok((page, progress))
 }
 
 /// A body that saves the consumer's progress after its last chunk, which a client that has gone never asks for.

@@ -30,7 +30,6 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::collect::Collector;
 use crate::intake::Intake;
 use crate::release::Releaser;
 use crate::spool::Spool;
@@ -41,7 +40,7 @@ const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// `POST` and `GET /intelmq/events`, and the task that publishes what was posted.
 pub struct IntelMqGateway {
     intake: Arc<Intake>,
-    collector: Arc<Collector>,
+    context: GatewayContext,
     releaser: Releaser,
 }
 
@@ -51,7 +50,7 @@ impl IntelMqGateway {
         let spool = Arc::new(Spool::new(context.storage.queue("intelmq")));
         Self {
             intake: Arc::new(Intake::new(context, spool.clone())),
-            collector: Arc::new(Collector::new(context)),
+            context: context.clone(),
             releaser: Releaser::new(context.clone(), spool),
         }
     }
@@ -66,7 +65,7 @@ fn intake_routes() -> OpenApiRouter<Arc<Intake>> {
     OpenApiRouter::new().routes(routes!(intake::post))
 }
 
-fn collector_routes() -> OpenApiRouter<Arc<Collector>> {
+fn collector_routes() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new().routes(routes!(collect::get))
 }
 
@@ -78,7 +77,7 @@ impl GatewayData for IntelMqGateway {
 
 impl Gateway for IntelMqGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        intake_routes().with_state(self.intake.clone()).merge(collector_routes().with_state(self.collector.clone()))
+        intake_routes().with_state(self.intake.clone()).merge(collector_routes().with_state(self.context.clone()))
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

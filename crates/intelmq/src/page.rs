@@ -3,13 +3,10 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 
-use cresset_gateway::{HttpError, HubInfo};
+use cresset_gateway::{GatewayContext, HttpError};
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::detection::{Decision, Detector, Exclusion};
-use cresset_hub::sightings::Sightings;
-use cresset_interop::Formats;
 use cresset_interop::intelmq::export_identified;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -61,21 +58,16 @@ pub(crate) struct Page {
     pub(crate) more: bool,
 }
 
-/// Makes pages.
-pub(crate) struct Pager {
-    pub(crate) hub: HubInfo,
-    pub(crate) formats: Formats,
-    pub(crate) sightings: Arc<Sightings>,
-}
-
-/// Which events a request wants.
-pub(crate) struct Filter<'a> {
+/// Makes the pages of one request.
+pub(crate) struct Pager<'a> {
+    pub(crate) context: &'a GatewayContext,
+    pub(crate) reader: &'a Reader<'a>,
     pub(crate) detector: Detector<'a>,
     /// Nothing that was stored or last seen before this time.
     pub(crate) since: u64,
 }
 
-impl Filter<'_> {
+impl Pager<'_> {
     /// An event that is no indicator, such as one about a victim, is not blocked by anybody, and always passes.
     fn leaves_out(&self, decision: &Decision) -> bool {
         match decision.exclusion {
@@ -86,25 +78,17 @@ impl Filter<'_> {
             None => decision.assessment.recent < self.since,
         }
     }
-}
 
-impl Pager {
     /// Up to `limit` events after a position. `None` if the position is invalid.
-    pub(crate) fn page(
-        &self,
-        reader: &Reader<'_>,
-        from: &Position,
-        limit: usize,
-        filter: &Filter<'_>,
-    ) -> Result<Option<Page>, HttpError> {
-        let Some(objects) = reader.stored_after(from.after.as_deref())? else { return Ok(None) };
+    pub(crate) fn page(&self, from: &Position, limit: usize) -> Result<Option<Page>, HttpError> {
+        let Some(objects) = self.reader.stored_after(from.after.as_deref())? else { return Ok(None) };
         let (mut page, mut opened) = (Page { next: from.clone(), ..Page::default() }, 0);
         for object in objects {
             let (cursor, listed) = object?;
-            if listed.handle.stored.0 >= filter.since {
+            if listed.handle.stored.0 >= self.since {
                 opened += 1;
                 page.more = opened > PAGE_OBJECTS_MAX || page.is_full(limit);
-                if page.more || !self.add(reader, &listed.handle, limit, filter, &mut page)? {
+                if page.more || !self.add(&listed.handle, limit, &mut page)? {
                     page.more = true;
                     break;
                 }
@@ -115,23 +99,17 @@ impl Pager {
     }
 
     /// Adds the events of an object that were not sent yet; `false` if some are left.
-    fn add(
-        &self,
-        reader: &Reader<'_>,
-        handle: &ObjectHandle,
-        limit: usize,
-        filter: &Filter<'_>,
-        page: &mut Page,
-    ) -> Result<bool, HttpError> {
-        let Some(authorised) = reader.open(handle)? else { return Ok(true) };
+    fn add(&self, handle: &ObjectHandle, limit: usize, page: &mut Page) -> Result<bool, HttpError> {
+        let Some(authorised) = self.reader.open(handle)? else { return Ok(true) };
         let version = format!("{}.{}", handle.object.uuid.hyphenated(), handle.object.version.0);
         let before = page.next.within.take().filter(|(begun, _)| *begun == version).map_or(0, |(_, sent)| sent);
-        let hub = self.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());
+        let hub = self.context.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());
         let (mut total, mut sent) = (0, before);
-        let decided = filter.detector.decide(&authorised)?.into_iter();
+        let decided = self.detector.decide(&authorised)?.into_iter();
         let unfit: HashSet<ObjectUuid> =
-            decided.filter(|(_, decision)| filter.leaves_out(decision)).map(|(indicator, _)| indicator.uuid).collect();
-        let exported = export_identified(&self.formats, authorised.view(), hub.as_deref(), |indicator, event| {
+            decided.filter(|(_, decision)| self.leaves_out(decision)).map(|(indicator, _)| indicator.uuid).collect();
+        let formats = self.context.access.formats();
+        let exported = export_identified(formats, authorised.view(), hub.as_deref(), |indicator, event| {
             // Events that are left out have a position too, so that a cursor stays right when a decision changes.
             total += 1;
             if total <= before || page.is_full(limit) {

@@ -10,8 +10,6 @@ use tokio_util::sync::CancellationToken;
 use crate::error::LakeError;
 use crate::target::{Bucket, Directory, Target};
 
-/// Default seconds between updates.
-const EVERY_S: u64 = 30;
 /// Self-hosted servers accept this region unless they are configured otherwise.
 const REGION: &str = "us-east-1";
 
@@ -120,14 +118,13 @@ impl LakeConfig {
     }
 
     /// Reads the secret anew, so that it can be replaced while the hub runs. Requests end when `stop` is cancelled.
-    pub(crate) fn open(&self, stop: &CancellationToken) -> Result<Target, LakeError> {
+    pub(crate) fn open(&self, stop: &CancellationToken) -> Result<Box<dyn Target>, LakeError> {
         match (&self.directory, &self.url, &self.access_key, &self.key_file) {
-            (Some(directory), ..) => Ok(Target::Directory(Directory::new(directory))),
+            (Some(directory), ..) => Ok(Box::new(Directory(directory.clone()))),
             (None, Some(url), Some(access_key), Some(key_file)) => {
                 let egress = self.egress();
                 let region = self.region.as_deref().unwrap_or(REGION);
-                let bucket = Bucket::new(url, self.prefix(), region, (access_key, key_file), &egress, stop)?;
-                Ok(Target::Bucket(Box::new(bucket)))
+                Ok(Box::new(Bucket::new(url, self.prefix(), region, (access_key, key_file), &egress, stop)?))
             }
             _ => Err(LakeError::Setting("`url` needs `access_key` and `key_file`")),
         }
@@ -138,8 +135,9 @@ impl LakeConfig {
     }
 }
 
+/// Default seconds between updates.
 const fn every() -> u64 {
-    EVERY_S
+    30
 }
 
 #[cfg(test)]

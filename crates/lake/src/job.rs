@@ -121,7 +121,7 @@ impl Job {
         let signed = self.log.store.logs.head(&self.log.id)?.map_or(0, |head| head.head.size.0);
         self.handle.set_backlog(signed.saturating_sub(self.position()?.parse().unwrap_or(0)));
         self.config.check(&self.others)?;
-        let summary = static_log::update(&self.log, &self.config.open(stop)?, stop)?;
+        let summary = static_log::update(&self.log, &*self.config.open(stop)?, stop)?;
         self.set_position(&summary.rows.get(static_log::LEAVES).unwrap_or(&0).to_string())?;
         Ok(summary)
     }
@@ -133,7 +133,7 @@ impl Job {
         let exporter = Exporter {
             context: &self.context,
             store: &self.log.store,
-            target: &self.config.open(stop)?,
+            target: &*self.config.open(stop)?,
             account: self.config.account.as_deref().unwrap_or_default(),
             content: self.config.content,
             origin: Origin::Configuration(&self.config.name),

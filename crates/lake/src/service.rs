@@ -10,12 +10,11 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::config::{Content, LakeConfig};
 use crate::export::{Exporter, Memory, Origin, Summary};
 use crate::job::{Job, LakeStatus, Updates};
-use crate::target::{Directory, Target};
+use crate::target::Directory;
 
 /// Writes lakes. It has no HTTPS routes.
 pub struct Lakes {
@@ -74,7 +73,7 @@ impl Lakes {
         let exporter = Exporter {
             context: &self.context,
             store: &self.log.store,
-            target: &Target::Directory(Directory::new(&directory)),
+            target: &Directory(directory),
             account: &request.account,
             content: if request.training { Content::Training } else { Content::Tables },
             origin: Origin::Command,
@@ -85,10 +84,6 @@ impl Lakes {
 }
 
 impl Gateway for Lakes {
-    fn routes(self: Arc<Self>) -> OpenApiRouter {
-        OpenApiRouter::new()
-    }
-
     fn targets(&self) -> Vec<TargetStatus> {
         self.status().into_iter().map(|status| status.target).collect()
     }

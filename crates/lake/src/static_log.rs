@@ -20,7 +20,7 @@ use crate::target::Target;
 pub(crate) const LEAVES: &str = "leaves";
 
 /// Writes what the newest signed checkpoint adds. It blocks.
-pub(crate) fn update(log: &LocalLog, target: &Target, stop: &CancellationToken) -> Result<Summary, LakeError> {
+pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationToken) -> Result<Summary, LakeError> {
     let (store, folder) = (&log.store, log.origin.as_str());
     let Some(head) = store.logs.head(&log.id)? else { return Ok(Summary::default()) };
     let (size, checkpoint) = (head.head.size, format!("{folder}/checkpoint"));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_gateway::storage::Storage;
 use cresset_hub::access::Removal;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{Item, Needle, Visit};
+use cresset_hub::subject::{Item, Needle, Visit, rest_of};
 use cresset_hub::withdrawal::{Class, Order, Selection};
 use cresset_interop::misp::server::annotation_event_uuid;
 use cresset_protocol::ids::ObjectUuid;
@@ -74,7 +74,7 @@ pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Resu
         }
         // The draft of a next version goes together with the published one.
         let document = document.filter(|_| contribution.published.is_none());
-        let rest = document.and_then(|document| contributions.rest_of(&document, needle));
+        let rest = document.and_then(|document| rest_of(&contributions.publisher, None, &document, needle));
         if !visit(Item::new("contribution", number.0, Some(&contribution.event)).keeping_rest(rest.is_some()))? {
             continue;
         }

@@ -142,7 +142,7 @@ impl Gateway for MispGateway {
     }
 
     fn targets(&self) -> Vec<TargetStatus> {
-        self.connectors.health()
+        self.connectors.all().map(|connector| connector.health()).collect()
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -1,8 +1,7 @@
 //! Loads taxonomies from a directory laid out like MISP's own: `NAME/machinetag.json`.
 
 use std::fs::File;
-use std::io;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use cresset_interop::misp::server::Taxonomy;

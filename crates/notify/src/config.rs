@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use cresset_alerts::{Alert, SECTORS, Severity};
+use cresset_gateway::outbound::is_loopback;
 use cresset_gateway::outbound_section;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::object::marking::Tlp;
@@ -214,16 +215,10 @@ impl ChannelConfig {
         let security = self.tls.unwrap_or(if port == 465 { Security::Tls } else { Security::Starttls });
         self.require(security != Security::None || is_loopback(host), "tls", "`none` is for loopback only")?;
         self.require(self.proxy.is_none(), "proxy", "applies to webhooks only")?;
-        self.require(
-            self.user.is_some() == self.key_file.is_some(),
-            "user",
-            "set both `user` and `key_file`, or neither",
-        )?;
-        self.require(
-            (1..=RECIPIENTS_MAX).contains(&self.to.len()),
-            "to",
-            format!("list 1 to {RECIPIENTS_MAX} addresses"),
-        )?;
+        let is_paired = self.user.is_some() == self.key_file.is_some();
+        self.require(is_paired, "user", "set both `user` and `key_file`, or neither")?;
+        let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
+        self.require(has_recipients, "to", format!("list 1 to {RECIPIENTS_MAX} addresses"))?;
         let mailbox = |key, text: &String| {
             text.parse::<Mailbox>().map_err(|_| self.error(key, format!("invalid address `{}`", text.escape_debug())))
         };
@@ -258,15 +253,6 @@ impl fmt::Display for Destination {
                 write!(f, "mail to {} through {host}:{port}", to.join(", "))
             }
         }
-    }
-}
-
-fn is_loopback(host: &str) -> bool {
-    match Host::parse(host) {
-        Ok(Host::Domain(name)) => name == "localhost",
-        Ok(Host::Ipv4(address)) => address.is_loopback(),
-        Ok(Host::Ipv6(address)) => address.is_loopback(),
-        Err(_) => false,
     }
 }
 

@@ -30,16 +30,12 @@ outbound_section! {
         #[serde(default, deserialize_with = "min_score")]
         pub(crate) min_score: u8,
         /// The index of a search engine.
-        #[serde(default)]
         pub(crate) index: Option<String>,
         /// User name for HTTP Basic authentication.
-        #[serde(default)]
         pub(crate) user: Option<String>,
         /// File with that user's password; without a user, with an API key or the whole `Authorization` value.
-        #[serde(default)]
         pub key_file: Option<PathBuf>,
         /// How syslog messages are written.
-        #[serde(default)]
         pub(crate) format: Option<MessageFormat>,
     }
     paths: key_file

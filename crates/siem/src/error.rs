@@ -84,10 +84,7 @@ impl Diagnostic for SiemError {
 
 impl SiemError {
     pub(crate) fn for_runner(&self) -> Failure {
-        let retry_after = match self {
-            Self::Refused { retry_after, .. } => *retry_after,
-            _ => None,
-        };
+        let retry_after = if let Self::Refused { retry_after, .. } = self { *retry_after } else { None };
         Failure::new(self).with_retry_after(retry_after)
     }
 }

@@ -225,12 +225,8 @@ fn parse<'a, T: Deserialize<'a>>(action: &'static str, response: &'a Response) -
 }
 
 fn error_type(error: &Value) -> Option<String> {
-    let name = error.get("type")?.as_str()?.chars();
-    Some(
-        name.take_while(|character| character.is_ascii_alphanumeric() || *character == '_')
-            .take(ERROR_TYPE_CHARS_MAX)
-            .collect(),
-    )
+    let is_plain = |character: &char| character.is_ascii_alphanumeric() || *character == '_';
+    Some(error.get("type")?.as_str()?.chars().take_while(is_plain).take(ERROR_TYPE_CHARS_MAX).collect())
 }
 
 fn authorization(config: &SiemConfig) -> Result<Option<HeaderValue>, SiemError> {

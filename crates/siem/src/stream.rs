@@ -83,11 +83,8 @@ impl Batch {
 
 impl Connector for Stream {
     async fn step(&mut self, _: Trigger) -> Result<connector::Progress, Failure> {
-        match self.advance().await {
-            Ok(true) => Ok(connector::Progress::More),
-            Ok(false) => Ok(connector::Progress::Idle),
-            Err(error) => Err(error.for_runner()),
-        }
+        let has_more = self.advance().await.map_err(|error| error.for_runner())?;
+        Ok(if has_more { connector::Progress::More } else { connector::Progress::Idle })
     }
 
     fn refresh_backlog(&mut self) {

@@ -19,11 +19,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(120);
 const HORIZON_S: u64 = 2 * 86_400;
 
 /// Decides when to pass over all objects, and how far a pass has got. It is not durable: every start begins with a pass.
+#[derive(Default)]
 pub(crate) struct Sweep {
     is_wanted: bool,
     /// The next object and the start of a pass under way.
     running: Option<(ObjectUuid, Instant)>,
-    not_before: Instant,
+    not_before: Option<Instant>,
     has_observed: bool,
     /// `None` without an account.
     checkpoint: Option<Checkpoint>,
@@ -49,19 +50,7 @@ pub(crate) enum Change {
 
 impl Sweep {
     pub(crate) fn new() -> Self {
-        Self {
-            is_wanted: true,
-            running: None,
-            not_before: Instant::now(),
-            has_observed: false,
-            checkpoint: None,
-            target: String::new(),
-            guard: None,
-            timers: BTreeSet::new(),
-            requested: BTreeMap::new(),
-            taken: BTreeMap::new(),
-            disputed: BTreeSet::new(),
-        }
+        Self { is_wanted: true, ..Self::default() }
     }
 
     /// Requests a pass if the target is another one than before.
@@ -145,20 +134,16 @@ impl Sweep {
 
     /// Whether there is more to compare at once.
     pub(crate) fn has_more(&self) -> bool {
-        self.is_running() || !self.requested.is_empty()
-    }
-
-    fn is_running(&self) -> bool {
-        self.running.is_some()
+        self.running.is_some() || !self.requested.is_empty()
     }
 
     pub(crate) fn is_pending(&self) -> bool {
-        self.is_wanted || self.is_running()
+        self.is_wanted || self.running.is_some()
     }
 
     /// The next objects that are stored or that the target has; none between passes. Follow with [`Self::advance`] once they are delivered.
     pub(crate) fn page(&mut self, access: &Access, ledger: &Ledger) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        if self.is_wanted && !self.is_running() && self.not_before <= Instant::now() {
+        if self.is_wanted && self.running.is_none() && self.not_before <= Some(Instant::now()) {
             (self.is_wanted, self.running) = (false, Some((*ALL_OBJECTS.start(), Instant::now())));
         }
         let mut page = BTreeSet::new();
@@ -180,7 +165,7 @@ impl Sweep {
             page.last().filter(|_| page.len() == PAGE).and_then(|last| u128::from_be_bytes(last.0).checked_add(1));
         self.running = next.map(|next| (ObjectUuid(next.to_be_bytes()), began));
         if next.is_none() {
-            self.not_before = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
+            self.not_before = Some(Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));
         }
     }
 }

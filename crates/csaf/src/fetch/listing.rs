@@ -91,14 +91,8 @@ impl Listed {
         let hashes = linked("hash").take(2).chain([".sha512", ".sha256"].map(|suffix| format!("{url}{suffix}")));
         let signature = linked("signature").next().unwrap_or_else(|| format!("{url}.asc"));
         let hashes = hashes.map(|hash| resolve(base, &hash)).collect::<Result<_, _>>()?;
-        Ok(Self {
-            updated: updated.to_owned(),
-            label,
-            is_label_in_doubt: false,
-            hashes,
-            signature: resolve(base, &signature)?,
-            url,
-        })
+        let signature = resolve(base, &signature)?;
+        Ok(Self { url, updated: updated.to_owned(), label, is_label_in_doubt: false, hashes, signature })
     }
 
     fn time(&self) -> Option<Timestamp> {

@@ -162,14 +162,12 @@ impl<'a> Signature<'a> {
             };
             match (algorithm, curve, self.hash) {
                 (EDDSA, ED25519_OID, 8..=10) => {
-                    let hash = digest(
-                        match self.hash {
-                            8 => &SHA256,
-                            9 => &SHA384,
-                            _ => &SHA512,
-                        },
-                        &message,
-                    );
+                    let algorithm = match self.hash {
+                        8 => &SHA256,
+                        9 => &SHA384,
+                        _ => &SHA512,
+                    };
+                    let hash = digest(algorithm, &message);
                     UnparsedPublicKey::new(&signature::ED25519, point.get(1..).ok_or(Malformed)?)
                         .verify(hash.as_ref(), &pair(32)?)
                 }

@@ -13,7 +13,7 @@ use axum::http::uri::Authority;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::{pad_latency, pad_search};
-use cresset_gateway::{Caller, HttpError, read_as, read_as_public};
+use cresset_gateway::{Caller, HttpError, read_as};
 use cresset_hub::access::{Reader, Term};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_interop::observable::{CveId, Sought};
@@ -180,10 +180,7 @@ async fn read(
         let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);
         work(&provider, &Catalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
     };
-    let mut response = match caller {
-        Some(caller) => read_as(&access, caller, Surface::Csaf, work).await?,
-        None => read_as_public(&access, Surface::Csaf, work).await?,
-    };
+    let mut response = read_as(&access, caller, Surface::Csaf, work).await?;
     // A withdrawn advisory must not live on in a proxy.
     response.headers_mut().insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
     Ok(response)

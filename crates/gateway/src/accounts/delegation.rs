@@ -21,10 +21,8 @@ impl AccountAdmin {
         let snapshot = self.hub.membership();
         let accounts = self.accounts.snapshot();
         let colleagues = accounts.all().filter(|account| are_colleagues(administrator, account));
-        AccountList {
-            accounts: colleagues.map(|account| summary_for(account, administrator, &snapshot)).collect(),
-            key: None,
-        }
+        let accounts = colleagues.map(|account| summary_for(account, administrator, &snapshot)).collect();
+        AccountList { accounts, key: None }
     }
 
     /// Every account as an auditor sees it: no names of persons or sharing groups.
@@ -45,10 +43,8 @@ impl AccountAdmin {
         administrator: &Account,
         request: ColleagueRequest,
     ) -> Result<AccountList, AccountError> {
-        let now = self.hub.now();
-        if self.accounts.snapshot().all().filter(|account| are_colleagues(administrator, account)).count()
-            >= COLLEAGUES_MAX
-        {
+        let (now, accounts) = (self.hub.now(), self.accounts.snapshot());
+        if accounts.all().filter(|account| are_colleagues(administrator, account)).count() >= COLLEAGUES_MAX {
             return Err(AccountError::invalid(format!(
                 "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
             )));

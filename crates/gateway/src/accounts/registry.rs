@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
-use cresset_hub::state::data_dir;
-use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::state::data_dir::{self, DataDirError};
 use cresset_hub::state::folder::Folder;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};

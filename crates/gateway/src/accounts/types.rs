@@ -58,7 +58,6 @@ pub enum AccountRequest {
         #[serde(default)]
         alerts: bool,
         /// Its subject at the identity provider in `[national.oidc]`.
-        #[serde(default)]
         subject: Option<String>,
         /// The key is read-only.
         #[serde(default)]

@@ -1,7 +1,6 @@
 //! A buffer for bodies of many megabytes.
 
-use std::io;
-use std::io::Write;
+use std::io::{self, Write};
 
 /// Beyond this length the buffer reserves its whole limit.
 const GROWTH_BYTES_MAX: usize = 4 << 20;

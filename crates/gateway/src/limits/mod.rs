@@ -13,5 +13,3 @@ pub(crate) use prefix::client_prefix;
 pub(crate) use rate::{RateLimit, quota};
 pub(crate) use responses::ResponseLimit;
 pub use semaphores::KeyedSemaphore;
-
-pub use crate::body::MinThroughput;

@@ -12,8 +12,8 @@ use futures::{Stream, StreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
-use super::{KeyedSemaphore, MinThroughput};
-use crate::body::{CHUNK_BYTES, Chunk, RenderedOnDemand, Streaming, chunked};
+use super::KeyedSemaphore;
+use crate::body::{CHUNK_BYTES, Chunk, MinThroughput, RenderedOnDemand, Streaming, chunked};
 use crate::caller::Caller;
 
 /// Unread bytes of all responses together.

@@ -60,31 +60,18 @@ impl Listener {
         };
         let certificate = identity.chain.first().map(|leaf| leaf.to_vec()).unwrap_or_default();
         let tls = tls(identity, config.client_ca.as_deref())?;
-        let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
-        Ok(Some(Self {
-            address: socket.local_addr().unwrap_or(address),
-            socket,
-            certificate,
-            wrap: None,
-            tls: Some(Arc::new(tls)),
-            connections: ConnectionLimit::new(config.connections_per_address),
-        }))
+        Ok(Some(Self { certificate, tls: Some(Arc::new(tls)), ..Self::bind(address, config.connections_per_address)? }))
     }
 
     /// Binds a loopback address for plain HTTP; `None` for any other address.
     pub fn on_loopback(address: SocketAddr, connections_max: usize) -> Result<Option<Self>, ListenerError> {
-        if !address.ip().is_loopback() {
-            return Ok(None);
-        }
+        address.ip().is_loopback().then(|| Self::bind(address, connections_max)).transpose()
+    }
+
+    fn bind(address: SocketAddr, connections_max: usize) -> Result<Self, ListenerError> {
         let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
-        Ok(Some(Self {
-            address: socket.local_addr().unwrap_or(address),
-            socket,
-            certificate: Vec::new(),
-            wrap: None,
-            tls: None,
-            connections: ConnectionLimit::new(connections_max),
-        }))
+        let (address, connections) = (socket.local_addr().unwrap_or(address), ConnectionLimit::new(connections_max));
+        Ok(Self { socket, address, certificate: Vec::new(), wrap: None, tls: None, connections })
     }
 
     /// The address that it is bound to.

@@ -58,10 +58,6 @@ impl KeyCache {
         self.keys.read().clone()
     }
 
-    fn replace(&self, keys: KeySet) {
-        *self.keys.write() = Arc::new(keys);
-    }
-
     /// Fetches the keys if they are old or lack `key_id`.
     pub(super) async fn refresh(self: &Arc<Self>, key_id: Option<&str>) {
         // Callers wait for another's fetch only while there are no keys at all.
@@ -80,11 +76,11 @@ impl KeyCache {
         let read = async move {
             match key_cache.read().await {
                 Ok(keys) => {
-                    key_cache.replace(keys);
+                    *key_cache.keys.write() = Arc::new(keys);
                     refresh.done = Some(Instant::now());
                 }
                 Err(error) if is_over(refresh.done, STALE_MAX) => {
-                    key_cache.replace(KeySet::default());
+                    *key_cache.keys.write() = Arc::default();
                     tracing::error!(%error, "the identity provider's keys cannot be read: no token counts until they can");
                 }
                 Err(error) => {

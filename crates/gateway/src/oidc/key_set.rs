@@ -28,12 +28,8 @@ impl KeySet {
     /// Skips keys of other types and purposes; `None` if none is left.
     pub(super) fn parse(document: &[u8]) -> Option<Self> {
         let document: Document = serde_json::from_slice(document).ok()?;
-        let keys = document
-            .keys
-            .into_iter()
-            .take(KEYS_MAX)
-            .filter_map(|key| SigningKey::new(&serde_json::from_value(key).ok()?));
-        let keys: Vec<SigningKey> = keys.collect();
+        let parse = |key: Value| SigningKey::new(&serde_json::from_value(key).ok()?);
+        let keys: Vec<SigningKey> = document.keys.into_iter().take(KEYS_MAX).filter_map(parse).collect();
         (!keys.is_empty()).then_some(Self(keys))
     }
 

@@ -94,15 +94,9 @@ impl AllowList {
 
 /// Filters addresses while connecting, so that DNS rebinding cannot bypass the check.
 pub(super) struct Resolver {
-    allow_list: Arc<AllowList>,
+    pub(super) allow_list: Arc<AllowList>,
     /// The operator's proxy, which may be at any address.
-    proxy: Option<String>,
-}
-
-impl Resolver {
-    pub(super) fn new(allow_list: Arc<AllowList>, proxy: Option<String>) -> Self {
-        Self { allow_list, proxy }
-    }
+    pub(super) proxy: Option<String>,
 }
 
 impl Resolve for Resolver {

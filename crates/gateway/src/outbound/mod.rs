@@ -21,7 +21,7 @@ use reqwest::header::{HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Proxy, RequestBuilder, StatusCode};
 use thiserror::Error;
-use url::Url;
+use url::{Host, Url};
 
 use crate::body::BoundedBuffer;
 
@@ -67,17 +67,6 @@ impl Egress {
             proxy: proxy.map(str::to_owned),
             ..Self::default()
         }
-    }
-
-    /// The TLS settings, for a client library that makes its own connections to addresses from [`AllowList::resolve`].
-    pub fn tls_config(&self) -> Result<rustls::ClientConfig, OutboundError> {
-        tls::config(self)
-    }
-
-    /// Authenticates a server by the chain that it presented, for a client library that takes no TLS settings. That library must have
-    /// verified the handshake's signature.
-    pub fn verify_server(&self, host: &str, chain: Vec<Vec<u8>>) -> Result<(), OutboundError> {
-        tls::verify(self.ca.as_deref(), host, chain)
     }
 }
 
@@ -128,13 +117,8 @@ impl Remote {
 
     /// As [`Remote::new`], but the URL may be plain HTTP if the server is on this machine and no proxy is in between.
     pub fn with_plain_loopback(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
-        let is_loopback = Url::parse(address).is_ok_and(|url| match url.host() {
-            Some(url::Host::Domain(name)) => name == "localhost",
-            Some(url::Host::Ipv4(address)) => address.is_loopback(),
-            Some(url::Host::Ipv6(address)) => address.is_loopback(),
-            None => false,
-        });
-        let schemes: &[&str] = if is_loopback && egress.proxy.is_none() { &["https", "http"] } else { &["https"] };
+        let is_local = Url::parse(address).is_ok_and(|url| url.host_str().is_some_and(is_loopback));
+        let schemes: &[&str] = if is_local && egress.proxy.is_none() { &["https", "http"] } else { &["https"] };
         Self::with_schemes(address, egress, schemes)
     }
 
@@ -151,14 +135,14 @@ impl Remote {
         let proxy = egress.proxy.as_deref().map(proxy).transpose()?;
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
         let mut http = Client::builder()
-            .use_preconfigured_tls(tls::config(egress)?)
+            .use_preconfigured_tls(egress.tls_config()?)
             .https_only(base.scheme() == "https")
             .http1_only()
             .redirect(Policy::none())
             .referer(false)
             // Proxy variables of the environment are ignored.
             .no_proxy()
-            .dns_resolver(Arc::new(allow_list::Resolver::new(allow_list.clone(), proxy_host)))
+            .dns_resolver(Arc::new(allow_list::Resolver { allow_list: allow_list.clone(), proxy: proxy_host }))
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(RESPONSE_TIMEOUT);
@@ -166,13 +150,8 @@ impl Remote {
         if let Some(proxy) = proxy {
             http = http.proxy(Proxy::all(proxy).map_err(OutboundError::of)?);
         }
-        Ok(Self {
-            base,
-            allow_list,
-            is_proxied,
-            idle_timeout: IDLE_TIMEOUT,
-            http: http.build().map_err(OutboundError::of)?,
-        })
+        let http = http.build().map_err(OutboundError::of)?;
+        Ok(Self { base, allow_list, is_proxied, idle_timeout: IDLE_TIMEOUT, http })
     }
 
     /// Builds a POST request for the server's URL itself.
@@ -231,6 +210,16 @@ impl Remote {
             }
         }
         Ok(Response { status, headers, body: body.finish() })
+    }
+}
+
+/// Whether a host, as a URL writes it, is this machine.
+pub fn is_loopback(host: &str) -> bool {
+    match Host::parse(host) {
+        Ok(Host::Domain(name)) => name == "localhost",
+        Ok(Host::Ipv4(address)) => address.is_loopback(),
+        Ok(Host::Ipv6(address)) => address.is_loopback(),
+        Err(_) => false,
     }
 }
 
@@ -336,11 +325,6 @@ impl OutboundError {
             return Self::Timeout;
         }
         Self::Connection(deepest.chars().take(QUOTE_CHARS_MAX).collect())
-    }
-
-    /// Whether only this response is at fault, so that other requests may succeed.
-    pub const fn is_response_too_large(&self) -> bool {
-        matches!(self, Self::TooLarge(_))
     }
 }
 

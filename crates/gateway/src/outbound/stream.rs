@@ -9,7 +9,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::{AllowList, CONNECT_TIMEOUT, Egress, OutboundError, tls};
+use super::{AllowList, CONNECT_TIMEOUT, Egress, OutboundError};
 
 /// An established TLS connection.
 pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;
@@ -26,7 +26,7 @@ pub struct TlsEndpoint {
 impl TlsEndpoint {
     /// Validates the host (a name or an IP address) and the settings. Nothing is sent yet.
     pub fn new(host: &str, port: u16, egress: &Egress) -> Result<Self, OutboundError> {
-        let tls = tls::config(egress)?;
+        let tls = egress.tls_config()?;
         if egress.proxy.is_some() {
             return Err(OutboundError::ProxyUnsupported);
         }

@@ -13,25 +13,34 @@ use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error};
 
 use super::{Egress, OutboundError, system_authorities};
 
-pub(super) fn config(egress: &Egress) -> Result<ClientConfig, OutboundError> {
-    let builder = builder(verifier(egress.ca.as_deref(), egress.adds_system_authorities)?)?;
-    match (&egress.certificate, &egress.key) {
-        (None, None) => Ok(builder.with_no_client_auth()),
-        (Some(certificate), Some(key)) => with_identity(builder, certificate, key),
-        _ => Err(OutboundError::IncompleteIdentity),
+impl Egress {
+    /// The TLS settings, also for a client library that makes its own connections to addresses from
+    /// [`AllowList::resolve`](super::AllowList::resolve).
+    pub fn tls_config(&self) -> Result<ClientConfig, OutboundError> {
+        let builder = builder(verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
+        let (certificate, key) = match (&self.certificate, &self.key) {
+            (None, None) => return Ok(builder.with_no_client_auth()),
+            (Some(certificate), Some(key)) => (certificate, key),
+            _ => return Err(OutboundError::IncompleteIdentity),
+        };
+        let unusable = || OutboundError::Identity(certificate.clone(), key.clone());
+        let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect).map_err(|_| unusable())?;
+        let key = PrivateKeyDer::from_pem_file(key).map_err(|_| unusable())?;
+        builder.with_client_auth_cert(chain, key).map_err(|_| unusable())
     }
-}
 
-/// With a client certificate.
-fn with_identity(
-    builder: ConfigBuilder<ClientConfig, WantsClientCert>,
-    certificate: &Path,
-    key: &Path,
-) -> Result<ClientConfig, OutboundError> {
-    let unusable = || OutboundError::Identity(certificate.to_owned(), key.to_owned());
-    let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect).map_err(|_| unusable())?;
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|_| unusable())?;
-    builder.with_client_auth_cert(chain, key).map_err(|_| unusable())
+    /// Authenticates a server by the chain that it presented, its own certificate first, for a client library that takes no TLS
+    /// settings. That library must have verified the handshake's signature.
+    pub fn verify_server(&self, host: &str, chain: Vec<Vec<u8>>) -> Result<(), OutboundError> {
+        let name = ServerName::try_from(host).map_err(|_| OutboundError::Host(host.to_owned()))?;
+        let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();
+        let (own, others) = chain.split_first().ok_or(OutboundError::Untrusted(Error::NoCertificatesPresented))?;
+        let verifier = verifier(self.ca.as_deref(), false)?;
+        verifier
+            .verify_server_cert(own, others, &name, &[], UnixTime::now())
+            .map(drop)
+            .map_err(OutboundError::Untrusted)
+    }
 }
 
 /// Trusts one certificate.
@@ -39,17 +48,6 @@ pub(crate) fn pinned(certificate: &[u8]) -> Result<ClientConfig, Error> {
     let certificates = [CertificateDer::from(certificate)];
     let verifier = PinningVerifier::new(&certificates, &certificates).ok_or(CertificateError::BadEncoding)?;
     Ok(builder(verifier)?.with_no_client_auth())
-}
-
-/// Checks the chain that a server presented, its own certificate first.
-pub(super) fn verify(ca: Option<&Path>, host: &str, chain: Vec<Vec<u8>>) -> Result<(), OutboundError> {
-    let name = ServerName::try_from(host).map_err(|_| OutboundError::Host(host.to_owned()))?;
-    let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();
-    let (own, others) = chain.split_first().ok_or(OutboundError::Untrusted(Error::NoCertificatesPresented))?;
-    verifier(ca, false)?
-        .verify_server_cert(own, others, &name, &[], UnixTime::now())
-        .map(drop)
-        .map_err(OutboundError::Untrusted)
 }
 
 /// TLS 1.2 or 1.3: national servers may be old.

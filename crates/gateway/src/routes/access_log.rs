@@ -70,7 +70,7 @@ pub(super) async fn list(
         return Err(HttpError::new(StatusCode::FORBIDDEN, "The access log is for auditors."));
     }
     let Query(Since { from }) = since.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
-    let rows = state.access.records(from, ENTRIES_MAX)?;
+    let rows = state.context.access.records(from, ENTRIES_MAX)?;
     let next = rows.last().map_or(from, |(number, _)| number.saturating_add(1));
     let entry = |(number, record): (u64, Option<AccessRecord>)| {
         let record = record?;

@@ -12,15 +12,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::Access;
-use cresset_hub::catalog::Catalog;
-use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::ids::ObjectUuid;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::accounts::AccountAdmin;
-use crate::hub_info::HubInfo;
 use crate::limits::RateLimit;
 use crate::services::{Gateway, GatewayContext};
 
@@ -33,28 +30,16 @@ pub(crate) struct BuiltIn {
     admin: AccountAdmin,
     /// By organisation: each change is written to disk at once.
     account_changes: RateLimit<ObjectUuid>,
-    access: Arc<Access>,
-    hub: HubInfo,
-    withdrawals: Arc<Withdrawals>,
-    catalog: Arc<Catalog>,
+    context: GatewayContext,
     gateways: Vec<Arc<dyn Gateway>>,
     description: OpenApi,
 }
 
 impl BuiltIn {
     pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn Gateway>>, description: OpenApi) -> Self {
-        let GatewayContext { hub, access, accounts, withdrawals, publisher, .. } = context.clone();
-        let (admin, account_changes) = (AccountAdmin::new(accounts, hub.clone()), RateLimit::new(accounts::CHANGES));
-        Self {
-            admin,
-            account_changes,
-            access,
-            hub,
-            withdrawals,
-            catalog: publisher.catalog.clone(),
-            gateways,
-            description,
-        }
+        let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
+        let account_changes = RateLimit::new(accounts::CHANGES);
+        Self { admin, account_changes, context: context.clone(), gateways, description }
     }
 }
 

@@ -17,6 +17,7 @@ use super::BuiltIn;
 use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::pad_latency;
+use crate::services::GatewayContext;
 
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 
@@ -70,9 +71,10 @@ pub(super) async fn add(
     let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
     let class = parse_class(&class).map_err(HttpError::bad_request)?;
     let order = Order { uuid, class, reason, by: format!("account {}", caller.id) };
-    let permit = state.access.permit().await.map_err(|error| HttpError::internal(&error))?;
+    let permit = state.context.access.permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
-        let mut is_owner = state.catalog.owner(&order.uuid)? == Some(Owner::Organisation(caller.organisation.uuid));
+        let GatewayContext { hub, publisher, withdrawals, .. } = &state.context;
+        let mut is_owner = publisher.catalog.owner(&order.uuid)? == Some(Owner::Organisation(caller.organisation.uuid));
         for gateway in &state.gateways {
             is_owner = is_owner && gateway.may_withdraw(&caller, &order.uuid)?;
         }
@@ -80,17 +82,12 @@ pub(super) async fn add(
         if !is_owner {
             return Ok(None);
         }
-        let withdrawn = state.withdrawals.withdraw(&order)?;
-        let hubs = withdrawn.hubs.iter().filter_map(|hub| state.hub.name_of(hub)).collect();
+        let withdrawn = withdrawals.withdraw(&order)?;
+        let hubs = withdrawn.hubs.iter().filter_map(|holder| hub.name_of(holder)).collect();
+        let undelivered = withdrawals.undelivered(&order.uuid)?.iter().map(ToString::to_string).collect();
         let (uuid, class) = (order.uuid.hyphenated(), class_name(order.class));
-        Ok::<_, HttpError>(Some(Withdrawal {
-            uuid,
-            class,
-            versions: withdrawn.versions,
-            hubs,
-            undelivered: state.withdrawals.undelivered(&order.uuid)?.iter().map(ToString::to_string).collect(),
-            signed: withdrawn.is_signed,
-        }))
+        let (versions, signed) = (withdrawn.versions, withdrawn.is_signed);
+        Ok::<_, HttpError>(Some(Withdrawal { uuid, class, versions, hubs, undelivered, signed }))
     };
     let withdrawal = tokio::task::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
     let Some(withdrawal) = withdrawal else {

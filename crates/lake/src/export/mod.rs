@@ -56,7 +56,7 @@ pub(crate) enum Origin<'a> {
 pub(crate) struct Exporter<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) store: &'a Store,
-    pub(crate) target: &'a Target,
+    pub(crate) target: &'a dyn Target,
     /// Its name or id.
     pub(crate) account: &'a str,
     pub(crate) content: Content,

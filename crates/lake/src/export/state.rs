@@ -35,7 +35,7 @@ pub(super) struct State {
 
 impl State {
     /// Compares a manifest with the files. Parts from before a restore of the hub are dropped, and so are those of another format.
-    pub(super) fn load(target: &Target, access: &Access, manifest: Manifest) -> Result<Self, LakeError> {
+    pub(super) fn load(target: &dyn Target, access: &Access, manifest: Manifest) -> Result<Self, LakeError> {
         let mut files = BTreeSet::new();
         for table in Table::ALL {
             files.extend(target.list(table.name())?.iter().filter_map(|path| Some((table, part_number(table, path)?))));
@@ -65,7 +65,7 @@ impl State {
     }
 
     /// Writes the manifest if it has changed.
-    pub(super) fn save(&mut self, target: &Target, access: &Access) -> Result<(), LakeError> {
+    pub(super) fn save(&mut self, target: &dyn Target, access: &Access) -> Result<(), LakeError> {
         let mut parts = Vec::new();
         for part in &mut self.parts {
             part.written.until = access.encode_cursor(part.until)?;
@@ -81,14 +81,14 @@ impl State {
     }
 
     /// Deletes the files of all parts but those that `keep` accepts. It needs no manifest, and so no space: [`Self::load`] misses them.
-    pub(super) fn retain_files(&mut self, target: &Target, keep: impl Fn(&Part) -> bool) -> Result<(), LakeError> {
+    pub(super) fn retain_files(&mut self, target: &dyn Target, keep: impl Fn(&Part) -> bool) -> Result<(), LakeError> {
         let kept: BTreeSet<u64> = self.parts.iter().filter(|part| keep(part)).map(|part| part.written.number).collect();
         let others = self.files.iter().filter(|(_, number)| *number != EMPTY && !kept.contains(number));
         others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete(target, file))
     }
 
     /// Gives each table its file without rows.
-    pub(super) fn create_tables(&mut self, target: &Target) -> Result<(), LakeError> {
+    pub(super) fn create_tables(&mut self, target: &dyn Target) -> Result<(), LakeError> {
         for table in Table::ALL {
             if !self.files.contains(&(table, EMPTY)) {
                 self.put(target, (table, EMPTY), empty_file(table)?)?;
@@ -100,7 +100,7 @@ impl State {
     /// Replaces files of the part at a position.
     pub(super) fn replace(
         &mut self,
-        target: &Target,
+        target: &dyn Target,
         position: usize,
         scope: Scope,
         mut rendered: Rendered,
@@ -132,23 +132,21 @@ impl State {
 
     pub(super) fn summary(&self) -> Summary {
         let rows = |table| {
-            self.parts
-                .iter()
-                .filter_map(|part| part.written.rows.get(&table))
-                .fold(0, |sum: u64, rows| sum.saturating_add(*rows))
+            let counts = self.parts.iter().filter_map(|part| part.written.rows.get(&table));
+            counts.copied().fold(0, u64::saturating_add)
         };
         let rows = Table::ALL.into_iter().map(|table| (table.name().to_owned(), rows(table))).collect();
         Summary { rows, files_written: self.files_written }
     }
 
-    fn put(&mut self, target: &Target, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
+    fn put(&mut self, target: &dyn Target, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
         // First, because a request that fails may still have been carried out.
         self.files.insert(file);
         self.files_written += 1;
         target.put(&file_path(file.0, file.1), content)
     }
 
-    fn delete(&mut self, target: &Target, file: (Table, u64)) -> Result<(), LakeError> {
+    fn delete(&mut self, target: &dyn Target, file: (Table, u64)) -> Result<(), LakeError> {
         if self.files.contains(&file) {
             target.delete(&file_path(file.0, file.1))?;
             self.files.remove(&file);

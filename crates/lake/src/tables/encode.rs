@@ -72,11 +72,8 @@ impl Files {
 
     /// Each table's file and its number of rows.
     pub(crate) fn finish(self) -> Result<BTreeMap<Table, (Vec<u8>, u64)>> {
-        self.0
-            .into_inner()
-            .into_iter()
-            .map(|(table, (writer, rows))| Ok((table, (writer.into_inner()?, rows))))
-            .collect()
+        let files = self.0.into_inner().into_iter();
+        files.map(|(table, (writer, rows))| Ok((table, (writer.into_inner()?, rows)))).collect()
     }
 
     fn add(&self, table: Table, group: Group) -> Result<()> {

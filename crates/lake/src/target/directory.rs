@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use super::{READ_BYTES_MAX, Target};
 use crate::error::LakeError;
 
 /// Every file is written under this name first. There is only one, so the next write removes what a crash left.
@@ -12,20 +13,16 @@ const UNFINISHED: &str = ".new";
 const FILE_MODE: u32 = 0o640;
 const FOLDER_MODE: u32 = 0o750;
 
-pub(crate) struct Directory(PathBuf);
+pub(crate) struct Directory(pub(crate) PathBuf);
 
-impl Directory {
-    pub(crate) fn new(path: &Path) -> Self {
-        Self(path.to_owned())
-    }
-
-    pub(super) fn get(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, LakeError> {
+impl Target for Directory {
+    fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError> {
         let (path, mut content) = (self.0.join(path), Vec::new());
-        let read = File::open(&path).and_then(|file| file.take(bytes_max as u64).read_to_end(&mut content));
+        let read = File::open(&path).and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut content));
         Ok(if_present(read).map_err(LakeError::file(&path))?.map(|_| content))
     }
 
-    pub(super) fn put(&self, path: &str, content: &[u8]) -> Result<(), LakeError> {
+    fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
         let (path, unfinished) = (self.0.join(path), self.0.join(UNFINISHED));
         let folder = path.parent().unwrap_or(&self.0);
         let write = || {
@@ -34,7 +31,7 @@ impl Directory {
             let mut file = File::options().write(true).create_new(true).mode(FILE_MODE).open(&unfinished)?;
             // The service's umask would lock the group out. Some network file systems have no modes.
             let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
-            file.write_all(content)?;
+            file.write_all(&content)?;
             file.sync_all()?;
             fs::rename(&unfinished, &path)?;
             sync(folder)
@@ -42,7 +39,7 @@ impl Directory {
         write().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(LakeError::file(&path))
     }
 
-    pub(super) fn delete(&self, path: &str) -> Result<(), LakeError> {
+    fn delete(&self, path: &str) -> Result<(), LakeError> {
         let path = self.0.join(path);
         let folder = path.parent().unwrap_or(&self.0);
         if_present(fs::remove_file(&path).and_then(|()| sync(folder))).map_err(LakeError::file(&path))?;
@@ -51,7 +48,7 @@ impl Directory {
         Ok(())
     }
 
-    pub(super) fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
+    fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
         let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
         while let Some(folder) = folders.pop() {
             let path = self.0.join(&folder);

@@ -12,49 +12,21 @@ use crate::error::LakeError;
 const READ_BYTES_MAX: usize = 64 << 20;
 
 /// A directory, or a folder of an S3 bucket.
-pub(crate) enum Target {
-    Directory(Directory),
-    Bucket(Box<Bucket>),
-}
-
-impl Target {
+pub(crate) trait Target {
     /// `None` if there is no such file.
-    pub(crate) fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError> {
-        match self {
-            Self::Directory(directory) => directory.get(path, READ_BYTES_MAX),
-            Self::Bucket(bucket) => bucket.get(path, READ_BYTES_MAX),
-        }
-    }
+    fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError>;
 
     /// Creates or replaces a file, durably and at once.
-    pub(crate) fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
-        match self {
-            Self::Directory(directory) => directory.put(path, &content),
-            Self::Bucket(bucket) => bucket.put(path, content),
-        }
-    }
+    fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError>;
 
     /// A file that is absent is no error.
-    pub(crate) fn delete(&self, path: &str) -> Result<(), LakeError> {
-        match self {
-            Self::Directory(directory) => directory.delete(path),
-            Self::Bucket(bucket) => bucket.delete(path),
-        }
-    }
+    fn delete(&self, path: &str) -> Result<(), LakeError>;
 
     /// The paths of the files below a folder.
-    pub(crate) fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
-        match self {
-            Self::Directory(directory) => directory.list(folder),
-            Self::Bucket(bucket) => bucket.list(folder),
-        }
-    }
+    fn list(&self, folder: &str) -> Result<Vec<String>, LakeError>;
 
     /// Fails if the target keeps files that were replaced or deleted.
-    pub(crate) fn check_unversioned(&self) -> Result<(), LakeError> {
-        match self {
-            Self::Directory(_) => Ok(()),
-            Self::Bucket(bucket) => bucket.check_unversioned(),
-        }
+    fn check_unversioned(&self) -> Result<(), LakeError> {
+        Ok(())
     }
 }

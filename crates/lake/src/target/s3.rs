@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
+use super::{READ_BYTES_MAX, Target};
 use crate::error::LakeError;
 
 /// How long a signature is valid: the clock skew that S3 allows.
@@ -55,26 +56,28 @@ impl Bucket {
             stop: stop.clone(),
         })
     }
+}
 
-    pub(super) fn get(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, LakeError> {
-        match self.request(Verb::Get, &self.key(path), &[], Bytes::new(), bytes_max) {
+impl Target for Bucket {
+    fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError> {
+        match self.request(Verb::Get, &self.key(path), &[], Bytes::new(), READ_BYTES_MAX) {
             Err(LakeError::S3 { status: 404, code, .. }) if code == "NoSuchKey" => Ok(None),
             body => body.map(Some),
         }
     }
 
-    pub(super) fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
+    fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
         self.request(Verb::Put, &self.key(path), &[], content.into(), RESPONSE_BYTES_MAX).map(drop)
     }
 
-    pub(super) fn delete(&self, path: &str) -> Result<(), LakeError> {
+    fn delete(&self, path: &str) -> Result<(), LakeError> {
         match self.request(Verb::Delete, &self.key(path), &[], Bytes::new(), RESPONSE_BYTES_MAX) {
             Err(LakeError::S3 { status: 404, code, .. }) if code == "NoSuchKey" => Ok(()),
             body => body.map(drop),
         }
     }
 
-    pub(super) fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
+    fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
         let (prefix, mut paths, mut token) = (self.key(folder) + "/", Vec::new(), None::<String>);
         // Pages are counted too, because they may be empty.
         for _ in 0..LISTED_MAX / 100 {
@@ -94,7 +97,7 @@ impl Bucket {
     }
 
     /// A bucket that never had versioning states no status; a suspended one still keeps earlier versions.
-    pub(super) fn check_unversioned(&self) -> Result<(), LakeError> {
+    fn check_unversioned(&self) -> Result<(), LakeError> {
         let settings = self.ask_bucket(&[("versioning", "")])?;
         match element(&settings, "Status") {
             _ if !settings.contains("<VersioningConfiguration") => Err(LakeError::NotS3),
@@ -102,7 +105,9 @@ impl Bucket {
             _ => Ok(()),
         }
     }
+}
 
+impl Bucket {
     fn key(&self, path: &str) -> String {
         format!("{}{path}", self.prefix)
     }

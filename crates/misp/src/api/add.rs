@@ -8,11 +8,10 @@ use cresset_gateway::Caller;
 use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, is_annotation_event};
-use cresset_policy::{ClientKind, Surface};
+use cresset_policy::ClientKind;
 
 use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, forbidden};
-use super::read::with_reader;
 use super::saving::{NOT_SAVED, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{Api, ApiState, schemas};
@@ -51,7 +50,7 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
     let (now, spare) = (api.hub.now(), random_uuid());
     let shared = api.clone();
     let work = move |reader: &EventReader<'_>| {
-        let account = reader.account();
+        let account = reader.account;
         let own = organisation_of(account);
         let creator = match account.kind {
             ClientKind::Organisation => Creator::IfUnnamed(&own),
@@ -108,5 +107,5 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
             _lock: lock,
         })
     };
-    with_reader(api.clone(), writer.clone(), Surface::Misp, work).await
+    api.read(writer, work).await
 }

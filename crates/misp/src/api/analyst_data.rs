@@ -6,10 +6,8 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{OriginalUri, Path, State};
-use axum::http::StatusCode;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Annotation, Annotator, ElementKind, EventName, Fields, NewAnnotation, Target};
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -17,7 +15,7 @@ use super::annotating::Annotating;
 use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, forbidden};
 use super::params::Params;
-use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
+use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
@@ -46,29 +44,23 @@ type Versions = BTreeMap<String, BTreeMap<String, String>>;
 pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) -> Result<Json<Versions>, ApiError> {
     let rules = params.fields.get("orgc_name").cloned().unwrap_or_default();
     let work = move |reader: &EventReader<'_>| {
-        let rules =
-            rules.as_array().map_or(std::slice::from_ref(&rules), Vec::as_slice).iter().filter_map(Value::as_str);
+        let rules = params::one_or_many(&rules).iter().filter_map(Value::as_str);
         let (refused, wanted): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with('!'));
         let mut versions = Versions::new();
-        reader.without_embargoed().each_annotation(
-            Listing::Published,
-            &|kind, _| kind.is_analyst_data(),
-            &mut |one| {
-                let names =
-                    ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
-                let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
-                if (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator) {
-                    versions
-                        .entry(one.own.kind.key().to_owned())
-                        .or_default()
-                        .insert(one.own.uuid.hyphenated(), one.modified());
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
+        let reader = reader.without_embargoed();
+        reader.each_annotation(Listing::Published, &|kind, _| kind.is_analyst_data(), &mut |one| {
+            let names =
+                ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
+            let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
+            if (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator) {
+                let of_kind = versions.entry(one.own.kind.key().to_owned()).or_default();
+                of_kind.insert(one.own.uuid.hyphenated(), one.modified());
+            }
+            ControlFlow::Continue(())
+        })?;
         Ok(versions)
     };
-    with_reader(api, caller, Surface::Misp, work).await.map(Json)
+    api.read(&caller, work).await.map(Json)
 }
 
 /// Published analyst data of one type: all of it, or what `uuid` names.
@@ -81,10 +73,8 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) ->
 )]
 pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
     let kind = kind_of(&params.subject)?;
-    let uuids: Option<HashSet<ObjectUuid>> = params.fields.get("uuid").map(|uuids| {
-        let uuids = uuids.as_array().map_or(std::slice::from_ref(uuids), Vec::as_slice);
-        uuids.iter().filter_map(|uuid| uuid_in(Some(uuid))).collect()
-    });
+    let uuids = params.fields.get("uuid").map(params::one_or_many);
+    let uuids = uuids.map(|all| all.iter().filter_map(|uuid| uuid_in(Some(uuid))).collect::<HashSet<_>>());
     let work = move |reader: &EventReader<'_>| {
         let is_wanted =
             |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
@@ -97,7 +87,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
         })?;
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
     };
-    with_reader(api, caller, Surface::Misp, work).await.map(Json)
+    api.read(&caller, work).await.map(Json)
 }
 
 /// One note, opinion or relationship.
@@ -135,7 +125,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versi
         body => serde_json::from_slice(body).map_err(|_| invalid())?,
     };
     let work = move |reader: &EventReader<'_>| {
-        let (queue, organisation) = (&reader.contributions().queue, reader.account().organisation.uuid);
+        let (queue, organisation) = (&reader.contributions().queue, reader.account.organisation.uuid);
         reader.each_annotation(Listing::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
             let is_own = || matches!(queue.find(&known.own.holder, &organisation), Ok(Some(_)));
             let uuid = known.own.uuid.hyphenated();
@@ -148,7 +138,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versi
         })?;
         Ok(offered)
     };
-    with_reader(api, upload.writer, Surface::Misp, work).await.map(Json)
+    api.read(&upload.writer, work).await.map(Json)
 }
 
 /// Imports a note, opinion or relationship that a server pushes; it is shared as far as its subject and its distribution allow.
@@ -213,8 +203,7 @@ pub(super) async fn add(
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let name = EventName::parse(&upload.subject).ok_or_else(none)?;
-        let known =
-            with_reader(api.clone(), upload.writer.clone(), Surface::Misp, move |reader| find(reader, name)).await?;
+        let known = api.read(&upload.writer, move |reader| find(reader, name)).await?;
         let mut given = upload.fields(known.own.kind)?;
         given.insert("uuid".into(), known.own.uuid.hyphenated().into());
         let subject_type = subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
@@ -287,7 +276,7 @@ fn store(
     subject: (ElementKind, ObjectUuid),
     is_push: bool,
 ) -> Result<Option<PendingVersion>, ApiError> {
-    let (organisation, now) = (organisation_of(reader.account()), reader.now());
+    let (organisation, now) = (organisation_of(reader.account), reader.now());
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let read = || NewAnnotation::analyst_data(kind, given, subject, annotator, random_uuid());
     let uuid = uuid_in(given.get("uuid"));
@@ -343,7 +332,7 @@ fn find(reader: &EventReader<'_>, name: EventName) -> Result<Annotation, ApiErro
 }
 
 async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResult {
-    let found = look_up(api, caller, move |reader| find(reader, name)).await?;
+    let found = api.look_up(&caller, move |reader| find(reader, name)).await?;
     Ok(Json(json!({ found.own.kind.key(): found.fields })))
 }
 
@@ -366,12 +355,9 @@ fn uuid_in(value: Option<&Value>) -> Option<ObjectUuid> {
 }
 
 fn none() -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "Invalid analyst data.")
+    ApiError::not_found("Invalid analyst data.")
 }
 
 fn no_subject() -> ApiError {
-    ApiError::new(
-        StatusCode::NOT_FOUND,
-        "What this is about is not here. Analyst data is shared with its event: send that first.",
-    )
+    ApiError::not_found("What this is about is not here. Analyst data is shared with its event: send that first.")
 }

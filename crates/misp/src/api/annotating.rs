@@ -17,7 +17,7 @@ use crate::reader::{EventReader, Listing};
 pub(super) struct Annotating<'r, 'a> {
     reader: &'r EventReader<'a>,
     /// The annotated event.
-    event: Target,
+    pub(super) event: Target,
     /// The event whose document is changed.
     holder: ObjectUuid,
     pub(super) revision: Revision,
@@ -34,16 +34,11 @@ impl<'r, 'a> Annotating<'r, 'a> {
             true => event.uuid,
             false => annotation_event_uuid(
                 &event.uuid,
-                &ObjectUuid(reader.events().hub.id().0),
-                &reader.account().organisation.uuid,
+                &ObjectUuid(reader.events.hub.id().0),
+                &reader.account.organisation.uuid,
             ),
         };
         Ok(Self { reader, event, holder, revision: Revision::default() })
-    }
-
-    /// The annotated event.
-    pub(super) fn event(&self) -> &Target {
-        &self.event
     }
 
     /// Whether the annotated event is the caller's organisation's.
@@ -76,8 +71,8 @@ impl<'r, 'a> Annotating<'r, 'a> {
         if self.owns_event() {
             let subject = begin_edit(&reader, name)?;
             return match is_push {
-                true => subject.amend(reader.events(), self.revision),
-                false => subject.revise(reader.events(), self.revision).map(Some),
+                true => subject.amend(reader.events, self.revision),
+                false => subject.merge(reader.events, b"{}", self.revision).map(Some),
             };
         }
         // Annotations that were withdrawn are no base: the organisation starts again.
@@ -88,10 +83,10 @@ impl<'r, 'a> Annotating<'r, 'a> {
         let known = reader.own_contribution(name)?;
         let replaces = known.as_ref().map_or(Ok(None), withdrawn)?;
         if known.is_some() && replaces.is_none() {
-            let pending = begin_edit(&reader, name)?.amend(reader.events(), self.revision)?;
+            let pending = begin_edit(&reader, name)?.amend(reader.events, self.revision)?;
             return Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }));
         }
-        let (lock, account, now) = (lock_event(&reader, self.holder)?, reader.account(), reader.now());
+        let (lock, account, now) = (lock_event(&reader, self.holder)?, reader.account, reader.now());
         let now = UnixSeconds(now.0.max(replaces.map_or(0, |version| version.0.saturating_add(1))));
         if reader.own_contribution(name)? != known {
             // A colleague has just created it.

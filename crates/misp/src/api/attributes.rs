@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use super::elements::{Change, attributes_of};
 use super::error::ApiError;
 use super::params::Params;
-use super::read::look_up;
 use super::saving::run_to_completion;
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
@@ -115,7 +114,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
             reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
             Ok(found_in(&params)?.iter().map(described).collect())
         };
-        return look_up(api, upload.writer, list).await.map(Json);
+        return api.look_up(&upload.writer, list).await.map(Json);
     }
     let publisher = api.publisher.clone();
     let make = move |_: &EventReader<'_>, event: &ServedEvent| {

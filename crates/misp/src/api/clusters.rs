@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{OriginalUri, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, Revision, Selection, is_true};
-use cresset_policy::{ClientKind, Surface};
+use cresset_policy::ClientKind;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::begin_edit;
 use super::error::{ApiError, forbidden};
 use super::params::Params;
-use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
-use super::saving::{run_to_completion, save, success};
+use super::read::RESPONSE_BYTES_MAX;
+use super::saving::{run_to_completion, success, write};
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
@@ -43,11 +43,8 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
     let work = async move {
         let (writer, pushed) = (&upload.writer, params::parse::<Vec<Value>>(&upload.body)?);
         let read = |cluster| CustomCluster::pushed(cluster, &organisation_of(writer), upload.is_server);
-        let clusters: Vec<CustomCluster> = pushed
-            .iter()
-            .map(read)
-            .collect::<Result<_, _>>()
-            .map_err(|error| forbidden(format!("Could not import galaxy clusters: {error}.")))?;
+        let clusters: Result<Vec<CustomCluster>, _> = pushed.iter().map(read).collect();
+        let clusters = clusters.map_err(|error| forbidden(format!("Could not import galaxy clusters: {error}.")))?;
         let mut imported = 0;
         for cluster in clusters.into_iter().map(Arc::new) {
             if api.events.clusters.keep(writer, cluster.clone()) {
@@ -67,7 +64,7 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
 
 /// Puts a cluster into the organisation's events that have its tag already.
 async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<(), ApiError> {
-    let tagged = with_reader(api.clone(), writer.clone(), Surface::Misp, move |reader| {
+    let tagged = api.read(writer, move |reader| {
         let mut events = Vec::new();
         reader.each_listed(Listing::Own, &reader.query(&Selection::with_tag(&tag))?, &mut |listed| {
             let Some(line) = listed.line()? else { return Ok(ControlFlow::Continue(())) };
@@ -79,11 +76,9 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
     });
     for event in tagged.await? {
         let amend = move |reader: &EventReader<'_>| {
-            begin_edit(reader, EventName::Uuid(event))?.amend(reader.events(), Revision::default())
+            Ok((begin_edit(reader, EventName::Uuid(event))?.amend(reader.events, Revision::default())?, ()))
         };
-        if let Some(pending) = with_reader(api.clone(), writer.clone(), Surface::Misp, amend).await? {
-            save(api, writer, pending).await?;
-        }
+        write(api, writer, amend).await?;
     }
     Ok(())
 }
@@ -126,14 +121,12 @@ pub(super) async fn search(
             };
             !wants_others && filters.iter().all(|(key, values)| has(key, values))
         };
-        let line = |(cluster, mut fields): (CustomCluster, Fields)| {
+        let line = |(mut fields, cluster): (Fields, CustomCluster)| {
             if is_minimal {
                 fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
             }
             // A cluster that is here only inside events has their marking. The server's next event needs the cluster itself, so ask for it.
-            if is_before_push
-                && reader.events().clusters.get(&reader.account().organisation.uuid, &cluster.tag).is_none()
-            {
+            if is_before_push && reader.events.clusters.get(&reader.account.organisation.uuid, &cluster.tag).is_none() {
                 fields.insert("version".into(), "0".into());
             }
             json!({ "GalaxyCluster": fields })
@@ -141,13 +134,9 @@ pub(super) async fn search(
         let reader = &if is_server { reader.without_embargoed() } else { reader.clone() };
         let all = gather(reader, events.as_deref(), &|_| true)?.into_values();
         let found = all.map(|cluster| (cluster.to_fields(), cluster)).filter(|(fields, _)| matches(fields));
-        Ok(found
-            .skip(page.skipped())
-            .take(page.taken())
-            .map(|(fields, cluster)| line((cluster, fields)))
-            .collect::<Vec<_>>())
+        Ok(found.skip(page.skipped()).take(page.taken()).map(line).collect::<Vec<_>>())
     };
-    Ok(Json(json!({ "response": with_reader(api, caller, Surface::Misp, work).await? })))
+    Ok(Json(json!({ "response": api.read(&caller, work).await? })))
 }
 
 /// One custom cluster, with its galaxy, elements and relations.
@@ -164,7 +153,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, pa
         let reader = &if is_server { reader.without_embargoed() } else { reader.clone() };
         Ok(find(reader, &params.subject)?.to_fields())
     };
-    let mut fields = look_up(api, caller, work).await?;
+    let mut fields = api.look_up(&caller, work).await?;
     if is_server {
         // MISP stores this number unchanged when it updates a cluster, and the cluster loses its galaxy there.
         fields.remove("galaxy_id");
@@ -177,7 +166,7 @@ fn is_server(caller: &Caller, headers: &HeaderMap) -> bool {
 }
 
 fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster, ApiError> {
-    let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid galaxy cluster");
+    let none = || ApiError::not_found("Invalid galaxy cluster");
     let name = EventName::parse(name).ok_or_else(none)?;
     gather(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(none)
 }
@@ -222,7 +211,7 @@ fn gather(
     if bytes > RESPONSE_BYTES_MAX {
         return Err(ApiError::too_long());
     }
-    for pushed in reader.events().clusters.of(reader.account()).into_iter().filter(|_| events.is_none()) {
+    for pushed in reader.events.clusters.of(reader.account).into_iter().filter(|_| events.is_none()) {
         if is_wanted(&pushed.uuid) && clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version) {
             clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
         }

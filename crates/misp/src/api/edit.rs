@@ -8,13 +8,11 @@ use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::misp::server::{EventName, Revision};
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::editing::{PendingVersion, begin_edit_in_portions, own_event};
+use super::editing::{begin_edit_in_portions, own_event};
 use super::error::ApiError;
-use super::read::with_reader;
 use super::saving::{Saved, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
@@ -36,8 +34,11 @@ const WITHDRAWN: &str =
 )]
 pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response, ApiError> {
     let work = async move {
-        let body = std::mem::take(&mut upload.body);
-        let pending = change(&api, &upload.writer, upload.name()?, upload.is_push, body).await?;
+        let (name, is_push, change) = (upload.name()?, upload.is_push, std::mem::take(&mut upload.body));
+        let merge = move |reader: &EventReader<'_>| {
+            begin_edit_in_portions(reader, name)?.merge(reader.events, change, is_push, Revision::default())
+        };
+        let pending = api.read(&upload.writer, merge).await?;
         let saved = save(&api, &upload.writer, pending).await?;
         respond(&api, &upload.writer, saved, upload.is_brief).await
     };
@@ -57,19 +58,6 @@ pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response,
     event(api, upload).await
 }
 
-async fn change(
-    api: &Arc<ApiState>,
-    caller: &Caller,
-    name: EventName,
-    is_push: bool,
-    change: Vec<u8>,
-) -> Result<PendingVersion, ApiError> {
-    let work = move |reader: &EventReader<'_>| {
-        begin_edit_in_portions(reader, name)?.merge(reader.events(), change, is_push, Revision::default())
-    };
-    with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
-}
-
 /// Publishes a draft, or submits it to an operator.
 #[utoipa::path(
     post,
@@ -80,11 +68,16 @@ async fn change(
 )]
 pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let pending = match at(&api, &upload.writer, upload.name()?).await? {
-            Next::Nothing(event) => {
-                return Ok(success(uri.path(), api.events.ids.number_of(&event), "Event published already"));
-            }
-            Next::Share(pending) => *pending,
+        let name = upload.name()?;
+        let unpublished_change = move |reader: &EventReader<'_>| {
+            let subject = begin_edit_in_portions(reader, name)?;
+            let is_shared = matches!(subject.entry.contribution.state, Status::Published | Status::OnHold);
+            let event = subject.entry.contribution.event;
+            Ok((event, (!is_shared).then(|| subject.into_published())))
+        };
+        let (event, pending) = api.read(&upload.writer, unpublished_change).await?;
+        let Some(pending) = pending else {
+            return Ok(success(uri.path(), api.events.ids.number_of(&event), "Event published already"));
         };
         let Saved { event, state, release, .. } = save(&api, &upload.writer, pending).await?;
         let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
@@ -114,24 +107,6 @@ pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonRes
     publish(api, uri, upload).await
 }
 
-/// What a request to publish has to do.
-enum Next {
-    Share(Box<PendingVersion>),
-    /// There is no unpublished change.
-    Nothing(ObjectUuid),
-}
-
-async fn at(api: &Arc<ApiState>, caller: &Caller, name: EventName) -> Result<Next, ApiError> {
-    let work = move |reader: &EventReader<'_>| {
-        let subject = begin_edit_in_portions(reader, name)?;
-        Ok(match subject.entry.contribution.state {
-            Status::Published | Status::OnHold => Next::Nothing(subject.entry.contribution.event),
-            _ => Next::Share(Box::new(subject.into_published())),
-        })
-    };
-    with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
-}
-
 /// Makes an event a draft, and withdraws its published versions as an error. Publish the draft to share it again.
 #[utoipa::path(
     post, path = "/events/unpublish/{event}", tag = "Events",
@@ -144,9 +119,9 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
         let draft = move |reader: &EventReader<'_>| {
             let edit = begin_edit_in_portions(reader, name)?.after_tombstone();
             let is_live = reader.contributions().is_live(&edit.entry)?;
-            Ok((edit.merge(reader.events(), b"{}".to_vec(), false, Revision::default())?, is_live))
+            Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
         };
-        let (pending, is_live) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, draft).await?;
+        let (pending, is_live) = api.read(&upload.writer, draft).await?;
         // The draft first: a withdrawn version can no longer be its base.
         let event = save(&api, &upload.writer, pending).await?.event;
         let mut text = "Event unpublished: it is a draft now.".to_owned();
@@ -191,7 +166,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
             contributions.queue.close(Contribution { version: out.version, authors, source_version: None, ..draft })?;
             Ok((event, Some(DRAFT_DELETED)))
         };
-        let (event, text) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, delete_draft).await?;
+        let (event, text) = api.read(&upload.writer, delete_draft).await?;
         if text.is_none() {
             withdraw(&api, &upload.writer, event, "deleted by its organisation").await?;
         }

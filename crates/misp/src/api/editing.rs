@@ -103,7 +103,7 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
         }
     };
     let shown = shown.ok_or_else(ApiError::event_not_found)?;
-    let editor = (reader.account().id, reader.saw_all(&entry)?);
+    let editor = (reader.account.id, reader.saw_all(&entry)?);
     // A version that an operator published later has no authors.
     let is_theirs = entry.contribution.state != Status::Published || entry.contribution.published == after;
     let authors = if is_theirs { entry.contribution.authors().to_vec() } else { Vec::new() };
@@ -156,21 +156,10 @@ impl EventEdit<EventView> {
 }
 
 impl EventEdit {
-    /// The same merge for an event that was loaded whole.
-    pub(super) fn merge(
-        self,
-        events: &Events,
-        change: &[u8],
-        is_push: bool,
-        revision: Revision,
-    ) -> Result<PendingVersion, ApiError> {
+    /// The same merge of a client's change, for an event that was loaded whole.
+    pub(super) fn merge(self, events: &Events, change: &[u8], revision: Revision) -> Result<PendingVersion, ApiError> {
         let (edit, shown) = self.replace_shown(());
-        edit.replace_shown(EventView::from(shown)).0.merge(events, change.to_vec(), is_push, revision)
-    }
-
-    /// Makes a draft with a revision in it.
-    pub(super) fn revise(self, events: &Events, revision: Revision) -> Result<PendingVersion, ApiError> {
-        self.merge(events, b"{}", false, revision)
+        edit.replace_shown(EventView::from(shown)).0.merge(events, change.to_vec(), false, revision)
     }
 }
 

@@ -4,18 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::http::StatusCode;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{
     Addition, Edit, Element, ElementKind, EventName, Fields, Revision, ServedEvent, is_true,
 };
-use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
 use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
 use super::error::{ApiError, forbidden};
-use super::read::{look_up, with_reader};
 use super::saving::{save, show};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
@@ -62,7 +59,7 @@ pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, 
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
         Ok(fields)
     };
-    Ok(Json(json!({ kind.key(): look_up(api, caller, work).await? })))
+    Ok(Json(json!({ kind.key(): api.look_up(& caller, work).await? })))
 }
 
 /// Adds the elements that `make` returns as JSON to an event; returns them as the caller then sees them.
@@ -77,9 +74,9 @@ pub(super) async fn add(
         let subject = begin_edit(reader, name)?;
         let Some(new) = make(reader, &subject.shown)? else { return Ok(None) };
         let Addition { uuids, change } = Addition::of_kind(&new, kind, random_uuid(), subject.now)?;
-        Ok(Some((subject.merge(reader.events(), &change, false, Revision::default())?, uuids)))
+        Ok(Some((subject.merge(reader.events, &change, Revision::default())?, uuids)))
     };
-    let Some((pending, uuids)) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, work).await? else {
+    let Some((pending, uuids)) = api.read(&upload.writer, work).await? else {
         return Ok(Vec::new());
     };
     let event = show(api, &upload.writer, &save(api, &upload.writer, pending).await?).await?;
@@ -137,9 +134,9 @@ pub(super) async fn edit(
                 element.change(Edit::Fields(deleted.to_string().as_bytes()))?
             }
         };
-        Ok((subject.merge(reader.events(), &change, false, revision)?, kind, uuid))
+        Ok((subject.merge(reader.events, &change, revision)?, kind, uuid))
     };
-    let (pending, kind, uuid) = with_reader(api.clone(), writer.clone(), Surface::Misp, work).await?;
+    let (pending, kind, uuid) = api.read(writer, work).await?;
     let saved = save(api, writer, pending).await?;
     Ok(Changed { event: show(api, writer, &saved).await?, kind, uuid })
 }
@@ -178,5 +175,5 @@ fn unseen(uuid: &ObjectUuid) -> Value {
 }
 
 fn none(kind: ElementKind) -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, format!("Invalid {}", kind.key()))
+    ApiError::not_found(format!("Invalid {}", kind.key()))
 }

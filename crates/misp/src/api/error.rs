@@ -28,9 +28,13 @@ impl ApiError {
         Self(HttpError::bad_request(message))
     }
 
+    pub(super) fn not_found(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, message)
+    }
+
     /// Also for an event that is hidden from the caller.
     pub(super) fn event_not_found() -> Self {
-        Self::new(StatusCode::NOT_FOUND, "Invalid event")
+        Self::not_found("Invalid event")
     }
 
     /// MISP answers this with 404 and a `Location`.

@@ -1,7 +1,6 @@
 //! The event index, and single events.
 
-use std::io;
-use std::io::Write;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -19,7 +18,7 @@ use tokio::time::Instant;
 use super::error::ApiError;
 use super::index::{Index, IndexRequest, conditional, known_etags};
 use super::params::Params;
-use super::read::{pad_not_found, with_reader};
+use super::read::pad_not_found;
 use super::streaming::stream;
 use super::{Api, ApiState, schemas};
 use crate::reader::{Drafts, EventReader, EventView, Listing};
@@ -51,7 +50,7 @@ pub(super) async fn index(
     let with_drafts = !is_minimal && !is_true(params.fields.get("published"));
     let is_pull = is_minimal && is_true(params.fields.get("published"));
     let request = IndexRequest { criteria, is_minimal, is_pull };
-    let tagged = with_reader(api, caller, Surface::Misp, move |reader| {
+    let tagged = api.read(&caller, move |reader| {
         let reader = &match (is_pull, is_minimal) {
             (true, _) => reader.for_pull(),
             (false, true) => reader.clone(),

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::error::ApiError;
 use super::index::{conditional, known_etags};
-use super::read::{RESPONSE_BYTES_MAX, with_reader};
+use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, pull, schemas};
 use crate::reader::EventReader;
 
@@ -30,11 +30,12 @@ use crate::reader::EventReader;
     )
 )]
 pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response, ApiError> {
-    let tagged = with_reader(api, caller, Surface::Feed, |reader| {
+    let tagged = api.events.read(caller, Surface::Feed, |reader| {
         let reader = &reader.for_pull();
         reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
     });
-    Ok(conditional(tagged.await?, |body| ([(CONTENT_TYPE, "application/json")], body)))
+    let tagged = tagged.await.ok_or_else(ApiError::interrupted)??;
+    Ok(conditional(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
 }
 
 /// Visible events by UUID, then tombstones. Written as text at once: as JSON values it would take ten times the memory.

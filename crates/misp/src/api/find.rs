@@ -1,7 +1,6 @@
 //! `/search`: which events hold a value, how firmly they are anchored in the log, and since when they are here.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
@@ -10,17 +9,15 @@ use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{Found, Matcher, ObjectHandle, Term};
 use cresset_interop::misp::server::{Fields, ServedEvent, is_true};
 use cresset_interop::observable::{Sought, in_text, of_value};
-use cresset_policy::Surface;
 use cresset_protocol::object::schema::{MispSchema, ValueKind};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::ApiState;
+use super::Api;
 use super::error::ApiError;
 use super::params::Params;
-use super::read::with_reader;
 use crate::reader::{EventReader, EventView};
 
 /// Values in one request.
@@ -92,14 +89,10 @@ struct Place {
     request_body = Question,
     responses((status = 200, description = "For each value the events that hold it.", body = Findings))
 )]
-pub(super) async fn find(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Json<Findings>, ApiError> {
+pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Result<Json<Findings>, ApiError> {
     let values = values(&params.fields)?;
     let started = Instant::now();
-    let response = with_reader(api, caller, Surface::Misp, move |reader| {
+    let response = api.read(&caller, move |reader| {
         let sought: Vec<Sought> = values.iter().map(|value| Sought::read(value)).collect();
         let terms: Vec<Vec<Term>> = sought.iter().map(|sought| vec![Term::Value(sought.clone())]).collect();
         let look =

@@ -5,15 +5,13 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{EventName, Galaxies, Selection};
-use cresset_policy::Surface;
 use serde_json::Value;
 
 use super::error::ApiError;
 use super::params::Params;
-use super::read::{RESPONSE_BYTES_MAX, with_reader};
+use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, ApiState, JsonResult, schemas};
 
 /// Galaxies that something visible belongs to.
@@ -44,14 +42,14 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     responses((status = 200, description = "The galaxy.", body = schemas::GalaxyLine))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
-    let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid galaxy.");
+    let none = || ApiError::not_found("Invalid galaxy.");
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name)).ok_or_else(none)?;
     let mut found = gather(api, caller, Galaxies::only(name)).await?.into_documents();
     found.next().map(Json).ok_or_else(none)
 }
 
 async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies, ApiError> {
-    let gathered = with_reader(api, caller, Surface::Misp, move |reader| {
+    let gathered = api.read(&caller, move |reader| {
         reader.index(&Selection::default(), &mut |handle, entry| {
             if entry.has_galaxies()
                 && let Some(event) = reader.content(handle)?

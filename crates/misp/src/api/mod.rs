@@ -46,6 +46,7 @@ use utoipa_axum::routes;
 use self::paths::{also_at, named};
 
 pub(crate) use proposals::import_proposals;
+pub(crate) use release::{reasons, recipients};
 pub(crate) use state::ApiState;
 
 /// How a handler gets the state.

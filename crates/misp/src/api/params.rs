@@ -1,9 +1,9 @@
 //! Request parameters. MISP's clients put the same ones into the path, the query string or a JSON body.
 
 use axum::RequestPartsExt;
-use axum::body::Body;
 use axum::extract::{FromRequest, MatchedPath, Query, RawPathParams, Request};
 use axum::http::StatusCode;
+use cresset_gateway::body::read_body;
 use cresset_interop::json::marks;
 use cresset_interop::misp::server::Fields;
 use percent_encoding::percent_decode_str;
@@ -89,9 +89,9 @@ impl Params {
     }
 }
 
-/// Reads a body within limits of size and time.
-pub(super) async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
-    Ok(cresset_gateway::body::read_body(body, bytes_max).await?)
+/// A parameter that is one value or a list of them.
+pub(super) fn one_or_many(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// Parses JSON, unless it has so many values that its tree would exhaust memory.

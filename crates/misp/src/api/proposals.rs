@@ -7,12 +7,10 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{OriginalUri, RawPathParams, State};
-use axum::http::StatusCode;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{
     Addition, Annotation, Annotator, Edit, ElementKind, EventName, Fields, NewAnnotation, Target, is_true,
 };
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -20,7 +18,7 @@ use super::annotating::Annotating;
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
 use super::error::{ApiError, forbidden};
 use super::params::Params;
-use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
+use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
@@ -43,14 +41,8 @@ pub(super) async fn index(
         .transpose()?;
     let page = super::read::page(&params.fields)?;
     let since = params.fields.get("timestamp").map(|time| number(Some(time)));
-    let states: Option<Vec<bool>> = params.fields.get("deleted").map(|states| {
-        states
-            .as_array()
-            .map_or(std::slice::from_ref(states), Vec::as_slice)
-            .iter()
-            .map(|state| is_true(Some(state)))
-            .collect()
-    });
+    let states = params.fields.get("deleted").map(params::one_or_many);
+    let states: Option<Vec<bool>> = states.map(|all| all.iter().map(|state| is_true(Some(state))).collect());
     // Servers that pull ask for those since a time, and take what is published.
     let listing = if since.is_some() { Listing::Published } else { Listing::AsAuthor };
     let work = move |reader: &EventReader<'_>| {
@@ -77,7 +69,7 @@ pub(super) async fn index(
         }
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
     };
-    look_up(api, caller, work).await.map(Json)
+    api.look_up(&caller, work).await.map(Json)
 }
 
 /// The same under the name that PyMISP uses.
@@ -100,7 +92,7 @@ pub(super) async fn index_of_clients(
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
-    let found = look_up(api, caller, move |reader| find(reader, &params.subject)).await?;
+    let found = api.look_up(&caller, move |reader| find(reader, &params.subject)).await?;
     Ok(Json(json!({ PROPOSAL.key(): found.fields })))
 }
 
@@ -167,7 +159,7 @@ fn import(
             attributes.insert(target.uuid, Some((target, element.fields.clone())));
         }
     }
-    let (organisation, whole_event) = (organisation_of(reader.account()), annotating.event().clone());
+    let (organisation, whole_event) = (organisation_of(reader.account), annotating.event.clone());
     let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.now() };
     let (mut stored, mut failed) = (0, 0);
     for given in pushed {
@@ -243,7 +235,7 @@ async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: F
     let store = move |reader: &EventReader<'_>| {
         let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
         let element = found.element().ok_or_else(ApiError::event_not_found)?;
-        let (about, organisation) = (found.event.target(&element), organisation_of(reader.account()));
+        let (about, organisation) = (found.event.target(&element), organisation_of(reader.account));
         let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
         let attribute = (kind == ElementKind::Attribute).then_some(element.fields);
         let new = NewAnnotation::proposal(&given, attribute, annotator, random_uuid())?;
@@ -256,7 +248,7 @@ async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: F
     };
     let (uuid, sent) = write(&api, &upload.writer, store).await?;
     let show = move |reader: &EventReader<'_>| Ok(reader.annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
-    Ok(with_reader(api, upload.writer, Surface::Misp, show).await?.map_or(sent, |shown| shown.fields))
+    Ok(api.read(&upload.writer, show).await?.map_or(sent, |shown| shown.fields))
 }
 
 fn pick_state(proposal: &Fields) -> Fields {
@@ -313,12 +305,8 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
         let change = match element.kind() {
             ElementKind::Event => {
                 proposed.extend(known.fields.get("uuid").map(|uuid| ("uuid".to_owned(), uuid.clone())));
-                if proposed
-                    .get("uuid")
-                    .and_then(Value::as_str)
-                    .and_then(EventName::parse)
-                    .is_some_and(|name| subject.shown.element(name).is_some())
-                {
+                let new = proposed.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
+                if new.is_some_and(|name| subject.shown.element(name).is_some()) {
                     return Err(forbidden("The event has an element with the UUID of this proposal."));
                 }
                 Addition::of_kind(json!(proposed).to_string().as_bytes(), ElementKind::Attribute, random_uuid(), now)?
@@ -326,7 +314,7 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
             }
             _ => element.change(Edit::Fields(json!(proposed).to_string().as_bytes()))?,
         };
-        Ok((Some(subject.merge(reader.events(), &change, false, annotating.revision)?), ()))
+        Ok((Some(subject.merge(reader.events, &change, annotating.revision)?), ()))
     };
     write(&api, &upload.writer, work).await
 }
@@ -353,5 +341,5 @@ fn number(value: Option<&Value>) -> u64 {
 }
 
 fn none() -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "Invalid proposal.")
+    ApiError::not_found("Invalid proposal.")
 }

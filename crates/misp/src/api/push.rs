@@ -6,7 +6,6 @@ use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -15,7 +14,6 @@ use tokio::time::Instant;
 
 use super::Api;
 use super::error::ApiError;
-use super::read::with_reader;
 use super::saving::run_to_completion;
 use super::upload::Upload;
 use crate::reader::EventReader;
@@ -61,7 +59,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
             let (mut visible, all_formats) = (BTreeSet::new(), reader.with_other_formats());
             for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
                 // A server that has pulled the event offers it under the mapped UUID.
-                visible.extend(all_formats.sees(&reader.events().stored_uuid(event)?)?.then_some(*event));
+                visible.extend(all_formats.sees(&reader.events.stored_uuid(event)?)?.then_some(*event));
             }
             let mut own = reader.own_versions(&offered)?;
             for (event, version) in &mut own {
@@ -71,7 +69,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
             Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
         };
         let started = Instant::now();
-        let wanted: Vec<Offered> = with_reader(api, writer, Surface::Misp, choose).await?;
+        let wanted: Vec<Offered> = api.read(&writer, choose).await?;
         pad_latency(started).await;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };

@@ -1,7 +1,5 @@
 //! How handlers read.
 
-use std::sync::Arc;
-
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
 use cresset_interop::misp::server::{Criteria, Fields, Page, Scope};
@@ -15,24 +13,25 @@ use crate::reader::EventReader;
 /// Largest response, large events not counted; clients ask for pages beyond it.
 pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// Reads on a blocking thread, as this caller and for this surface.
-pub(super) async fn with_reader<T: Send + 'static>(
-    api: Arc<ApiState>,
-    caller: Caller,
-    surface: Surface,
-    work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    api.events.read(caller, surface, work).await.ok_or_else(ApiError::interrupted)?
-}
+impl ApiState {
+    /// Reads on a blocking thread, as this caller.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.events.read(caller.clone(), Surface::Misp, work).await.ok_or_else(ApiError::interrupted)?
+    }
 
-/// The same for a lookup. Not-found latency is padded, so that hidden and absent look alike.
-pub(super) async fn look_up<T: Send + 'static>(
-    api: Arc<ApiState>,
-    caller: Caller,
-    work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let started = Instant::now();
-    pad_not_found(started, with_reader(api, caller, Surface::Misp, work).await).await
+    /// The same for a lookup. Not-found latency is padded, so that hidden and absent look alike.
+    pub(super) async fn look_up<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let started = Instant::now();
+        pad_not_found(started, self.read(caller, work).await).await
+    }
 }
 
 /// Delays a not-found result by [`pad_latency`].

@@ -15,8 +15,7 @@ pub(super) fn release(report: &PublishAnswer) -> Result<Value, ApiError> {
     if let Some(reason) = &object.refused {
         return Err(refused(reason.lines().next().unwrap_or_default()));
     }
-    let recipients = object.hubs.iter().filter(|hub| !hub.released.is_empty());
-    let recipients: BTreeSet<&str> = recipients.map(|hub| hub.country.as_str()).collect();
+    let recipients = recipients(object);
     if object.release.is_none() && recipients.is_empty() && report.hold.is_none() {
         return Err(refused(&reasons(object)));
     }
@@ -56,8 +55,13 @@ fn advice(quality: &Quality) -> Vec<String> {
     listed.chain(guarded).chain(lacks).collect()
 }
 
-/// Why no hub gets the event itself.
-fn reasons(object: &PublishedObject) -> String {
+/// The countries whose hubs get something of the event.
+pub(crate) fn recipients(object: &PublishedObject) -> BTreeSet<&str> {
+    object.hubs.iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country.as_str()).collect()
+}
+
+/// Why no hub gets the event itself, which holds back everything in it.
+pub(crate) fn reasons(object: &PublishedObject) -> String {
     let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
     let text: BTreeSet<&str> = of_event.map(|held| held.words.as_str()).collect();
     if text.is_empty() {

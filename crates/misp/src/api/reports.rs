@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::elements::Change;
 use super::error::ApiError;
 use super::params::Params;
-use super::read::{RESPONSE_BYTES_MAX, look_up};
+use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
@@ -51,7 +51,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
         }
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
     };
-    look_up(api, caller, work).await.map(Json)
+    api.look_up(&caller, work).await.map(Json)
 }
 
 /// One report.

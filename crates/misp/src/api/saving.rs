@@ -8,7 +8,6 @@ use cresset_gateway::Caller;
 use cresset_hub::access::Action;
 use cresset_hub::error::ServiceError;
 use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -17,7 +16,7 @@ use super::ApiState;
 use super::editing::PendingVersion;
 use super::error::{ApiError, forbidden};
 use super::events::document;
-use super::read::{pad_not_found, with_reader};
+use super::read::pad_not_found;
 use super::release::release;
 use crate::contributions::{Contribution, Entry, Status};
 use crate::reader::{EventReader, EventView};
@@ -49,7 +48,7 @@ pub(super) async fn write<T: Send + 'static>(
     caller: &Caller,
     make: impl FnOnce(&EventReader<'_>) -> Result<(Option<PendingVersion>, T), ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let (pending, outcome) = with_reader(api.clone(), caller.clone(), Surface::Misp, make).await?;
+    let (pending, outcome) = api.read(caller, make).await?;
     if let Some(pending) = pending {
         save(api, caller, pending).await?;
     }
@@ -125,9 +124,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
         // It is published already, so the request must not fail.
         tracing::error!(event = %event.hyphenated(), %error, "nobody will be able to change a published event");
     }
-    let noted = with_reader(api.clone(), caller.clone(), Surface::Misp, move |reader| {
-        Ok(reader.record(Action::Published, &event)?)
-    });
+    let noted = api.read(caller, move |reader| Ok(reader.record(Action::Published, &event)?));
     if noted.await.is_err() {
         tracing::error!("the access log lacks an entry");
     }
@@ -136,10 +133,8 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
 
 /// A held version that its author has corrected must not be released.
 fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<(), ApiError> {
-    match pending.before.as_ref().filter(|before| before.state == Status::OnHold) {
-        Some(on_hold) => Ok(api.contributions.cancel_hold(on_hold)?),
-        None => Ok(()),
-    }
+    let on_hold = pending.before.as_ref().filter(|before| before.state == Status::OnHold);
+    Ok(on_hold.map_or(Ok(()), |on_hold| api.contributions.cancel_hold(on_hold))?)
 }
 
 /// Reverts the claim after a failed publish; returns the error for the caller.
@@ -179,11 +174,7 @@ fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state
 /// What the caller sees of an event that was saved.
 pub(super) async fn show(api: &Arc<ApiState>, caller: &Caller, saved: &Saved) -> Result<Option<ServedEvent>, ApiError> {
     let name = EventName::Uuid(saved.event);
-    let current = move |reader: &EventReader<'_>| {
-        let event = reader.current(name)?;
-        Ok(event.and_then(|event| event.whole()))
-    };
-    with_reader(api.clone(), caller.clone(), Surface::Misp, current).await
+    api.read(caller, move |reader| Ok(reader.current(name)?.and_then(|event| event.whole()))).await
 }
 
 /// The response to saving a whole event: the event as the caller now sees it, and who gets it.

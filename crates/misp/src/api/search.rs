@@ -11,7 +11,6 @@ mod url;
 use std::borrow::Cow;
 use std::io::Write;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
@@ -32,7 +31,7 @@ use super::error::ApiError;
 use super::events::{write, write_failed};
 use super::params::Params;
 use super::streaming::{ResponseWriter, stream};
-use super::{ApiState, schemas};
+use super::{Api, schemas};
 use crate::contributions::ContributionError;
 use crate::organisations::host;
 use crate::reader::{EventReader, EventView, Listed, Listing};
@@ -45,7 +44,7 @@ use crate::reader::{EventReader, EventView, Listed, Listing};
     request_body = schemas::Filters,
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn events(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     search(api, caller, url::parameters(params, url::positions(Scope::Events))?, Scope::Events).await
 }
 
@@ -57,11 +56,7 @@ pub(super) async fn events(api: State<Arc<ApiState>>, caller: Caller, params: Pa
     request_body = schemas::Filters,
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn attributes(
-    api: State<Arc<ApiState>>,
-    caller: Caller,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     search(api, caller, url::parameters(params, url::positions(Scope::Attributes))?, Scope::Attributes).await
 }
 
@@ -73,16 +68,11 @@ pub(super) async fn attributes(
     request_body = schemas::Filters,
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn objects(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn objects(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     search(api, caller, url::parameters(params, url::positions(Scope::Objects))?, Scope::Objects).await
 }
 
-async fn search(
-    State(api): State<Arc<ApiState>>,
-    caller: Caller,
-    params: Fields,
-    scope: Scope,
-) -> Result<Response, ApiError> {
+async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -> Result<Response, ApiError> {
     let criteria = Criteria::read(&params, scope, api.hub.now().0)?;
     let form = Form::of(&params, scope)?;
     let criteria = if form.format.is_for_detection() { criteria.for_detection() } else { criteria };
@@ -276,7 +266,7 @@ impl Search<'_, '_> {
         }
         let mut bundle = BundleWriter::new(out);
         self.write_results(&mut page, &mut bundle)?;
-        bundle.finish(page.shared, &host(&self.reader.events().hub)).map_err(write_failed)
+        bundle.finish(page.shared, &host(&self.reader.events.hub)).map_err(write_failed)
     }
 
     fn write_results(&self, page: &mut Results, out: &mut dyn Write) -> Result<(), ApiError> {

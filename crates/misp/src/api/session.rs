@@ -2,8 +2,8 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
+use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderName};
-use axum::http::{HeaderMap, StatusCode};
 use cresset_gateway::Caller;
 use cresset_gateway::accounts::Account;
 use cresset_interop::misp::server::{EventName, Organisation, number_of};
@@ -71,7 +71,7 @@ pub(super) async fn user(account: Caller, Path(user): Path<String>) -> JsonResul
     let id = user_number(&account);
     let params = user.strip_suffix(".json").unwrap_or(&user);
     if params != "me" && params != id {
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "Invalid user"));
+        return Err(ApiError::not_found("Invalid user"));
     }
     Ok(Json(user_line(&account)))
 }
@@ -158,7 +158,7 @@ pub(super) async fn organisation(State(api): Api, account: Caller, params: Param
     let found = [organisation_of(&account), host(&api.hub)]
         .into_iter()
         .find(|known| name.is_some_and(|name| name.is_of(&known.uuid)));
-    let found = found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "Invalid organisation"))?;
+    let found = found.ok_or_else(|| ApiError::not_found("Invalid organisation"))?;
     Ok(Json(json!({ "Organisation": organisation_line(&found) })))
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use cresset_gateway::Caller;
 use cresset_gateway::accounts::Account;
 use cresset_interop::misp::server::{EventName, Organisation, number_of, portable_uuid};
@@ -51,7 +50,7 @@ pub(super) async fn view(State(api): Api, account: Caller, Path(name): Path<Stri
     let groups = groups(&api, &account);
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name));
     let group = name.and_then(|name| groups.values().find(|group| name.is_of(&uuid_of(group))));
-    let group = group.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "Invalid sharing group."))?;
+    let group = group.ok_or_else(|| ApiError::not_found("Invalid sharing group."))?;
     Ok(Json(line(&api, &account, group)))
 }
 

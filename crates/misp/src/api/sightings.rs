@@ -6,21 +6,21 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use cresset_gateway::body::read_body;
 use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_interop::misp::server::{
     EventName, Numbering, ServedSighting, Sighted, SightingCriteria, SightingReport, portable_uuid, pushed_sightings,
 };
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::error::ApiError;
 use super::params::Params;
-use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
+use super::read::RESPONSE_BYTES_MAX;
+use super::saving::success;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::reader::{EventReader, EventView, Reporters};
 
@@ -42,7 +42,7 @@ const OFFERED_BYTES_MAX: usize = 1 << 20;
 pub(super) async fn add(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let report = SightingReport::read(&params.fields, &params.subject, api.hub.now().0)?;
     let started = Instant::now();
-    let added = with_reader(api.clone(), caller, Surface::Misp, move |reader| {
+    let added = api.read(&caller, move |reader| {
         let reader = reader.with_other_formats();
         let attributes = match &report.subject {
             Sighted::Attribute(name) => reader.attribute(*name)?.into_iter().collect(),
@@ -54,7 +54,7 @@ pub(super) async fn add(State(api): Api, caller: Caller, params: Params) -> Json
         Some(added) => Ok(Json(json!({ "Sighting": added.numbered(api.events.ids.numbering()) }))),
         None => {
             pad_latency(started).await;
-            Err(ApiError::new(StatusCode::NOT_FOUND, "No valid attributes found that match the criteria."))
+            Err(ApiError::not_found("No valid attributes found that match the criteria."))
         }
     }
 }
@@ -81,12 +81,10 @@ pub(super) async fn add_to(api: Api, caller: Caller, params: Params) -> JsonResu
     responses((status = 200, description = "It is gone.", body = Value))
 )]
 pub(super) async fn delete(State(api): Api, caller: Caller, params: Params) -> JsonResult {
-    let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid sighting.");
+    let none = || ApiError::not_found("Invalid sighting.");
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
-    with_reader(api, caller, Surface::Misp, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none))
-        .await?;
-    let (message, url) = ("Sighting successfully deleted.", format!("/sightings/delete/{}", params.subject));
-    Ok(Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": url })))
+    api.read(&caller, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none)).await?;
+    Ok(success(&format!("/sightings/delete/{}", params.subject), "Sighting successfully deleted."))
 }
 
 /// Sightings of one event or attribute.
@@ -222,7 +220,7 @@ async fn find(
     is_pull: bool,
 ) -> Result<Vec<Found>, ApiError> {
     let started = Instant::now();
-    let found = with_reader(api, caller, Surface::Misp, move |reader| {
+    let found = api.read(&caller, move |reader| {
         let reader = &if is_pull { reader.without_embargoed() } else { reader.with_other_formats() };
         let (mut found, mut bytes) = (Vec::new(), 0);
         let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
@@ -325,7 +323,7 @@ pub(super) async fn known(
 ) -> Result<Json<Vec<String>>, ApiError> {
     let unreadable = |_| ApiError::bad_request("The body is not a list of UUIDs.");
     let offered: Vec<String> =
-        serde_json::from_slice(&params::read_body(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
+        serde_json::from_slice(&read_body(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
     let known = of_event(api, caller, &event, move |reader, event| {
         let here = reader.sightings(event.uuid())?.into_iter().map(|seen| seen.sighting.uuid.hyphenated());
         let here: HashSet<String> = here.collect();
@@ -344,7 +342,7 @@ pub(super) async fn known(
     responses((status = 200, description = "How many are new.", body = Value))
 )]
 pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<String>, body: Body) -> JsonResult {
-    let (now, body) = (api.hub.now().0, params::read_body(body, PUSHED_BYTES_MAX).await?);
+    let (now, body) = (api.hub.now().0, read_body(body, PUSHED_BYTES_MAX).await?);
     let taken = of_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
         let seen = seen.map_err(|_| ApiError::bad_request("The body is not a list of sightings."))?;
@@ -364,5 +362,5 @@ async fn of_event<T: Send + 'static>(
     work: impl FnOnce(&EventReader<'_>, &EventView) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let name = EventName::parse(event).ok_or_else(ApiError::event_not_found)?;
-    look_up(api, caller, move |reader| work(reader, &reader.event(name)?.ok_or_else(ApiError::event_not_found)?)).await
+    api.look_up(&caller, move |reader| work(reader, &reader.event(name)?.ok_or_else(ApiError::event_not_found)?)).await
 }

@@ -1,7 +1,6 @@
 //! Responses that are written while the client reads: a large event as text would exhaust memory.
 
-use std::io;
-use std::io::Write;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};

@@ -4,16 +4,14 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request, State};
-use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
+use cresset_gateway::body::read_body;
 use cresset_interop::misp::server::{Edit, Element, ElementKind, EventName, Fields, is_true};
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
 use super::elements::{Change, Changed, edit, shown};
 use super::error::ApiError;
-use super::read::with_reader;
 use super::saving::{run_to_completion, success};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
@@ -105,7 +103,7 @@ async fn on_event_of_others<T: Send + 'static>(
         let Some(event) = reader.event(name)? else { return Ok(None) };
         Ok(Some(write(&shared, organisation, *event.uuid())?))
     };
-    with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
+    api.read(caller, work).await
 }
 
 /// Only accounts that may write can change an event's own tags.
@@ -122,19 +120,12 @@ pub(super) struct Tagging {
 }
 
 impl FromRequest<Arc<ApiState>> for Tagging {
-    type Rejection = Response;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, Response> {
+    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, ApiError> {
         let (mut parts, body) = request.into_parts();
-        let caller = Caller::from_request_parts(&mut parts, api).await.map_err(IntoResponse::into_response)?;
-        let body = params::read_body(body, BODY_BYTES_MAX).await.map_err(IntoResponse::into_response)?;
-        Self::read(caller, &body).map_err(IntoResponse::into_response)
-    }
-}
-
-impl Tagging {
-    fn read(caller: Caller, body: &[u8]) -> Result<Self, ApiError> {
-        let fields: Fields = params::parse(body)?;
+        let caller = Caller::from_request_parts(&mut parts, api).await?;
+        let fields: Fields = params::parse(&read_body(body, BODY_BYTES_MAX).await?)?;
         let text = |name: &str| fields.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
         let element = text("uuid").and_then(EventName::parse).ok_or_else(ApiError::event_not_found)?;
         let tag = text("tag").ok_or_else(|| ApiError::bad_request("Name the tag in `tag`."))?.to_owned();

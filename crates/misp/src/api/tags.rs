@@ -8,12 +8,10 @@ use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Selection, TagCriteria, is_true, number_of_name};
-use cresset_policy::Surface;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
 use super::params::Params;
-use super::read::with_reader;
 use super::{Api, ApiState, JsonResult, schemas};
 
 /// How many events and attributes have a tag.
@@ -73,7 +71,7 @@ pub(super) async fn add(params: Params) -> JsonResult {
 /// The tags and organisations that a server's administrator can choose from for pull rules.
 #[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names, of what the caller sees.", body = Value)))]
 pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResult {
-    let names = with_reader(api, caller, Surface::Misp, |reader| {
+    let names = api.read(&caller, |reader| {
         let (mut organisations, mut tags) = (BTreeSet::new(), BTreeSet::new());
         reader.index(&Selection::default(), &mut |_, entry| {
             let creator = entry.fields().get("Orgc").and_then(|creator| creator.get("name")?.as_str());
@@ -88,7 +86,7 @@ pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResu
 
 /// Name and colour of each visible tag, with its uses.
 pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), Uses>, ApiError> {
-    let tags = with_reader(api, caller, Surface::Misp, |reader| {
+    let tags = api.read(&caller, |reader| {
         let mut tags = BTreeMap::<(String, String), Uses>::new();
         reader.index(&Selection::default(), &mut |_, entry| {
             entry.event_tags().for_each(|tag| tags.entry(tag).or_default().events += 1);

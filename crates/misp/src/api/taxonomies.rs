@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use cresset_gateway::Caller;
 use serde_json::Value;
 
@@ -36,7 +35,7 @@ pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Va
 pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
     let name = name.strip_suffix(".json").unwrap_or(&name);
     let found = api.taxonomies.iter().find(|one| one.namespace() == name || one.number().to_string() == name);
-    let taxonomy = found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "Taxonomy not found."))?;
+    let taxonomy = found.ok_or_else(|| ApiError::not_found("Taxonomy not found."))?;
     let used = used(&api, caller).await?;
     Ok(Json(taxonomy.view(|tag| used.contains(tag))))
 }

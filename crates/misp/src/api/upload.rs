@@ -6,8 +6,8 @@ use axum::RequestPartsExt;
 use axum::extract::{FromRequest, FromRequestParts, RawPathParams, Request};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
-use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
+use cresset_gateway::body::read_body;
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, has_push_mark, is_true, restore_pushed_distribution,
 };
@@ -46,17 +46,16 @@ pub(super) struct Upload {
 }
 
 impl FromRequest<Arc<ApiState>> for Upload {
-    type Rejection = Response;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, Response> {
+    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, ApiError> {
         let (mut parts, body) = request.into_parts();
-        let writer = Caller::from_request_parts(&mut parts, api).await.map_err(IntoResponse::into_response)?;
+        let writer = Caller::from_request_parts(&mut parts, api).await?;
         if !writer.may_write() {
-            return Err(ApiError::read_only_account().into_response());
+            return Err(ApiError::read_only_account());
         }
         let path = parts.extract::<RawPathParams>().await;
-        let path =
-            path.map_err(|_| ApiError::bad_request("The path of the request cannot be read.").into_response())?;
+        let path = path.map_err(|_| ApiError::bad_request("The path of the request cannot be read."))?;
         let is_server = is_misp_server(&parts.headers);
         let (mut subject, mut parameters) = (String::new(), Vec::new());
         for (name, value) in &path {
@@ -69,7 +68,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
         // One transfer at a time for each organisation, so that its slow clients leave a permit for others.
         let arriving = api.arriving.of(writer.organisation.uuid).acquire_owned().await;
         let permit = api.uploads.clone().acquire_owned().await.ok();
-        let body = params::read_body(body, DOCUMENT_BYTES_MAX).await.map_err(IntoResponse::into_response)?;
+        let body = read_body(body, DOCUMENT_BYTES_MAX).await?;
         drop(arriving);
         let (publisher, may_push) =
             (api.publisher.clone(), is_brief && (is_server || writer.kind == ClientKind::Organisation));
@@ -81,10 +80,9 @@ impl FromRequest<Arc<ApiState>> for Upload {
                 restore_pushed_distribution(&mut body);
             }
             resolve_groups(&mut body, &publisher.group_ids());
-            Ok((is_push, body))
+            Ok::<_, ApiError>((is_push, body))
         };
-        let prepared = tokio::task::spawn_blocking(prepare).await.unwrap_or_else(|_| Err(ApiError::interrupted()));
-        let (is_push, body) = prepared.map_err(IntoResponse::into_response)?;
+        let (is_push, body) = tokio::task::spawn_blocking(prepare).await.map_err(|_| ApiError::interrupted())??;
         Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _permit: permit })
     }
 }

@@ -4,13 +4,12 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use cresset_gateway::Caller;
+use cresset_gateway::body::read_body;
 use cresset_interop::misp::server::number_of_name;
 use cresset_interop::misp::warninglist::WarningList;
-use cresset_policy::Surface;
 use serde_json::{Map, Value, json};
 
 use super::error::ApiError;
-use super::read::with_reader;
 use super::{Api, JsonResult, params, schemas};
 
 /// Largest request.
@@ -56,9 +55,9 @@ fn line(list: &WarningList) -> Value {
     responses((status = 200, description = "By value the lists that it is on; an empty list if there is none.", body = Value))
 )]
 pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonResult {
-    let values = values(&params::read_body(body, BODY_BYTES_MAX).await?)?;
+    let values = values(&read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
-    let found = with_reader(api, caller, Surface::Misp, move |_| {
+    let found = api.read(&caller, move |_| {
         let guard = publisher.benign.guard();
         let lists = guard.warning_lists();
         let hits = |value: String| {

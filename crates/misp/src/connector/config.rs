@@ -8,11 +8,6 @@ use cresset_gateway::outbound_section;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Deserializer};
 
-/// Default seconds between runs.
-const EVERY_S: u64 = 300;
-/// A feed changes a few times a day.
-const FEED_EVERY_S: u64 = 3_600;
-
 outbound_section! {
     /// One MISP server.
     #[derive(Clone, Debug, Deserialize)]
@@ -21,7 +16,6 @@ outbound_section! {
         /// Its name in commands.
         pub name: String,
         /// The name under which its sync state is stored; set it to the old name after renaming.
-        #[serde(default)]
         pub id: Option<String>,
         /// Its URL.
         pub url: String,
@@ -57,12 +51,10 @@ outbound_section! {
         /// Its name in commands.
         pub name: String,
         /// The name under which its sync state is stored; set it to the old name after renaming.
-        #[serde(default)]
         pub id: Option<String>,
         /// The URL of the directory with its `manifest.json`.
         pub url: String,
         /// File with the value of the `Authorization` header.
-        #[serde(default)]
         pub key_file: Option<PathBuf>,
         /// Seconds between runs.
         #[serde(default = "feed_every", deserialize_with = "cresset_hub::duration::deserialize")]
@@ -164,10 +156,12 @@ const fn on() -> bool {
     true
 }
 
+/// Default seconds between runs.
 const fn every() -> u64 {
-    EVERY_S
+    300
 }
 
+/// A feed changes a few times a day.
 const fn feed_every() -> u64 {
-    FEED_EVERY_S
+    3_600
 }

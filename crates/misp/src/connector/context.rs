@@ -34,9 +34,8 @@ pub(super) async fn push(
     (server, version): (&Server, &Version),
     state: &mut SyncState,
     shown: &BTreeMap<ObjectUuid, Fingerprint>,
-    failures: &mut FailureCounter,
 ) -> Result<(), ConnectorError> {
-    let mut done = Vec::new();
+    let (mut done, mut failures) = (Vec::new(), FailureCounter::default());
     for (&event, fingerprint) in shown {
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
         let (marks, with_own) =
@@ -68,8 +67,7 @@ async fn push_event_context(
     for cluster in clusters.into_iter().rev() {
         let mut fields = cluster.to_fields();
         lower_distribution(&mut fields);
-        let cluster = json!([{ "GalaxyCluster": fields }]);
-        log_refusal(server, event, server.push("galaxies/pushCluster", None, &cluster).await).await?;
+        offer(server, event, "galaxies/pushCluster", None, json!([{ "GalaxyCluster": fields }])).await?;
     }
     let (proposals, analyst_data): (Vec<_>, Vec<_>) =
         annotations.into_iter().partition(|one| one.own.kind == ElementKind::Proposal);
@@ -82,25 +80,25 @@ async fn push_event_context(
         for one in analyst_data.into_iter().filter(|one| wanted.contains(&one.own.uuid)) {
             let (kind, mut fields) = (one.own.kind, one.into_portable());
             lower_distribution(&mut fields);
-            let body = json!({ kind.key(): fields });
-            log_refusal(server, event, server.push("analyst_data/pushAnalystData", None, &body).await).await?;
+            offer(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields })).await?;
         }
     }
     let proposals = proposals::missing(server, event, proposals).await?;
     if !proposals.is_empty() {
-        let body = Value::from(proposals);
-        log_refusal(server, event, server.push("events/pushProposals", Some(event), &body).await).await?;
+        offer(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
     }
     Ok(())
 }
 
 /// A server refuses what it has created itself, or has on a block list. That must not keep the rest from it.
-async fn log_refusal(
+async fn offer(
     server: &Server,
     event: &ObjectUuid,
-    response: Result<(), ConnectorError>,
+    route: &'static str,
+    in_path: Option<&ObjectUuid>,
+    body: Value,
 ) -> Result<(), ConnectorError> {
-    if let Some(reason) = server.refusal(response).await? {
+    if let Some(reason) = server.refusal(server.push(route, in_path, &body).await).await? {
         tracing::warn!(event = %event.hyphenated(), reason, "a MISP server refuses a cluster, note or proposal");
     }
     Ok(())

@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use cresset_gateway::outbound::OutboundError;
-use cresset_hub::error::ServiceError;
-use cresset_interop::ParseError;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
 use thiserror::Error;
@@ -43,7 +41,7 @@ pub enum ConnectorError {
     NoSync,
     /// The database.
     #[error(transparent)]
-    Store(#[from] cresset_provenance::StoreError),
+    Store(#[from] StoreError),
     /// Contributions cannot be read.
     #[error(transparent)]
     Contributions(#[from] ContributionError),
@@ -84,56 +82,6 @@ impl ConnectorError {
         match self {
             Self::Refused { retry_after, .. } => *retry_after,
             _ => None,
-        }
-    }
-}
-
-/// Why an operator's command about a connector fails.
-#[derive(Debug, Error)]
-pub enum CommandError {
-    /// No connector has this name.
-    #[error("no [[misp]] is called `{0}`")]
-    UnknownConnector(String),
-    /// The argument is not a UUID.
-    #[error("invalid event UUID `{0}`")]
-    InvalidUuid(String),
-    /// Only an event that was deleted or restricted on the server can be withdrawn.
-    #[error("no event {event} was published for `{connector}` and is gone there now")]
-    NotWithdrawable {
-        /// The event.
-        event: String,
-        /// The connector's name.
-        connector: String,
-    },
-    /// This hub has only a part of the event.
-    #[error("the event's complete text is not here")]
-    NoDocument,
-    /// The stored event cannot be parsed.
-    #[error(transparent)]
-    Damaged(#[from] ParseError),
-    /// An account is changing the event.
-    #[error("somebody is changing this event")]
-    Locked,
-    /// The publisher.
-    #[error(transparent)]
-    Publish(#[from] ServiceError),
-    /// The database.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
-impl From<CommandError> for ServiceError {
-    fn from(error: CommandError) -> Self {
-        let message = error.to_string();
-        match error {
-            CommandError::UnknownConnector(_) => Self::not_found_text(message).hint("`cresset misp list` shows them"),
-            CommandError::NotWithdrawable { .. } => Self::not_found_text(message)
-                .hint("`cresset misp status` lists those that were; any other event is changed where it was published"),
-            CommandError::NoDocument => Self::not_found_text(message),
-            CommandError::InvalidUuid(_) | CommandError::Locked => Self::usage(message),
-            CommandError::Damaged(_) => Self::integrity(message),
-            CommandError::Publish(error) => error,
-            CommandError::Store(error) => error.into(),
         }
     }
 }

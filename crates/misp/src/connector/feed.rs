@@ -1,6 +1,6 @@
 //! A client for a feed in MISP's format: a manifest and one file for each event.
 
-use axum::http::header::{AUTHORIZATION, ETAG, HeaderValue, IF_NONE_MATCH};
+use axum::http::header::{AUTHORIZATION, ETAG, HeaderValue};
 use axum::http::{Method, StatusCode};
 use cresset_gateway::outbound::{OutboundError, Remote, Response};
 use cresset_protocol::ids::ObjectUuid;
@@ -8,7 +8,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::members::read_members;
-use super::server::{EVENT_BYTES_MAX, INDEX_BYTES_MAX, Index, Listed, check_status, number, read_key};
+use super::server::{
+    EVENT_BYTES_MAX, INDEX_BYTES_MAX, Index, Listed, check_status, if_found, number, read_key, unless_known,
+};
 use super::{ConnectorConfig, ConnectorError};
 
 /// One feed.
@@ -44,11 +46,7 @@ impl Feed {
 
     /// One event; `None` if its file is missing.
     pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, ConnectorError> {
-        let response = self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?;
-        if response.status == StatusCode::NOT_FOUND {
-            return Ok(None);
-        }
-        Ok(Some(check_status("an event's file", response)?.body))
+        if_found("an event's file", self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?)
     }
 
     async fn fetch(&self, path: &str, known: Option<&str>, bytes_max: usize) -> Result<Response, OutboundError> {
@@ -56,10 +54,7 @@ impl Feed {
         if let Some(key) = &self.key {
             request = request.header(AUTHORIZATION, key.clone());
         }
-        if let Some(etag) = known.and_then(|etag| HeaderValue::from_str(etag).ok()) {
-            request = request.header(IF_NONE_MATCH, etag);
-        }
-        self.remote.send(request, bytes_max).await
+        self.remote.send(unless_known(request, known), bytes_max).await
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{EarlierVersion, PublishAnswer};
 use cresset_hub::withdrawal::{Class, Order};
@@ -15,7 +16,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::failures::FailureCounter;
 use super::server::{Listed, Server};
 use super::source::Source;
-use super::{CommandError, Connector, ConnectorError, Entry, Outcome, SyncState};
+use super::{Connector, ConnectorError, Entry, Outcome, SyncState};
 use crate::organisations::host;
 
 /// Events that are checked in one run. If more are missing, the key has probably lost access to them.
@@ -35,15 +36,10 @@ pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<(), Con
 }
 
 /// Asks the server what became of each of them, and withdraws those that are gone.
-pub(super) async fn check(
-    connector: &Connector,
-    source: &Source,
-    state: &mut SyncState,
-    failures: &mut FailureCounter,
-) -> Result<(), ConnectorError> {
+pub(super) async fn check(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
     let Source::Server(server) = source else { return Ok(()) };
     let waiting = record_withdrawn(connector, state)?;
-    let mut gone = Vec::new();
+    let (mut gone, mut failures) = (Vec::new(), FailureCounter::default());
     for (event, entry) in state.with(&[Outcome::Unlisted]).into_iter().take(CHECKS_MAX) {
         match fate(server, &event, &entry).await {
             Ok(Outcome::Unlisted) if entry.is_edited => {}
@@ -149,33 +145,36 @@ impl Connector {
 
     /// Publishes an empty last version of an event that was deleted on the server or may no longer be shared, so that every holder deletes
     /// its content, and withdraws the versions before it.
-    pub async fn withdraw(&self, event: &str) -> Result<PublishAnswer, CommandError> {
-        let uuid = ObjectUuid::parse_hyphenated(event).map_err(|_| CommandError::InvalidUuid(event.to_owned()))?;
+    pub async fn withdraw(&self, event: &str) -> Result<PublishAnswer, ServiceError> {
+        let invalid = |_| ServiceError::usage(format!("invalid event UUID `{event}`"));
+        let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
         let mut guard = self.state.lock().await;
         let state = self.open_state(&mut guard)?;
         let is_over = |entry: &&Entry| {
             entry.is_theirs && matches!(entry.outcome, Outcome::Deleted | Outcome::Unpublished | Outcome::Refused)
         };
-        let entry = state.get(&uuid).filter(is_over).cloned();
-        let entry = entry.ok_or_else(|| CommandError::NotWithdrawable {
-            event: event.to_owned(),
-            connector: self.config.name.clone(),
+        let entry = state.get(&uuid).filter(is_over).cloned().ok_or_else(|| {
+            let name = &self.config.name;
+            ServiceError::not_found_text(format!("no event {event} was published for `{name}` and is gone there now"))
+                .hint("`cresset misp status` lists those that were; any other event is changed where it was published")
         })?;
         let (contributions, now) = (&self.events.contributions, self.hub.now());
-        let _lock = contributions.try_lock(uuid).ok_or(CommandError::Locked)?;
-        let published = contributions.published(&uuid)?.ok_or(CommandError::NoDocument)?;
-        let (version, document) = (published.version, published.native.ok_or(CommandError::NoDocument)?);
+        let _lock =
+            contributions.try_lock(uuid).ok_or_else(|| ServiceError::usage("somebody is changing this event"))?;
+        let incomplete = || ServiceError::not_found_text("the event's complete text is not here");
+        let published = contributions.published(&uuid)?.ok_or_else(incomplete)?;
+        let (version, document) = (published.version, published.native.ok_or_else(incomplete)?);
         // No hold window: what follows would cancel it.
         let at_once = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
-        let last = Contribution::read(forget_all(&document, now)?, Creator::IfUnnamed(&host(&self.hub)), uuid, now)?;
+        let last = forget_all(&document, now).map_err(ServiceError::integrity)?;
+        let last = Contribution::read(last, Creator::IfUnnamed(&host(&self.hub)), uuid, now);
+        let last = last.map_err(ServiceError::integrity)?;
         let report = self.publisher.publish(None, last.document, at_once).await?;
         if report.objects.iter().all(|object| object.refused.is_none()) {
             let order = self.order(uuid, "deleted or restricted on the server");
             tokio::task::block_in_place(|| self.events.withdrawals.withdraw_up_to(&order, version))?;
-            state.record(vec![(
-                uuid,
-                Entry { outcome: Outcome::Withdrawn, detail: String::new(), may_return: true, ..entry },
-            )])?;
+            let entry = Entry { outcome: Outcome::Withdrawn, detail: String::new(), may_return: true, ..entry };
+            state.record(vec![(uuid, entry)])?;
             // Keep it out of the next run's report.
             state.take_changed();
         }

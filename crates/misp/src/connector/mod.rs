@@ -39,6 +39,7 @@ use cresset_gateway::connector::{self as runner, Handle};
 use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_gateway::{Caller, GatewayContext, HubInfo, TargetStatus};
 use cresset_hub::access::Follower;
+use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_policy::Surface;
 use cresset_protocol::diagnostic::Diagnostic;
@@ -54,7 +55,7 @@ use crate::organisations::host;
 use crate::reader::{EventReader, Events};
 
 pub use config::{ConnectorConfig, FeedConfig, Kind, ServerConfig};
-pub use error::{CommandError, ConnectorError};
+pub use error::ConnectorError;
 pub use outcome::Outcome;
 pub use report::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
 pub use sync_state::{Entry, Marks, SyncState};
@@ -111,10 +112,6 @@ impl Connectors {
         followers.shutdown().await;
     }
 
-    pub(crate) fn health(&self) -> Vec<TargetStatus> {
-        self.all().map(|connector| connector.health()).collect()
-    }
-
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Connector>> {
         self.0.values()
     }
@@ -125,8 +122,9 @@ impl Connectors {
     }
 
     /// A connector by name.
-    pub fn find(&self, name: &str) -> Result<&Arc<Connector>, CommandError> {
-        self.0.get(name).ok_or_else(|| CommandError::UnknownConnector(name.to_owned()))
+    pub fn find(&self, name: &str) -> Result<&Arc<Connector>, ServiceError> {
+        let unknown = || ServiceError::not_found_text(format!("no [[misp]] is called `{name}`"));
+        self.0.get(name).ok_or_else(|| unknown().hint("`cresset misp list` shows them"))
     }
 }
 
@@ -170,7 +168,7 @@ impl Connector {
                     Direction::Update => push::run(self, state, false, retries).await,
                 };
                 self.report_backlog(state);
-                (state.take_changed(), state.take_sighting_count(), outcome.err())
+                (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
             }
             Err(fault) => (Vec::new(), 0, Some(fault.into())),
         };
@@ -268,11 +266,8 @@ impl Connector {
     ) -> Result<T, ConnectorError> {
         let formats = self.config.formats.as_slice().into();
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
-        Ok(self
-            .events
-            .read(Caller::new(self.account.clone(), None), Surface::Misp, work)
-            .await
-            .ok_or(ConnectorError::Stopped)??)
+        let caller = Caller::new(self.account.clone(), None);
+        Ok(self.events.read(caller, Surface::Misp, work).await.ok_or(ConnectorError::Stopped)??)
     }
 
     /// Its name in commands.

@@ -3,10 +3,11 @@
 use minicbor::{Decode, Encode};
 
 /// The outcome for an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Outcome {
     /// Listed there, and not processed yet.
+    #[default]
     #[n(0)]
     Waiting,
     /// This hub published it.

@@ -3,8 +3,9 @@
 //! New entries of the server's index are recorded first, and then processed one by one. So a run can be interrupted at any point, and an
 //! unchanged index costs one request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use cresset_gateway::outbound::OutboundError;
 use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::PublishError;
@@ -25,6 +26,7 @@ use super::sync_state::IndexMark;
 use super::{
     Connector, ConnectorError, Entry, Kind, Outcome, SyncState, clusters, missing, proposals, reason, sightings,
 };
+use crate::api::{reasons, recipients};
 use crate::contributions::claim_of;
 use crate::organisations::host;
 
@@ -47,8 +49,8 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<
     state.is_listed = true;
     let mut stages = Stages::default();
     stages.record(process_waiting(connector, &source, state).await)?;
-    stages.record(missing::check(connector, &source, state, &mut FailureCounter::default()).await)?;
-    stages.record(sightings::pull(connector, &source, state, &mut FailureCounter::default()).await)?;
+    stages.record(missing::check(connector, &source, state).await)?;
+    stages.record(sightings::pull(connector, &source, state).await)?;
     stages.record(proposals::pull(connector, &source, state).await)?;
     stages.finish()
 }
@@ -188,7 +190,7 @@ async fn process(
     let document = match source.event(event).await {
         Ok(Some(document)) => document,
         Ok(None) => return Ok((Outcome::Gone, "it is listed, and not there for this key".to_owned())),
-        Err(ConnectorError::Outbound(error)) if error.is_response_too_large() => {
+        Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
             return Ok((Outcome::TooLarge, error.to_string()));
         }
         Err(error) => return Err(error),
@@ -309,14 +311,9 @@ fn resolution(report: &PublishAnswer) -> Resolution {
     if let Some(reason) = &object.refused {
         return (Outcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
     }
-    let recipients = object.hubs.iter().filter(|hub| !hub.released.is_empty());
-    let recipients: BTreeSet<&str> = recipients.map(|hub| hub.country.as_str()).collect();
+    let recipients = recipients(object);
     if recipients.is_empty() {
-        // What holds back the event itself holds back everything in it.
-        let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
-        let words = Vec::from_iter(of_event.map(|held| held.words.as_str()).collect::<BTreeSet<_>>());
-        let words = if words.is_empty() { "there is no other hub".to_owned() } else { words.join("; ") };
-        return (Outcome::Refused, words);
+        return (Outcome::Refused, reasons(object));
     }
     let outcome = if report.hold.is_some() { Outcome::OnHold } else { Outcome::Published };
     (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))

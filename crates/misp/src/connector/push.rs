@@ -47,7 +47,7 @@ pub(super) async fn run(
     offers.retain(|_| pushes);
     let lacks_context =
         |(event, fingerprint)| state.get(event).is_some_and(|entry| context::is_due(entry, fingerprint));
-    let is_told = !pushes || !(sightings::has_news(state, &shown) || shown.iter().any(lacks_context));
+    let is_told = !pushes || !(sightings::news(state, &shown).next().is_some() || shown.iter().any(lacks_context));
     if closed.is_empty() && updates.is_empty() && offers.is_empty() && is_told {
         // Nothing has changed, so the server is not contacted.
         return Ok(());
@@ -63,11 +63,10 @@ pub(super) async fn run(
     stages.record(push_all(connector, &server, state, updates, &mut FailureCounter::default()).await)?;
     stages.record(offer(connector, &server, state, &offers).await)?;
     if pushes && version.takes_sightings {
-        stages.record(sightings::push(connector, &server, state, &shown, &mut FailureCounter::default()).await)?;
+        stages.record(sightings::push(connector, &server, state, &shown).await)?;
     }
     if pushes {
-        let mut failures = FailureCounter::default();
-        stages.record(context::push(connector, (&server, &version), state, &shown, &mut failures).await)?;
+        stages.record(context::push(connector, (&server, &version), state, &shown).await)?;
     }
     stages.finish()
 }
@@ -166,19 +165,8 @@ async fn push_all(
         match push_event(connector, server, state, event, fingerprint, before.as_ref(), &mut marks).await {
             Ok(Some(entry)) => {
                 let was_pushed = was_pushed || entry.outcome != Outcome::Declined;
-                state.record(vec![(
-                    event,
-                    Entry {
-                        marks: Some(Marks {
-                            view: fingerprint.view,
-                            was_pushed,
-                            missed: 0,
-                            is_verified: true,
-                            ..marks
-                        }),
-                        ..entry
-                    },
-                )])?;
+                let marks = Marks { view: fingerprint.view, was_pushed, missed: 0, is_verified: true, ..marks };
+                state.record(vec![(event, Entry { marks: Some(marks), ..entry })])?;
                 failures.record_success();
             }
             // Withdrawn or restricted meanwhile; the next run handles it.
@@ -280,14 +268,8 @@ async fn push_event(
 
 /// The outcome for an event that the server accepted, by its copy afterwards.
 fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> Entry {
-    let Some(remote) = remote else {
-        return Entry::new(
-            version,
-            Outcome::Incomplete,
-            "the server accepted it, but does not have it: see its audit log",
-        );
-    };
-    match Missing::of(pushed, remote).detail() {
+    let absent = || Some("the server accepted it, but does not have it: see its audit log".to_owned());
+    match remote.map_or_else(absent, |remote| Missing::of(pushed, remote).detail()) {
         Some(detail) => Entry::new(version, Outcome::Incomplete, detail),
         None => Entry::new(version, Outcome::Pushed, ""),
     }

@@ -71,10 +71,8 @@ pub(super) async fn run(
                 failures.record_success();
             }
             Err(error) => {
-                state.record(vec![(
-                    event,
-                    Entry { detail: reason(&error), marks: Some(before.marks().missed_again()), ..before },
-                )])?;
+                let marks = Some(before.marks().missed_again());
+                state.record(vec![(event, Entry { detail: reason(&error), marks, ..before })])?;
                 failures.record_failure(error)?;
             }
         }

@@ -6,7 +6,7 @@ use std::path::Path;
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
 use axum::http::{Method, StatusCode};
 use cresset_gateway::connector::retry_after;
-use cresset_gateway::outbound::{Remote, Response};
+use cresset_gateway::outbound::{OutboundError, Remote, Response};
 use cresset_interop::misp::server::{Fields, is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
@@ -51,15 +51,20 @@ pub(super) struct Server {
 }
 
 /// A server's version, and the key's permissions there.
+#[derive(Deserialize)]
 pub(super) struct Version {
     pub(super) version: String,
     /// Whether the key may push events of other organisations.
+    #[serde(default, rename = "perm_sync")]
     pub(super) takes_others: bool,
     /// Whether it may push sightings.
+    #[serde(default, rename = "perm_sighting")]
     pub(super) takes_sightings: bool,
     /// Whether it may push custom clusters.
+    #[serde(default, rename = "perm_galaxy_editor")]
     pub(super) takes_clusters: bool,
     /// Whether it may push notes, opinions and relationships.
+    #[serde(default, rename = "perm_analyst_data")]
     pub(super) takes_analyst_data: bool,
 }
 
@@ -81,19 +86,6 @@ pub(super) struct Index {
     pub(super) etag: Option<String>,
 }
 
-/// An event by name and version, as `filterEventIdsForPush` takes it.
-#[derive(Serialize)]
-struct Offer {
-    #[serde(rename = "Event")]
-    event: Offered,
-}
-
-#[derive(Serialize)]
-struct Offered {
-    uuid: String,
-    timestamp: String,
-}
-
 impl Server {
     /// Reads the key. Nothing is sent yet.
     pub(super) fn connect(config: &ConnectorConfig) -> Result<Self, ConnectorError> {
@@ -102,40 +94,17 @@ impl Server {
     }
 
     pub(super) async fn version(&self) -> Result<Version, ConnectorError> {
-        #[derive(Deserialize)]
-        struct Found {
-            version: String,
-            #[serde(default)]
-            perm_sync: bool,
-            #[serde(default)]
-            perm_sighting: bool,
-            #[serde(default)]
-            perm_galaxy_editor: bool,
-            #[serde(default)]
-            perm_analyst_data: bool,
-        }
         const WHAT: &str = "getVersion";
         let response = self.call(WHAT, Method::GET, "servers/getVersion", None, RESPONSE_BYTES_MAX).await?;
-        let found: Found = read(WHAT, &response)?;
-        Ok(Version {
-            version: quote(&found.version),
-            takes_others: found.perm_sync,
-            takes_sightings: found.perm_sighting,
-            takes_clusters: found.perm_galaxy_editor,
-            takes_analyst_data: found.perm_analyst_data,
-        })
+        let found: Version = read(WHAT, &response)?;
+        Ok(Version { version: quote(&found.version), ..found })
     }
 
     /// The published events; `None` if the index still has the `known` entity tag.
     pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>, ConnectorError> {
         const WHAT: &str = "events/index";
-        let known = known.and_then(|etag| HeaderValue::from_str(etag).ok());
         let request = self.request(Method::POST, WHAT).json(&json!({ "minimal": 1, "published": 1 }));
-        let request = match known {
-            Some(etag) => request.header(IF_NONE_MATCH, etag),
-            None => request,
-        };
-        let response = self.remote.send(request, INDEX_BYTES_MAX).await?;
+        let response = self.remote.send(unless_known(request, known), INDEX_BYTES_MAX).await?;
         if response.status == StatusCode::NOT_MODIFIED {
             return Ok(None);
         }
@@ -149,11 +118,7 @@ impl Server {
     /// One event as the server has it; `None` if it has none for this key.
     pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, ConnectorError> {
         let request = self.request(Method::GET, &format!("events/view/{}/{VIEW}", name(uuid)));
-        let response = self.remote.send(request, EVENT_BYTES_MAX).await?;
-        if response.status == StatusCode::NOT_FOUND {
-            return Ok(None);
-        }
-        Ok(Some(check_status("events/view", response)?.body))
+        if_found("events/view", self.remote.send(request, EVENT_BYTES_MAX).await?)
     }
 
     /// The server's local organisations.
@@ -181,10 +146,8 @@ impl Server {
 
     /// Which of these versions the server does not have.
     pub(super) async fn wanted(&self, events: &[(ObjectUuid, u64)]) -> Result<BTreeSet<ObjectUuid>, ConnectorError> {
-        let offer = |(uuid, saved): &(ObjectUuid, u64)| Offer {
-            event: Offered { uuid: name(uuid), timestamp: saved.to_string() },
-        };
-        let offers = json!(events.iter().map(offer).collect::<Vec<_>>());
+        let offer = |(uuid, saved): &(ObjectUuid, u64)| json!({ "Event": { "uuid": name(uuid), "timestamp": saved.to_string() } });
+        let offers: Value = events.iter().map(offer).collect();
         const WHAT: &str = "events/filterEventIdsForPush";
         let response = self.call(WHAT, Method::POST, WHAT, Some(&offers), RESPONSE_BYTES_MAX).await?;
         let wanted = read_members(WHAT, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
@@ -195,11 +158,7 @@ impl Server {
     /// Whether the server has an event for this key, published or not.
     pub(super) async fn has(&self, uuid: &ObjectUuid) -> Result<bool, ConnectorError> {
         let request = self.request(Method::HEAD, &format!("events/view/{}", name(uuid)));
-        let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
-        if response.status == StatusCode::NOT_FOUND {
-            return Ok(false);
-        }
-        check_status("events/view", response).map(|_| true)
+        Ok(if_found("events/view", self.remote.send(request, RESPONSE_BYTES_MAX).await?)?.is_some())
     }
 
     /// Whether an event is unpublished and still has this timestamp. MISP also unpublishes an event whenever somebody edits it, but then
@@ -268,7 +227,7 @@ impl Server {
         }
     }
 
-    /// Pushes clusters, analyst data, or the proposals on an event.
+    /// Pushes clusters, analyst data, or the proposals or sightings of an event.
     pub(super) async fn push(
         &self,
         what: &'static str,
@@ -285,7 +244,7 @@ impl Server {
         match self.call(WHAT, Method::GET, &format!("{WHAT}/{}", uuid.hyphenated()), None, CLUSTER_BYTES_MAX).await {
             Ok(body) => Ok(read(WHAT, &body).ok()),
             Err(ConnectorError::Refused { status: 403..=405, .. }) => Ok(None),
-            Err(ConnectorError::Outbound(error)) if error.is_response_too_large() => Ok(None),
+            Err(ConnectorError::Outbound(OutboundError::TooLarge(_))) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -365,13 +324,6 @@ impl Server {
         Ok(known?.into_iter().collect())
     }
 
-    /// Pushes sightings of an event.
-    pub(super) async fn add_sightings(&self, event: &ObjectUuid, sightings: &Value) -> Result<(), ConnectorError> {
-        const WHAT: &str = "sightings/bulkSaveSightings";
-        let path = format!("{WHAT}/{}", name(event));
-        self.call(WHAT, Method::POST, &path, Some(sightings), RESPONSE_BYTES_MAX).await.map(drop)
-    }
-
     /// Permissions that pushing needs and that the role of the hub's user lacks.
     pub(super) async fn missing_permissions(&self) -> Result<Vec<&'static str>, ConnectorError> {
         let user = self.user().await?;
@@ -410,7 +362,6 @@ struct Line<'a> {
     uuid: String,
     #[serde(borrow, default)]
     timestamp: Option<&'a RawValue>,
-    #[serde(default)]
     orgc_uuid: Option<String>,
     #[serde(borrow, default)]
     sighting_timestamp: Option<&'a RawValue>,
@@ -472,6 +423,17 @@ impl ErrorBody<'_> {
         let message = Some(self.message.clone()).filter(|message| !message.is_empty());
         [message, errors].into_iter().flatten().reduce(|message, errors| format!("{message}: {errors}"))
     }
+}
+
+/// Asks for status 304 if the response would have the `known` entity tag.
+pub(super) fn unless_known(request: reqwest::RequestBuilder, known: Option<&str>) -> reqwest::RequestBuilder {
+    let etag = known.and_then(|etag| HeaderValue::from_str(etag).ok());
+    etag.into_iter().fold(request, |request, etag| request.header(IF_NONE_MATCH, etag))
+}
+
+/// The body of a response; `None` for status 404.
+pub(super) fn if_found(what: &'static str, response: Response) -> Result<Option<Vec<u8>>, ConnectorError> {
+    if response.status == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(check_status(what, response)?.body)) }
 }
 
 /// Turns an error status into an error.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cresset_gateway::outbound::OutboundError;
 use cresset_interop::misp::server::{EventName, ServedSighting, pushed_sightings};
 use cresset_interop::sightings::Sighting;
 use cresset_protocol::ids::ObjectUuid;
@@ -20,12 +21,8 @@ use crate::reader::{Fingerprint, Reporters};
 /// Sightings in one request.
 const BATCH_MAX: usize = 1_000;
 
-/// Whether there are sightings to push.
-pub(super) fn has_news(state: &SyncState, shown: &BTreeMap<ObjectUuid, Fingerprint>) -> bool {
-    news(state, shown).next().is_some()
-}
-
-fn news<'b>(
+/// The events with sightings to push.
+pub(super) fn news<'b>(
     state: &'b SyncState,
     shown: &'b BTreeMap<ObjectUuid, Fingerprint>,
 ) -> impl Iterator<Item = (ObjectUuid, Marks)> + 'b {
@@ -42,9 +39,8 @@ pub(super) async fn push(
     server: &Server,
     state: &mut SyncState,
     shown: &BTreeMap<ObjectUuid, Fingerprint>,
-    failures: &mut FailureCounter,
 ) -> Result<(), ConnectorError> {
-    let news: Vec<_> = news(state, shown).collect();
+    let (news, mut failures) = (Vec::from_iter(news(state, shown)), FailureCounter::default());
     for (event, marks) in news {
         let seen = connector.read(move |reader| {
             let event = reader.event(EventName::Uuid(event))?;
@@ -52,7 +48,7 @@ pub(super) async fn push(
         });
         match push_event_sightings(server, &event, seen.await?).await {
             Ok(new) => {
-                state.count_sightings(new);
+                state.sightings += new;
                 state.mark_events(vec![(event, marks)])?;
                 failures.record_success();
             }
@@ -80,7 +76,8 @@ async fn push_event_sightings(
         let new: Vec<Value> = new.collect();
         if !new.is_empty() {
             let count = new.len();
-            if let Some(reason) = server.refusal(server.add_sightings(event, &new.into()).await).await? {
+            let response = server.push("sightings/bulkSaveSightings", Some(event), &new.into()).await;
+            if let Some(reason) = server.refusal(response).await? {
                 tracing::warn!(event = %event.hyphenated(), reason, "a MISP server does not take sightings");
                 return Ok(told);
             }
@@ -101,12 +98,7 @@ pub(super) fn record_listed(state: &mut SyncState, listed: &[Listed]) -> Result<
 }
 
 /// Imports the server's sightings, as if it had pushed them.
-pub(super) async fn pull(
-    connector: &Connector,
-    source: &Source,
-    state: &mut SyncState,
-    failures: &mut FailureCounter,
-) -> Result<(), ConnectorError> {
+pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
     let Source::Server(server) = source else { return Ok(()) };
     let due = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     let due = due.map(|(event, entry)| (*event, entry.marks())).filter(|(_, marks)| marks.listed != marks.heard);
@@ -115,17 +107,18 @@ pub(super) async fn pull(
         return Ok(());
     }
     let local_creators = source.local_creators(&connector.config).await?.unwrap_or_default();
+    let mut failures = FailureCounter::default();
     for (event, marks) in due {
         let (local_creators, now) = (&local_creators, connector.hub.now().0);
         let response = server.sightings(&event).await.and_then(|response| read(event, &response, local_creators, now));
         let seen = match response {
             Ok(seen) => seen,
             // A retry would fail in the same way, and block other events.
-            Err(error @ (ConnectorError::Unreadable(_) | ConnectorError::Refused { status: 400 | 403..=405, .. })) => {
-                tracing::warn!(event = %event.hyphenated(), %error, "sightings of an event are left out");
-                Vec::new()
-            }
-            Err(ConnectorError::Outbound(error)) if error.is_response_too_large() => {
+            Err(
+                error @ (ConnectorError::Unreadable(_)
+                | ConnectorError::Refused { status: 400 | 403..=405, .. }
+                | ConnectorError::Outbound(OutboundError::TooLarge(_))),
+            ) => {
                 tracing::warn!(event = %event.hyphenated(), %error, "sightings of an event are left out");
                 Vec::new()
             }
@@ -139,7 +132,7 @@ pub(super) async fn pull(
                 Some(event) => reader.import_sightings(&event, seen, Reporters::Local),
                 None => Ok(0),
             });
-            state.count_sightings(added.await?);
+            state.sightings += added.await?;
         }
         state.mark_events(vec![(event, Marks { heard: marks.listed, ..marks })])?;
         failures.record_success();
@@ -171,7 +164,6 @@ fn read(
     }
     #[derive(Deserialize)]
     struct Reporter {
-        #[serde(default)]
         uuid: Option<String>,
     }
     let unreadable = |_| ConnectorError::Unreadable("sightings/restSearch");

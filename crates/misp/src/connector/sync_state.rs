@@ -24,7 +24,7 @@ const DETAIL_BYTES_MAX: usize = 300;
 const MARK_BYTES_MAX: usize = 4_096;
 
 /// One event.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Entry {
     /// Its timestamp at its source.
@@ -100,16 +100,7 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
 impl Entry {
     /// Without failures or marks.
     pub fn new(version: u64, outcome: Outcome, detail: impl Into<String>) -> Self {
-        Self {
-            version,
-            outcome,
-            detail: detail.into(),
-            is_theirs: false,
-            failures: 0,
-            marks: None,
-            is_edited: false,
-            may_return: false,
-        }
+        Self { version, outcome, detail: detail.into(), ..Self::default() }
     }
 
     pub(super) fn marks(&self) -> Marks {
@@ -159,7 +150,7 @@ pub struct SyncState {
     /// Events with a new outcome since the last report.
     changed: BTreeSet<ObjectUuid>,
     /// Sightings that were synced since then.
-    sightings: usize,
+    pub(super) sightings: usize,
     /// What the last push left for the next.
     pub(super) backlog: Option<Backlog>,
     /// Whether the last pull got through the index.
@@ -292,16 +283,6 @@ impl SyncState {
             }
         }
         Ok(())
-    }
-
-    /// Counts synced sightings.
-    pub(super) fn count_sightings(&mut self, new: usize) {
-        self.sightings += new;
-    }
-
-    /// Returns and resets that count.
-    pub(super) fn take_sighting_count(&mut self) -> usize {
-        std::mem::take(&mut self.sightings)
     }
 
     /// Events with one of these outcomes, those with the fewest failures first.

@@ -22,7 +22,7 @@ pub struct Contributions {
     /// The stored entries.
     pub queue: ContributionQueue,
     pub(super) hub: HubInfo,
-    pub(super) publisher: Arc<Publisher>,
+    pub(crate) publisher: Arc<Publisher>,
     locks: EventLocks,
 }
 
@@ -55,12 +55,8 @@ impl Contributions {
             _ => published.filter(|published| *published >= version),
         };
         let Some(awaited) = awaited else { return Ok(Some(entry)) };
-        if self
-            .publisher
-            .known_versions(&event)?
-            .iter()
-            .any(|known| known.is_live_local() && known.version() >= awaited)
-        {
+        let versions = self.publisher.known_versions(&event)?;
+        if versions.iter().any(|known| known.is_live_local() && known.version() >= awaited) {
             let closed = Contribution { version: awaited, ..entry.contribution.clone() };
             return self.queue.close_if_unchanged(&entry, closed);
         }

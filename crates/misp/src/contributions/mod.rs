@@ -19,4 +19,4 @@ pub(crate) use lock::EventLock;
 pub use lookup::DraftLookup;
 pub(crate) use owners::claim_of;
 pub use queue::ContributionQueue;
-pub use review::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution, ReviewError};
+pub use review::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};

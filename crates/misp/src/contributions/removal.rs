@@ -2,7 +2,6 @@
 
 use cresset_hub::access::Removal;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{self, Needle};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::{Contribution, ContributionError, Contributions, Entry, Status};
@@ -49,11 +48,6 @@ impl Contributions {
             }
         };
         self.discard_where(&removal.uuid, is_copy)
-    }
-
-    /// An event without a data subject's value; `None` if it has to go as a whole.
-    pub(crate) fn rest_of(&self, document: &[u8], needle: &Needle) -> Option<Vec<u8>> {
-        subject::rest_of(&self.publisher, None, document, needle)
     }
 
     /// Gives an entry another document and a new number, unless it has changed meanwhile.

@@ -8,7 +8,6 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
 
 use super::{Contribution, ContributionError, Contributions, Entry, EventLock, Status};
 
@@ -51,10 +50,8 @@ pub struct PublishContribution {
     /// Which.
     pub id: u64,
     /// Sharing groups by name or hexadecimal id, comma-separated.
-    #[serde(default)]
     pub group: Option<String>,
     /// Hubs by country, domain or hexadecimal id, comma-separated.
-    #[serde(default)]
     pub to: Option<String>,
     /// Decide and explain, release nothing.
     #[serde(default)]
@@ -69,50 +66,6 @@ pub struct RefuseContribution {
     pub id: u64,
     /// Why; its author reads it.
     pub reason: String,
-}
-
-/// Why an operator's request fails.
-#[derive(Debug, Error)]
-pub enum ReviewError {
-    /// Nothing with this number is submitted.
-    #[error("no contribution {0} waits")]
-    NotFound(u64),
-    /// The key of its document is lost.
-    #[error("its document is not here")]
-    NoDocument,
-    /// Its event is locked.
-    #[error("its author is changing it")]
-    Locked,
-    /// Its UUID belongs to somebody else.
-    #[error("somebody else publishes this event already")]
-    Taken(u64),
-    /// The queue.
-    #[error(transparent)]
-    Queue(#[from] ContributionError),
-    /// The publisher.
-    #[error(transparent)]
-    Publish(#[from] ServiceError),
-    /// A blocking task ended early.
-    #[error("publishing stopped")]
-    Interrupted,
-}
-
-impl From<ReviewError> for ServiceError {
-    fn from(error: ReviewError) -> Self {
-        let message = error.to_string();
-        match error {
-            ReviewError::NotFound(_) => Self::not_found_text(message)
-                .hint("`cresset contribution list` shows what does; what its author changed has a new number"),
-            ReviewError::NoDocument => Self::not_found_text(message),
-            ReviewError::Locked => Self::not_yet(message).hint("look at `cresset contribution list` in a moment"),
-            ReviewError::Taken(id) => Self::usage(message).hint(format!(
-                "`cresset contribution refuse {id}`; its author may not see the other event, so do not tell of it"
-            )),
-            ReviewError::Queue(error) => error.into(),
-            ReviewError::Publish(error) => error,
-            ReviewError::Interrupted => Self::internal(message),
-        }
-    }
 }
 
 impl Contributions {
@@ -134,7 +87,7 @@ impl Contributions {
     }
 
     /// One of them with its document.
-    pub fn inspect(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ReviewError> {
+    pub fn inspect(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
         let entry = self.submission(id)?;
         Ok((self.summary(accounts, &entry)?, self.submitted_document(&entry)?))
     }
@@ -144,7 +97,7 @@ impl Contributions {
         self: &Arc<Self>,
         operator: Option<u32>,
         request: PublishContribution,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ReviewError> {
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
         let PublishContribution { id, group, to, dry_run } = request;
         self.publish_after(operator, id, PublishQuery { group, to, dry_run, ..PublishQuery::default() }, Vec::new())
             .await
@@ -156,7 +109,7 @@ impl Contributions {
         operator: Option<u32>,
         id: u64,
         plan: Vec<u8>,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ReviewError> {
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
         let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
         self.publish_after(operator, id, query, plan).await
     }
@@ -168,7 +121,7 @@ impl Contributions {
         id: u64,
         query: PublishQuery,
         plan: Vec<u8>,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ReviewError> {
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
         let (entry, _lock) = self.locked_submission(id)?;
         let native = self.submitted_document(&entry)?;
         let contribution = entry.contribution;
@@ -177,7 +130,9 @@ impl Contributions {
         }
         let event = contribution.event;
         if self.is_of_others(&event, &contribution.organisation)? {
-            return Err(ReviewError::Taken(id));
+            return Err(ServiceError::usage("somebody else publishes this event already").hint(format!(
+                "`cresset contribution refuse {id}`; its author may not see the other event, so do not tell of it"
+            )));
         }
         // If it is put on hold, its author still has to see it.
         let copy = Arc::new(native.clone());
@@ -192,30 +147,35 @@ impl Contributions {
         }
         let (this, released) = (self.clone(), Contribution { since: self.hub.now(), ..contribution });
         let record = move || this.record_release(released, is_on_hold, copy);
-        tokio::task::spawn_blocking(record).await.map_err(|_| ReviewError::Interrupted)??;
+        tokio::task::spawn_blocking(record).await.map_err(|_| ServiceError::internal("publishing stopped"))??;
         Ok((report?, Some(event)))
     }
 
     /// Refuses one; its author reads the reason.
-    pub fn refuse(&self, accounts: &Accounts, id: u64, reason: String) -> Result<ContributionSummary, ReviewError> {
+    pub fn refuse(&self, accounts: &Accounts, id: u64, reason: String) -> Result<ContributionSummary, ServiceError> {
         let (entry, _lock) = self.locked_submission(id)?;
         let summary = self.summary(accounts, &entry)?;
         self.queue.set_status(&entry, Status::Refused(reason), self.hub.now())?;
         Ok(summary)
     }
 
-    fn submission(&self, id: u64) -> Result<Entry, ReviewError> {
-        self.submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or(ReviewError::NotFound(id))
+    fn submission(&self, id: u64) -> Result<Entry, ServiceError> {
+        self.submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
+            ServiceError::not_found_text(format!("no contribution {id} waits"))
+                .hint("`cresset contribution list` shows what does; what its author changed has a new number")
+        })
     }
 
-    fn locked_submission(&self, id: u64) -> Result<(Entry, EventLock), ReviewError> {
-        let lock = self.try_lock(self.submission(id)?.contribution.event).ok_or(ReviewError::Locked)?;
+    fn locked_submission(&self, id: u64) -> Result<(Entry, EventLock), ServiceError> {
+        let lock = self.try_lock(self.submission(id)?.contribution.event).ok_or_else(|| {
+            ServiceError::not_yet("its author is changing it").hint("look at `cresset contribution list` in a moment")
+        })?;
         // Its author may have changed it until now, and then nothing has this number.
         Ok((self.submission(id)?, lock))
     }
 
-    fn submitted_document(&self, entry: &Entry) -> Result<Vec<u8>, ReviewError> {
-        self.queue.document(entry).map_err(ContributionError::from)?.ok_or(ReviewError::NoDocument)
+    fn submitted_document(&self, entry: &Entry) -> Result<Vec<u8>, ServiceError> {
+        self.queue.document(entry)?.ok_or_else(|| ServiceError::not_found("its document"))
     }
 
     fn summary(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionSummary, ContributionError> {

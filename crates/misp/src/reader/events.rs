@@ -49,8 +49,10 @@ pub struct Events {
 /// Reads for one account, under one state of the policy. Every call blocks.
 #[derive(Clone)]
 pub struct EventReader<'a> {
-    pub(super) events: &'a Events,
-    pub(super) account: &'a Account,
+    /// The shared state.
+    pub(crate) events: &'a Events,
+    /// Who reads.
+    pub(crate) account: &'a Account,
     pub(super) objects: Reader<'a>,
     pub(super) local_tags: Arc<OwnTags>,
     /// Reads annotation events in place of ordinary ones: see [`Self::for_event`].
@@ -163,16 +165,6 @@ impl<'a> EventReader<'a> {
     /// For a caller that serves no attributes or objects: those of a large event get their numeric ids when they are first served.
     pub(crate) fn brief(&self) -> Self {
         Self { is_brief: true, ..self.clone() }
-    }
-
-    /// Who reads.
-    pub(crate) fn account(&self) -> &Account {
-        self.account
-    }
-
-    /// The shared state.
-    pub(crate) fn events(&self) -> &'a Events {
-        self.events
     }
 
     /// Drafts and submissions, of all organisations.

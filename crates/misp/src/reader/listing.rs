@@ -119,14 +119,8 @@ impl<'a> EventReader<'a> {
             if drafted.contains(&handle.object.uuid) || (listing == Listing::Own && author.is_none()) {
                 continue;
             }
-            if visit(&Listed {
-                reader: author.as_ref().unwrap_or(self),
-                handle,
-                draft: None,
-                content: Cell::new(None),
-            })?
-            .is_break()
-            {
+            let reader = author.as_ref().unwrap_or(self);
+            if visit(&Listed { reader, handle, draft: None, content: Cell::new(None) })?.is_break() {
                 break;
             }
         }

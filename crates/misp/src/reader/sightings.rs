@@ -7,7 +7,7 @@ use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, Term};
 use cresset_hub::detection::Detector;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_interop::misp::server::{
-    ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, portable_uuid,
+    ElementKind, EventName, Fields, Organisation, ServedEvent, ServedSighting, SightingReport, portable_uuid,
 };
 use cresset_interop::observable::spellings;
 use cresset_interop::sightings::Sighting;
@@ -165,7 +165,9 @@ impl EventReader<'_> {
             let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
             (Sighting { uuid, event, attribute, seen: report.seen, kind: report.kind }, report.source.clone())
         };
-        self.add(attributes.iter().map(sighting).collect())
+        let added =
+            self.events.sightings.report(self.objects.principal(), attributes.iter().map(sighting).collect())?;
+        Ok(self.serve(added.into_iter().map(Into::into).collect()))
     }
 
     /// Adds sightings that a server passes on, if their attributes are visible in this event; returns how many are new.
@@ -198,11 +200,6 @@ impl EventReader<'_> {
         let name = self.events.ids.resolve(name)?;
         let Some(from) = lowest_uuid(name) else { return Ok(false) };
         self.events.sightings.remove_own(self.objects.principal(), &from, |uuid| name.is_of(uuid))
-    }
-
-    fn add(&self, seen: Vec<(Sighting, String)>) -> Result<Vec<ServedSighting>, StoreError> {
-        let added = self.events.sightings.report(self.objects.principal(), seen)?;
-        Ok(self.serve(added.into_iter().map(Into::into).collect()))
     }
 
     /// Gives sightings their ids and reporters. This hub stands in for a reporter that the account may not know of.
@@ -238,11 +235,8 @@ impl EventReader<'_> {
 }
 
 fn attribute_uuids(event: &EventView) -> BTreeSet<ObjectUuid> {
-    let mut attributes = BTreeSet::new();
-    for portion in event.readable() {
-        attributes.extend(portion.attributes().filter_map(|(_, fields)| uuid_of(fields)));
-    }
-    attributes
+    let of_portion = |portion: &ServedEvent| Vec::from_iter(portion.attributes().filter_map(|(_, it)| uuid_of(it)));
+    event.readable().flat_map(|portion| of_portion(&portion)).collect()
 }
 
 fn uuid_of(element: &Fields) -> Option<ObjectUuid> {

@@ -108,13 +108,8 @@ impl EventReader<'_> {
         let Some(event) = handle.map_or(Ok(None), |handle| self.content(&handle))? else {
             return Ok(EventContext::default());
         };
-        let mut context = EventContext::default();
-        if !with_own {
-            context.annotations = self.annotations_of_others(Listing::Published, &event)?;
-            return Ok(context);
-        }
-        let mut seen = BTreeSet::new();
-        for portion in event.readable() {
+        let (mut context, mut seen) = (EventContext::default(), BTreeSet::new());
+        for portion in with_own.then(|| event.readable()).into_iter().flatten() {
             let mut portion = portion.into_owned();
             portion.leave_out_own_notes();
             let clusters = portion.custom_clusters(&|_| true).into_iter();

@@ -27,10 +27,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest quote of a server's reply.
 const QUOTE_CHARS_MAX: usize = 200;
 
-#[derive(Clone)]
-pub(crate) struct Mailer(Arc<Settings>);
-
-struct Settings {
+pub(crate) struct Mailer {
     route: MailRoute,
     egress: Egress,
     /// `None` with [`Security::None`].
@@ -50,16 +47,21 @@ impl Mailer {
             OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.unusable("certificate", &error),
             _ => config.unusable("ca", &error),
         })?;
-        Ok(Self(Arc::new(Settings { route, egress, tls, credentials })))
+        Ok(Self { route, egress, tls, credentials })
     }
 
     pub(super) fn recipients(&self) -> Vec<String> {
-        self.0.route.to.iter().map(|mailbox| mailbox.email.to_string()).collect()
+        self.route.to.iter().map(|mailbox| mailbox.email.to_string()).collect()
     }
 
     /// One session for each recipient, so that an unknown mailbox keeps the mail from nobody else.
-    pub(super) async fn send(&self, recipient: &str, delivery: &str, notice: &Notice) -> Result<(), Failure> {
-        let Settings { route, egress, .. } = &*self.0;
+    pub(super) async fn send(
+        self: &Arc<Self>,
+        recipient: &str,
+        delivery: &str,
+        notice: &Notice,
+    ) -> Result<(), Failure> {
+        let Self { route, egress, .. } = &**self;
         let mut addresses = egress.allow_list.resolve(&route.host, route.port).await?;
         addresses.retain(|address| route.security != Security::None || address.ip().is_loopback());
         let message = self.message(recipient, delivery, notice);
@@ -84,7 +86,7 @@ impl Mailer {
     }
 
     fn message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
-        let MailRoute { from, to, .. } = &self.0.route;
+        let MailRoute { from, to, .. } = &self.route;
         let envelope = Envelope::new(Some(from.email.clone()), vec![recipient.parse::<Address>().ok()?]).ok()?;
         // RFC 3834: out-of-office replies are not wanted.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
@@ -102,7 +104,7 @@ impl Mailer {
 
     /// Blocks. Fails if the server does not offer STARTTLS: there is no fallback to plain text.
     fn connect(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, Failure> {
-        let Settings { route, egress, tls, credentials } = &*self.0;
+        let Self { route, egress, tls, credentials } = self;
         let failed = |step: &str, error: SmtpError| {
             Failure::Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
         };

@@ -4,6 +4,8 @@ mod failure;
 mod mail;
 mod webhook;
 
+use std::sync::Arc;
+
 use self::mail::Mailer;
 use self::webhook::Webhook;
 use crate::config::{ChannelConfig, ConfigError, Destination};
@@ -12,7 +14,7 @@ use crate::notice::Notice;
 pub(crate) use failure::Failure;
 
 pub(crate) enum Transport {
-    Mail(Box<Mailer>),
+    Mail(Arc<Mailer>),
     Webhook(Box<Webhook>),
 }
 
@@ -25,7 +27,7 @@ impl Transport {
     /// Reads keys and certificates.
     pub(crate) fn open(config: &ChannelConfig) -> Result<Self, ConfigError> {
         match config.destination()? {
-            Destination::Mail(route) => Mailer::open(config, route).map(Box::new).map(Self::Mail),
+            Destination::Mail(route) => Mailer::open(config, route).map(Arc::new).map(Self::Mail),
             Destination::Webhook(url) => Webhook::open(config, &url).map(Box::new).map(Self::Webhook),
         }
     }

@@ -39,14 +39,9 @@ impl Webhook {
         })?;
         let file = config.key_file.as_deref().ok_or_else(|| config.error("key_file", "missing"))?;
         let secret = read_secret(file).map_err(|error| config.error("key_file", error))?;
-        let key = key(&secret).ok_or_else(|| {
-            config.error(
-                "key_file",
-                format!(
-                    "the key needs {KEY_BYTES_MIN} bytes or more, in base64 after `whsec_`; `{KEY_COMMAND}` makes one"
-                ),
-            )
-        })?;
+        let too_short =
+            format!("the key needs {KEY_BYTES_MIN} bytes or more, in base64 after `whsec_`; `{KEY_COMMAND}` makes one");
+        let key = key(&secret).ok_or_else(|| config.error("key_file", too_short))?;
         let path = url.path().strip_prefix('/').unwrap_or_default().to_owned();
         Ok(Self { remote, path, query: url.query().map(str::to_owned), key })
     }
@@ -110,10 +105,8 @@ fn body(notice: &Notice) -> Value {
     // `<url|text>` are replaced even there.
     let mut text = notice.body().replace('`', "'").replace('<', "‹");
     if let Some((end, _)) = text.char_indices().nth(TEXT_CHARS_MAX) {
-        text.replace_range(
-            end..,
-            &format!("…\n\nThe console has the rest. {}", notice.id.as_deref().unwrap_or_default()),
-        );
+        let id = notice.id.as_deref().unwrap_or_default();
+        text.replace_range(end.., &format!("…\n\nThe console has the rest. {id}"));
     }
     json!({
         "text": format!("**{}**\n```\n{text}\n```", notice.headline()),

@@ -6,9 +6,6 @@ use cresset_gateway::outbound_section;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Deserializer};
 
-/// Default seconds between polls.
-const EVERY_S: u64 = 900;
-
 outbound_section! {
     /// A collection of another server, whose objects this hub publishes.
     #[derive(Clone, Debug, Deserialize)]
@@ -19,10 +16,8 @@ outbound_section! {
         /// The URL of the collection.
         pub url: String,
         /// User name for HTTP Basic authentication.
-        #[serde(default)]
         pub user: Option<String>,
         /// File with that user's password; without a user, with a bearer token or the whole `Authorization` value.
-        #[serde(default)]
         pub key_file: Option<PathBuf>,
         /// The TLP of objects that state none.
         #[serde(default, deserialize_with = "label")]
@@ -39,6 +34,7 @@ fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::E
     options.map(|options| options.label).map_err(serde::de::Error::custom)
 }
 
+/// Default seconds between polls.
 const fn every() -> u64 {
-    EVERY_S
+    900
 }

@@ -135,11 +135,10 @@ fn query(after: Option<Timestamp>, next: Option<&str>) -> String {
 }
 
 fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
-    let Some(path) = &config.key_file else {
-        return config
-            .user
-            .as_ref()
-            .map_or(Ok(None), |_| Err("`user` needs a `key_file` with its password".to_owned()));
+    let path = match (&config.key_file, &config.user) {
+        (Some(path), _) => path,
+        (None, Some(_)) => return Err("`user` needs a `key_file` with its password".to_owned()),
+        (None, None) => return Ok(None),
     };
     let key = std::fs::read_to_string(path).map_err(|error| format!("cannot read `{}`: {error}", path.display()))?;
     let key = key.trim();
@@ -177,11 +176,9 @@ fn error_of(response: &Response) -> PollError {
         401 | 403 | 408 | 502..=504 => Cause::Unavailable,
         _ => Cause::Rejected,
     };
-    let failure = Failure::from(Problem {
-        message: format!("the server answers {}{text}", response.status),
-        hint: hint.map(str::to_owned),
-    });
-    PollError { cause, failure: failure.with_retry_after(pause) }
+    let message = format!("the server answers {}{text}", response.status);
+    let problem = Problem { message, hint: hint.map(str::to_owned) };
+    PollError { cause, failure: Failure { problem, retry_after: pause } }
 }
 
 /// A server's text, short and on one line.

@@ -92,10 +92,8 @@ impl Session<'_> {
             copy.json == object.json || content_hash(&copy.json) == content_hash(&object.json)
         };
         for holder in holders.iter().take(COMPARED_MAX) {
-            if self
-                .open(holder)?
-                .is_some_and(|document| document.with_version(&object.id, object.time).take(COMPARED_MAX).any(is_same))
-            {
+            let Some(document) = self.open(holder)? else { continue };
+            if document.with_version(&object.id, object.time).take(COMPARED_MAX).any(is_same) {
                 return Ok(true);
             }
         }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::context::with_context;
-use super::envelope::{Detail, Envelope, Posted};
+use super::envelope::{Admission, Detail, Envelope, Posted};
 use super::{Draft, Intake, Owner, Release, Writer};
 use crate::read::{Session, term_of};
 use crate::time::Micros;
@@ -59,24 +59,25 @@ impl Writer {
         let request = Arc::new(());
         let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
         let requested = Micros::now().to_string();
-        let (mut valid, mut failures) = envelope.validate(&requested);
-        self.note_new_ids(&mut valid)?;
-        self.refuse_withdrawn(&reader, (&mut valid, &mut failures), label)?;
-        let needs_review = self.refuse_foreign(by, &reader, (&mut valid, &mut failures), label)?;
+        let (objects, failures) = envelope.validate(&requested);
+        let mut admission = Admission { objects, failures, label };
+        self.note_new_ids(&mut admission.objects)?;
+        self.refuse_withdrawn(&reader, &mut admission)?;
+        let needs_review = self.refuse_foreign(by, &reader, &mut admission)?;
         let by = &Account { publishes: by.publishes && !needs_review, ..by.clone() };
-        let mut attempt = self.add_valid(by, &reader, &valid, label);
+        let mut attempt = self.add_valid(by, &reader, &admission);
         if is_invalid(&attempt) {
-            self.refuse_invalid((&mut valid, &mut failures), label);
-            attempt = self.add_valid(by, &reader, &valid, label);
+            self.refuse_invalid(&mut admission);
+            attempt = self.add_valid(by, &reader, &admission);
         }
         let receipt = match attempt {
             Err(error) if error.kind == ErrorKind::Invalid => {
-                failures.extend(valid.into_iter().map(|object| object.detail.saying(&error.message)));
+                admission.refuse(|_| Some(&error.message));
                 Receipt::default()
             }
             attempt => attempt?,
         };
-        Ok(Receipt { requested, failures, ..receipt })
+        Ok(Receipt { requested, failures: admission.failures, ..receipt })
     }
 
     /// Most ids are new, and then need no further lookup for copies or owners.
@@ -89,27 +90,18 @@ impl Writer {
     }
 
     /// Tries each object alone: only the format's parser finds some faults, and it stops at the first.
-    pub(super) fn refuse_invalid(
-        &self,
-        (objects, failures): (&mut Vec<Posted<'_>>, &mut Vec<Detail>),
-        label: Option<Tlp>,
-    ) {
-        objects.retain(|object| {
+    pub(super) fn refuse_invalid(&self, admission: &mut Admission<'_>) {
+        let label = admission.label;
+        admission.refuse(|object| {
             let parsed = self.draft(&[object.json], label).and_then(|draft| self.parse(&draft));
-            let fault = parsed.err().filter(|error| error.kind == ErrorKind::Invalid);
-            fault.map(|fault| failures.push(object.detail.clone().saying(&fault.message))).is_none()
+            parsed.err().filter(|error| error.kind == ErrorKind::Invalid).map(|fault| fault.message)
         });
     }
 
     /// Takes out the objects that were erased or withdrawn, unless the account can still read them elsewhere.
-    fn refuse_withdrawn<'e>(
-        &self,
-        reader: &Reader<'_>,
-        (objects, failures): (&mut Vec<Posted<'e>>, &mut Vec<Detail>),
-        label: Option<Tlp>,
-    ) -> Result<(), ServiceError> {
+    fn refuse_withdrawn(&self, reader: &Reader<'_>, admission: &mut Admission<'_>) -> Result<(), ServiceError> {
         let (mut causes, mut suspects) = (HashMap::new(), Vec::new());
-        for (object, cause) in objects.iter().zip(self.suppressed(objects)?) {
+        for (object, cause) in admission.objects.iter().zip(self.suppressed(&admission.objects)?) {
             let Some(cause) = cause else { continue };
             causes.insert(object.json, cause);
             suspects.push(object.clone());
@@ -119,16 +111,11 @@ impl Writer {
         }
         let unknown: BTreeSet<&str> = self.unknown(reader, &suspects, true)?.into_iter().collect();
         causes.retain(|json, _| unknown.contains(json));
-        self.refuse_with_dependents((objects, failures), label, |object| causes.get(object.json).map(String::as_str))
+        self.refuse_with_dependents(admission, |object| causes.get(object.json).map(String::as_str))
     }
 
-    fn add_valid(
-        &self,
-        by: &Account,
-        reader: &Reader<'_>,
-        objects: &[Posted<'_>],
-        label: Option<Tlp>,
-    ) -> Result<Receipt, ServiceError> {
+    fn add_valid(&self, by: &Account, reader: &Reader<'_>, admission: &Admission<'_>) -> Result<Receipt, ServiceError> {
+        let (objects, label) = (admission.objects.as_slice(), admission.label);
         let novelty = self.compare(reader, objects, label.is_some())?;
         let of_kind = |is_wanted: fn(Novelty) -> bool| {
             objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)

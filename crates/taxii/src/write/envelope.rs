@@ -2,6 +2,7 @@
 
 use cresset_hub::error::ServiceError;
 use cresset_interop::{json, stix};
+use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -39,6 +40,25 @@ pub(super) struct Posted<'e> {
     pub(super) json: &'e str,
     /// `false` once the index has shown that no document has its id.
     pub(super) may_be_stored: bool,
+}
+
+/// The objects of an envelope while they are checked.
+pub(super) struct Admission<'e> {
+    /// Those that have passed so far.
+    pub(super) objects: Vec<Posted<'e>>,
+    pub(super) failures: Vec<Detail>,
+    /// For those without a TLP.
+    pub(super) label: Option<Tlp>,
+}
+
+impl<'e> Admission<'e> {
+    /// Takes out the objects that have a cause of failure.
+    pub(super) fn refuse<C: AsRef<str>>(&mut self, cause: impl Fn(&Posted<'e>) -> Option<C>) {
+        self.objects.retain(|object| {
+            let failure = cause(object).map(|cause| object.detail.clone().saying(cause.as_ref()));
+            failure.map(|failure| self.failures.push(failure)).is_none()
+        });
+    }
 }
 
 /// A TAXII envelope, or a bundle, which some clients send in its place.

@@ -6,11 +6,10 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::access::Reader;
 use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_protocol::object::marking::Tlp;
 
 use super::Writer;
 use super::add::{is_definition, is_invalid};
-use super::envelope::{Detail, Posted};
+use super::envelope::{Admission, Posted};
 use crate::read::{Document, Session};
 
 const FOREIGN: &str =
@@ -26,11 +25,10 @@ impl Writer {
         &self,
         by: &Account,
         reader: &Reader<'_>,
-        (objects, failures): (&mut Vec<Posted<'e>>, &mut Vec<Detail>),
-        label: Option<Tlp>,
+        admission: &mut Admission<'e>,
     ) -> Result<bool, ServiceError> {
-        let stored = Vec::from_iter(objects.iter().filter(|object| object.may_be_stored).cloned());
-        let unknown = self.unknown(reader, &stored, label.is_some())?;
+        let stored = Vec::from_iter(admission.objects.iter().filter(|object| object.may_be_stored).cloned());
+        let unknown = self.unknown(reader, &stored, admission.label.is_some())?;
         let replaced =
             self.publisher.catalog.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
         let mut session = Session::new(&self.library, reader)?;
@@ -49,69 +47,55 @@ impl Writer {
             }
         }
         let cause = |object: &Posted<'e>| foreign.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
-        self.refuse_with_dependents((objects, failures), label, cause)?;
+        self.refuse_with_dependents(admission, cause)?;
         Ok(replaces_hidden)
     }
 
     /// Takes out the objects that have a `cause`, and those that would be shared more widely without them.
     pub(super) fn refuse_with_dependents<'e, 'c>(
         &self,
-        (objects, failures): (&mut Vec<Posted<'e>>, &mut Vec<Detail>),
-        label: Option<Tlp>,
+        admission: &mut Admission<'e>,
         cause: impl Fn(&Posted<'e>) -> Option<&'c str>,
     ) -> Result<(), ServiceError> {
-        let refused = objects.iter().filter_map(&cause).count();
-        let mut before = (1..objects.len()).contains(&refused).then(|| self.marked(objects, label));
+        let refused = admission.objects.iter().filter_map(&cause).count();
+        let mut before = (1..admission.objects.len()).contains(&refused).then(|| self.marked(admission));
         if before.as_ref().is_some_and(is_invalid) {
-            self.refuse_invalid((objects, failures), label);
-            before = Some(self.marked(objects, label));
+            self.refuse_invalid(admission);
+            before = Some(self.marked(admission));
         }
-        objects.retain(|object| cause(object).map(|text| failures.push(object.detail.clone().saying(text))).is_none());
+        admission.refuse(cause);
         let Some(before) = before else { return Ok(()) };
-        match before.and_then(|before| self.refuse_dependents(&before, (objects, failures), label)) {
-            Err(error) if error.kind == ErrorKind::Invalid => refuse(objects, failures, &error.message, |_| true),
+        match before.and_then(|before| self.refuse_dependents(&before, admission)) {
+            Err(error) if error.kind == ErrorKind::Invalid => admission.refuse(|_| Some(&error.message)),
             result => result?,
         }
         Ok(())
     }
 
     /// A refused object may have restricted others, such as the relationships of a victim.
-    fn refuse_dependents(
-        &self,
-        before: &Document,
-        (objects, failures): (&mut Vec<Posted<'_>>, &mut Vec<Detail>),
-        label: Option<Tlp>,
-    ) -> Result<(), ServiceError> {
+    fn refuse_dependents(&self, before: &Document, admission: &mut Admission<'_>) -> Result<(), ServiceError> {
         for _ in 0..ROUNDS_MAX {
-            if objects.is_empty() {
+            if admission.objects.is_empty() {
                 return Ok(());
             }
-            let after = self.marked(objects, label)?;
+            let after = self.marked(admission)?;
             let weaker = after.objects.iter().filter(|object| {
                 let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
                 !is_definition(&object.id) && earlier.any(|(_, it)| !object.marking.at_least_as_strict_as(&it.marking))
             });
-            let (weaker, count): (BTreeSet<&str>, _) = (weaker.map(|object| &*object.id).collect(), objects.len());
-            refuse(objects, failures, DEPENDENT, |object| weaker.contains(object.detail.id.as_str()));
-            if objects.len() == count {
+            let weaker: BTreeSet<&str> = weaker.map(|object| &*object.id).collect();
+            let count = admission.objects.len();
+            admission.refuse(|object| weaker.contains(object.detail.id.as_str()).then_some(DEPENDENT));
+            if admission.objects.len() == count {
                 return Ok(());
             }
         }
-        refuse(objects, failures, DEPENDENT, |_| true);
+        admission.refuse(|_| Some(DEPENDENT));
         Ok(())
     }
 
-    fn marked(&self, objects: &[Posted<'_>], label: Option<Tlp>) -> Result<Document, ServiceError> {
-        let texts: Vec<&str> = objects.iter().map(|object| object.json).collect();
-        self.preview(&self.draft(&texts, label)?, &[])
+    fn marked(&self, admission: &Admission<'_>) -> Result<Document, ServiceError> {
+        let texts: Vec<&str> = admission.objects.iter().map(|object| object.json).collect();
+        self.preview(&self.draft(&texts, admission.label)?, &[])
     }
-}
-
-fn refuse<'e>(
-    objects: &mut Vec<Posted<'e>>,
-    failures: &mut Vec<Detail>,
-    cause: &str,
-    is_refused: impl Fn(&Posted<'e>) -> bool,
-) {
-    failures.extend(objects.extract_if(.., |object| is_refused(object)).map(|object| object.detail.saying(cause)));
 }

@@ -1,13 +1,9 @@
 //! Status resources. They are stored encrypted, and say what has become of the document since.
 
-use std::sync::Arc;
-
+use cresset_gateway::GatewayContext;
 use cresset_gateway::storage::KeyValues;
-use cresset_gateway::submissions::SubmissionQueue;
-use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Publisher;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::Serialize;
@@ -53,24 +49,17 @@ pub(crate) struct Status {
 
 /// The statuses of recent requests. Only the account that made a request can read its status.
 pub(crate) struct Statuses {
-    hub: HubInfo,
-    publisher: Arc<Publisher>,
-    submissions: Arc<SubmissionQueue>,
+    context: GatewayContext,
     rows: KeyValues,
 }
 
 impl Statuses {
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        Self {
-            hub: context.hub.clone(),
-            publisher: context.publisher.clone(),
-            submissions: context.submissions.clone(),
-            rows: context.storage.key_values("taxii/status/").encrypted(),
-        }
+        Self { context: context.clone(), rows: context.storage.key_values("taxii/status/").encrypted() }
     }
 
     pub(crate) fn create(&self, account: AccountId, receipt: Receipt) -> Result<Status, ServiceError> {
-        let (id, expires) = (Uuid::new_v4(), self.hub.now().0.saturating_add(KEPT_S));
+        let (id, expires) = (Uuid::new_v4(), self.context.hub.now().0.saturating_add(KEPT_S));
         let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;
         let name = format!("{account}/{id}");
         self.rows.apply([
@@ -87,7 +76,7 @@ impl Statuses {
 
     /// Removes some of those that are due.
     pub(crate) fn expire(&self) -> Result<(), StoreError> {
-        let now = format!("{:016x}", self.hub.now().0);
+        let now = format!("{:016x}", self.context.hub.now().0);
         let mut changes = Vec::new();
         for (row, _) in self.rows.range(EXPIRY, "", EXPIRY_PAGE)?.into_iter().take_while(|(row, _)| *row < now) {
             changes.extend(row.split_once('/').map(|(_, name)| (format!("{RECEIPTS}{name}"), None)));
@@ -125,12 +114,12 @@ impl Statuses {
 
     /// Asks in the order in which a document moves, so that it cannot slip between two questions.
     fn progress(&self, document: &ObjectUuid) -> Result<Progress, ServiceError> {
-        if self.submissions.waiting()?.iter().any(|(_, waiting)| waiting.object == *document) {
+        if self.context.submissions.waiting()?.iter().any(|(_, waiting)| waiting.object == *document) {
             return Ok(Progress::InReview);
         }
-        let held = self.publisher.held().map_err(|error| ServiceError::internal(error.to_string()))?;
+        let held = self.context.publisher.held().map_err(|error| ServiceError::internal(error.to_string()))?;
         let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(uuid, _)| uuid == document);
-        Ok(match self.publisher.known_versions(document)?.is_empty() {
+        Ok(match self.context.publisher.known_versions(document)?.is_empty() {
             false => Progress::Stored,
             true if is_held => Progress::OnHold,
             true => Progress::Dropped,

@@ -10,6 +10,7 @@ use cresset_provenance::StoreError;
 use serde_json::{Value, json};
 
 use super::form::{Form, Format};
+use crate::api::params::one_or_many;
 use crate::reader::EventReader;
 
 /// The parameters of [`Decay`].
@@ -32,11 +33,7 @@ pub(super) struct Decay {
 
 impl Decay {
     pub(super) fn of(params: &Fields) -> Result<Self, CriteriaError> {
-        let models = match given(params, "decayingModel") {
-            Some(Value::Array(models)) => models.as_slice(),
-            Some(model) => std::slice::from_ref(model),
-            None => &[],
-        };
+        let models = given(params, "decayingModel").map(one_or_many).unwrap_or_default();
         if !models.iter().all(|model| number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
             return Err(CriteriaError::Invalid(
                 "decayingModel",
@@ -44,10 +41,8 @@ impl Decay {
             ));
         }
         let (mut model, mut threshold) = (Model::DEFAULT, f64::from(RECOMMENDED_MIN_SCORE));
-        let overrides = match given(params, "modelOverrides") {
-            Some(overrides) => Some(overrides.as_object().ok_or_else(invalid_override)?),
-            None => None,
-        };
+        let overrides =
+            given(params, "modelOverrides").map(|it| it.as_object().ok_or_else(invalid_override)).transpose()?;
         let positive = |value: &Value| number(value).filter(|number| *number > 0.0).ok_or_else(invalid_override);
         for (name, value) in overrides.into_iter().flatten().filter(|(_, value)| !value.is_null()) {
             match name.as_str() {

@@ -1,15 +1,12 @@
 //! MISP's download URLs, which firewalls and sensors fetch. Each is a search with its parameters in a fixed order.
 
-use std::sync::Arc;
-
-use axum::extract::State;
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Fields, Scope};
 
 use super::search;
 use super::url::parameters;
-use crate::api::ApiState;
+use crate::api::Api;
 use crate::api::error::ApiError;
 use crate::api::params::Params;
 
@@ -28,7 +25,7 @@ fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields, Ap
     tag = "Search",
     responses((status = 200, description = "One value on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn text(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn text(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     let mut fields =
         in_format(params, "type tags eventid allowNonIDS from to last enforceWarninglist allowNotPublished", "text")?;
     fields.retain(|name, value| name != "type" || *value != "all");
@@ -42,7 +39,7 @@ pub(crate) async fn text(api: State<Arc<ApiState>>, caller: Caller, params: Para
     tag = "Search",
     responses((status = 200, description = "One attribute in each row.", content((String = "text/csv"))))
 )]
-pub(crate) async fn csv(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn csv(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     let positions =
         "eventid ignore tags category type includeContext from to last headerless enforceWarninglist value timestamp";
     let mut fields = in_format(params, positions, "csv")?;
@@ -59,7 +56,7 @@ pub(crate) async fn csv(api: State<Arc<ApiState>>, caller: Caller, params: Param
     tag = "Search",
     responses((status = 200, description = "One rule on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn rules(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn rules(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     let positions = "eventid headerless tags from to last type enforceWarninglist includeAllTags eventid";
     search(api, caller, in_format(params, positions, "suricata")?, Scope::Events).await
 }
@@ -71,7 +68,7 @@ pub(crate) async fn rules(api: State<Arc<ApiState>>, caller: Caller, params: Par
     tag = "Search",
     responses((status = 200, description = "A bundle.", body = serde_json::Value))
 )]
-pub(crate) async fn stix(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn stix(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
     let fields = in_format(params, "eventid withAttachments tags from to last", "stix2")?;
     search(api, caller, fields, Scope::Events).await
 }

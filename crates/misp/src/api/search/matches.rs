@@ -43,38 +43,31 @@ pub(super) fn find<'e>(
         criteria.order.as_ref().map(|order| order.key(fields, element)).unwrap_or_default()
     };
     let keys: Vec<SortKey> = found.iter().map(key).collect();
-    let each = |text: Box<dyn Fn(Match<'e>) -> Option<String> + 'e>, found: Vec<Match<'e>>| -> Texts<'e> {
-        (Box::new(found.into_iter().map(text)), Vec::new())
-    };
     let (texts, shared) = match form.format {
         Format::Stix if of_objects => {
             let objects: Vec<Fields> = found.iter().map(|(_, object)| narrowed(object, criteria)).collect();
             stix(convert_objects(event, objects.iter()))
         }
         Format::Stix => stix(convert_attributes(event, found.iter().map(|(_, attribute)| *attribute))),
-        Format::Json if of_objects => each(
-            Box::new(move |(_, object)| {
-                Some(form.detail.object(fields, narrowed(object, criteria), lists).to_string())
-            }),
-            found,
-        ),
-        Format::Json => each(
-            Box::new(move |(object, attribute)| {
-                Some(form.detail.attribute(fields, object, attribute, lists).to_string())
-            }),
-            found,
-        ),
-        Format::Csv => {
-            each(Box::new(move |(object, attribute)| Some(form.table.row(fields, object, attribute))), found)
-        }
-        Format::Text => each(Box::new(|(_, attribute)| value_line(attribute)), found),
-        Format::Suricata => each(Box::new(move |(_, attribute)| suricata_rules(fields, attribute)), found),
+        Format::Json if of_objects => each(found, move |(_, object)| {
+            Some(form.detail.object(fields, narrowed(object, criteria), lists).to_string())
+        }),
+        Format::Json => each(found, move |(object, attribute)| {
+            Some(form.detail.attribute(fields, object, attribute, lists).to_string())
+        }),
+        Format::Csv => each(found, move |(object, attribute)| Some(form.table.row(fields, object, attribute))),
+        Format::Text => each(found, |(_, attribute)| value_line(attribute)),
+        Format::Suricata => each(found, move |(_, attribute)| suricata_rules(fields, attribute)),
     };
     Found { results: Box::new(keys.into_iter().zip(texts)), shared }
 }
 
 /// The text of each result, and what they share.
 type Texts<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
+
+fn each<'e>(found: Vec<Match<'e>>, text: impl Fn(Match<'e>) -> Option<String> + 'e) -> Texts<'e> {
+    (Box::new(found.into_iter().map(text)), Vec::new())
+}
 
 fn stix(Converted { results, shared }: Converted) -> Texts<'static> {
     let text = |objects: Vec<Value>| Some(objects.iter().map(Value::to_string).collect::<Vec<_>>().join(","));

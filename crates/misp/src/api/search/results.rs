@@ -15,6 +15,7 @@ use crate::api::read::RESPONSE_BYTES_MAX;
 const SORTED_OVERHEAD_BYTES: usize = 256;
 
 /// The results of the page that was asked for.
+#[derive(Default)]
 pub(super) struct Results {
     page: Page,
     format: Format,
@@ -53,18 +54,8 @@ pub(super) enum Position {
 
 impl Results {
     pub(super) fn new(criteria: &Criteria, format: Format) -> Self {
-        Self {
-            page: criteria.page,
-            format,
-            passed_over: 0,
-            count: 0,
-            skipped: 0,
-            large: Vec::new(),
-            text: Vec::new(),
-            shared: Shared::default(),
-            lines: HashSet::new(),
-            sorted: criteria.order.as_ref().filter(|order| !order.is_by_event()).map(|_| Sorted::default()),
-        }
+        let sorted = criteria.order.as_ref().filter(|order| !order.is_by_event()).map(|_| Sorted::default());
+        Self { page: criteria.page, format, sorted, ..Self::default() }
     }
 
     /// Counts the next result; one that is on the page has to be added.
