@@ -180,10 +180,8 @@ impl Alerts {
     fn members(&self) -> Vec<HubId> {
         let snapshot = self.hub.membership();
         let others = snapshot.active().into_iter().filter(|hub| hub.id != self.hub.id());
-        others
-            .filter(|hub| EARLY_WARNING_ROLES.iter().any(|role| hub.roles.contains(*role)))
-            .map(|hub| hub.id)
-            .collect()
+        let members = others.filter(|hub| EARLY_WARNING_ROLES.iter().any(|role| hub.roles.contains(*role)));
+        members.map(|hub| hub.id).collect()
     }
 
     fn open_channels(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {

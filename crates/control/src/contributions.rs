@@ -150,13 +150,12 @@ impl Submissions {
         caller: Caller,
         request: PublishContribution,
     ) -> Result<PublishAnswer, ServiceError> {
-        let id = request.id;
+        let PublishContribution { id, group, to, dry_run } = request;
+        let query = PublishQuery { group, to, dry_run, ..PublishQuery::default() };
         let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
-            let PublishContribution { group, to, dry_run, .. } = request;
-            let query = PublishQuery { group, to, dry_run, ..PublishQuery::default() };
             self.submissions.publish(caller.uid, QueueNumber(id), query).await?
         } else {
-            self.contributions.publish(caller.uid, request).await?
+            self.contributions.publish(caller.uid, id, query, Vec::new()).await?
         };
         self.note_published(caller, id, accepted);
         Ok(report)

@@ -69,7 +69,7 @@ impl Memo for Checked {
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
 pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
-    serve(context, caller, &uri, FileKind::Yara).await
+    serve(context.0, caller, &uri, FileKind::Yara).await
 }
 
 /// All Sigma rules as one file of YAML documents.
@@ -79,15 +79,10 @@ pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Ur
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
 pub(crate) async fn sigma(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
-    serve(context, caller, &uri, FileKind::Sigma).await
+    serve(context.0, caller, &uri, FileKind::Sigma).await
 }
 
-async fn serve(
-    context: State<GatewayContext>,
-    caller: Caller,
-    uri: &Uri,
-    kind: FileKind,
-) -> Result<Response, HttpError> {
+async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKind) -> Result<Response, HttpError> {
     let parameters = axum::extract::Query::<Parameters>::try_from_uri(uri);
     let Parameters { tlp, define, externals } =
         parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;

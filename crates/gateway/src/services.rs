@@ -83,15 +83,10 @@ impl GatewayContext {
         hub.publisher.benign.follow_constituents(move || {
             known.upgrade().map_or_else(|| none.clone(), |accounts| accounts.snapshot().own_names())
         });
+        let access = Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, default_pap);
         Self {
             hub: HubInfo::new(&hub.log),
-            access: Arc::new(Access::new(
-                hub.log.clone(),
-                hub.policy.clone(),
-                hub.catalog.clone(),
-                sources,
-                default_pap,
-            )),
+            access: Arc::new(access),
             publisher: hub.publisher.clone(),
             withdrawals: hub.withdrawals.clone(),
             subjects: hub.subjects.clone(),

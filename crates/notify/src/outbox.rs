@@ -32,7 +32,7 @@ pub(crate) enum Item {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
     /// Its place in the order of sending.
-    position: String,
+    pub(crate) position: String,
     /// The same in every attempt, so that a receiver can drop repeats.
     pub(crate) delivery: String,
     pub(crate) item: Item,
@@ -96,7 +96,7 @@ impl Outbox {
                 return Ok(Some(entry));
             }
             tracing::error!("a waiting notification is unreadable and is dropped");
-            self.remove_at(&position)?;
+            self.remove(&position)?;
         }
         Ok(None)
     }
@@ -104,10 +104,6 @@ impl Outbox {
     /// Records which recipients have an entry.
     pub(crate) fn update(&self, entry: &Entry) -> Result<(), ServiceError> {
         self.set_state(&format!("{QUEUE}{}", entry.position), entry)
-    }
-
-    pub(crate) fn remove(&self, entry: &Entry) -> Result<(), ServiceError> {
-        self.remove_at(&entry.position)
     }
 
     /// Sets an entry aside until [`Self::requeue`].
@@ -125,7 +121,7 @@ impl Outbox {
         Ok(())
     }
 
-    fn remove_at(&self, position: &str) -> Result<(), ServiceError> {
+    pub(crate) fn remove(&self, position: &str) -> Result<(), ServiceError> {
         self.rows.apply([(format!("{QUEUE}{position}"), None)])?;
         self.backlog.fetch_sub(1, Ordering::Relaxed);
         Ok(())

@@ -50,7 +50,7 @@ impl Sender {
         let mut progress = Progress::Idle;
         if let Some(mut entry) = block_in_place(|| outbox.first())? {
             match deliver(channel, &transport, &mut entry).await {
-                Ok(()) => block_in_place(|| outbox.remove(&entry))?,
+                Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
                 Err(Failure::Rejected(error)) => {
                     tracing::warn!(
                         channel = channel.config.name,

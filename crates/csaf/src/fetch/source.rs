@@ -136,11 +136,8 @@ impl<'a> Source<'a> {
 
     pub(super) async fn json<T: DeserializeOwned>(&self, url: &Url, bytes_max: usize) -> Result<T, FetchError> {
         serde_json::from_slice(&self.get(url, bytes_max).await?).map_err(|error| {
-            Invalid(format!(
-                "{url} is not the JSON that CSAF describes (line {}, column {})",
-                error.line(),
-                error.column()
-            ))
+            let (line, column) = (error.line(), error.column());
+            Invalid(format!("{url} is not the JSON that CSAF describes (line {line}, column {column})"))
         })
     }
 

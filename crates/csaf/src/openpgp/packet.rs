@@ -111,11 +111,8 @@ pub(super) fn armor(kind: &str, bytes: &[u8]) -> String {
     let lines: Vec<String> = bytes.chunks(48).map(|line| BASE64.encode(line)).collect();
     // Optional, but older GnuPG misreads some texts without it.
     let [_, checksum @ ..] = crc24(bytes).to_be_bytes();
-    format!(
-        "-----BEGIN PGP {kind}-----\n\n{}\n={}\n-----END PGP {kind}-----\n",
-        lines.join("\n"),
-        BASE64.encode(&checksum)
-    )
+    let (lines, checksum) = (lines.join("\n"), BASE64.encode(&checksum));
+    format!("-----BEGIN PGP {kind}-----\n\n{lines}\n={checksum}\n-----END PGP {kind}-----\n")
 }
 
 fn crc24(bytes: &[u8]) -> u32 {

@@ -32,6 +32,7 @@ const PROTECTED: &str = "/csaf";
 const WELL_KNOWN: &str = "/.well-known/csaf";
 
 type Shared = State<Arc<Provider>>;
+type Reply = Result<Response, HttpError>;
 
 pub(crate) fn for_accounts(is_public: bool) -> OpenApiRouter<Arc<Provider>> {
     let routes = OpenApiRouter::new().routes(routes!(search)).routes(routes!(protected));
@@ -77,7 +78,7 @@ async fn search(
     caller: Caller,
     Origin(origin): Origin,
     query: Result<Query<Search>, QueryRejection>,
-) -> Result<Response, HttpError> {
+) -> Reply {
     let Query(Search { cve, product }) = query.map_err(|error| HttpError::bad_request(error.body_text()))?;
     if cve.as_ref().is_some_and(|cve| CveId::read(cve.trim()).is_none()) {
         return Err(HttpError::bad_request("Invalid `cve`: expected an ID such as CVE-2026-12345."));
@@ -100,12 +101,7 @@ async fn search(
 /// is in the directory of the strictest part that is shown.
 #[utoipa::path(get, path = "/csaf/{*file}", tag = "CSAF", params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn protected(
-    State(provider): Shared,
-    caller: Caller,
-    Origin(origin): Origin,
-    Path(file): Path<String>,
-) -> Result<Response, HttpError> {
+async fn protected(provider: Shared, caller: Caller, Origin(origin): Origin, Path(file): Path<String>) -> Reply {
     serve(provider, Some(caller), format!("{origin}{PROTECTED}"), file).await
 }
 
@@ -115,12 +111,7 @@ async fn protected(
 #[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF",
     params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn well_known(
-    State(provider): Shared,
-    caller: Caller,
-    Origin(origin): Origin,
-    Path(file): Path<String>,
-) -> Result<Response, HttpError> {
+async fn well_known(provider: Shared, caller: Caller, Origin(origin): Origin, Path(file): Path<String>) -> Reply {
     serve(provider, Some(caller), format!("{origin}{WELL_KNOWN}"), file).await
 }
 
@@ -128,11 +119,7 @@ async fn well_known(
 #[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF", security(()),
     params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn public(
-    State(provider): Shared,
-    Origin(origin): Origin,
-    Path(file): Path<String>,
-) -> Result<Response, HttpError> {
+async fn public(provider: Shared, Origin(origin): Origin, Path(file): Path<String>) -> Reply {
     serve(provider, None, format!("{origin}{WELL_KNOWN}"), file).await
 }
 
@@ -151,12 +138,7 @@ async fn public_security_txt(provider: Shared, origin: Origin) -> String {
     security_txt(provider, origin).await
 }
 
-async fn serve(
-    provider: Arc<Provider>,
-    caller: Option<Caller>,
-    base: String,
-    path: String,
-) -> Result<Response, HttpError> {
+async fn serve(State(provider): Shared, caller: Option<Caller>, base: String, path: String) -> Reply {
     let started = Instant::now();
     let response = read(provider, caller, move |provider, catalogue| {
         let file = file(provider, catalogue, &base, &path)?;
@@ -173,8 +155,8 @@ async fn serve(
 async fn read(
     provider: Arc<Provider>,
     caller: Option<Caller>,
-    work: impl FnOnce(&Provider, &Catalogue<'_>) -> Result<Response, HttpError> + Send + 'static,
-) -> Result<Response, HttpError> {
+    work: impl FnOnce(&Provider, &Catalogue<'_>) -> Reply + Send + 'static,
+) -> Reply {
     let (access, ceiling) = (provider.access.clone(), if caller.is_some() { Tlp::AmberStrict } else { Tlp::Clear });
     let work = move |reader: &Reader<'_>| {
         let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);

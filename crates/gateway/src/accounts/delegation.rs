@@ -27,13 +27,11 @@ impl AccountAdmin {
 
     /// Every account as an auditor sees it: no names of persons or sharing groups.
     pub(crate) fn pseudonyms(&self) -> AccountList {
-        let unnamed = |account: AccountSummary| AccountSummary {
-            name: String::new(),
-            subject: None,
-            groups: BTreeSet::new(),
-            ..account
-        };
-        let AccountList { accounts, key } = self.list();
+        let mut list = self.list();
+        for account in &mut list.accounts {
+            (account.name, account.subject, account.groups) = (String::new(), None, BTreeSet::new());
+        }
+        list = self.list();
         AccountList { accounts: accounts.into_iter().map(unnamed).collect(), key }
     }
 

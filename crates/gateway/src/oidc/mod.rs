@@ -26,9 +26,7 @@ const LEEWAY_S: u64 = 30;
 
 /// Verifies tokens of one issuer for one audience.
 pub struct TokenVerifier {
-    issuer: String,
-    audience: String,
-    claim: String,
+    settings: OidcConfig,
     key_cache: Arc<KeyCache>,
 }
 
@@ -50,12 +48,7 @@ impl TokenVerifier {
             }
             _ => return Err(OidcError::Source),
         };
-        Ok(Self {
-            issuer: settings.issuer.clone(),
-            audience: settings.audience.clone(),
-            claim: settings.claim.clone(),
-            key_cache: Arc::new(KeyCache::open(source)?),
-        })
+        Ok(Self { settings: settings.clone(), key_cache: Arc::new(KeyCache::open(source)?) })
     }
 
     /// The subject of a valid token.
@@ -68,7 +61,7 @@ impl TokenVerifier {
         let claims = self.claims(token).await.map_err(|error| error.to_string())?;
         // OpenID Connect Core 1.0 section 3.1.3.7.
         let is_for_another_client =
-            claims.get("azp").is_some_and(|party| party.as_str() != Some(self.audience.as_str()));
+            claims.get("azp").is_some_and(|party| party.as_str() != Some(self.settings.audience.as_str()));
         if is_for_another_client || claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
             return Err("it answers another sign-in".to_owned());
         }
@@ -76,7 +69,7 @@ impl TokenVerifier {
     }
 
     fn subject_in(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
-        claims.get(&self.claim).and_then(Value::as_str).map(str::to_owned).ok_or(TokenError::NoSubject)
+        claims.get(&self.settings.claim).and_then(Value::as_str).map(str::to_owned).ok_or(TokenError::NoSubject)
     }
 
     async fn claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
@@ -94,8 +87,8 @@ impl TokenVerifier {
         let mut rules = Validation::new(key.algorithm);
         rules.leeway = LEEWAY_S;
         rules.validate_nbf = true;
-        rules.set_issuer(&[&self.issuer]);
-        rules.set_audience(&[&self.audience]);
+        rules.set_issuer(&[&self.settings.issuer]);
+        rules.set_audience(&[&self.settings.audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
         Ok(decode::<Map<String, Value>>(token, &key.key, &rules)?.claims)
     }
@@ -103,7 +96,7 @@ impl TokenVerifier {
 
 impl fmt::Debug for TokenVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TokenVerifier").field("issuer", &self.issuer).finish_non_exhaustive()
+        f.debug_struct("TokenVerifier").field("issuer", &self.settings.issuer).finish_non_exhaustive()
     }
 }
 

@@ -61,12 +61,8 @@ pub struct Egress {
 impl Egress {
     /// Without a client certificate. A connector gets its settings from [`outbound_section!`](crate::outbound_section).
     pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
-        Self {
-            ca: ca.map(Path::to_owned),
-            allow_list: AllowList(networks.to_vec()),
-            proxy: proxy.map(str::to_owned),
-            ..Self::default()
-        }
+        let (ca, proxy) = (ca.map(Path::to_owned), proxy.map(str::to_owned));
+        Self { ca, proxy, allow_list: AllowList(networks.to_vec()), ..Self::default() }
     }
 }
 

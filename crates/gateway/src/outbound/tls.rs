@@ -36,10 +36,8 @@ impl Egress {
         let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();
         let (own, others) = chain.split_first().ok_or(OutboundError::Untrusted(Error::NoCertificatesPresented))?;
         let verifier = verifier(self.ca.as_deref(), false)?;
-        verifier
-            .verify_server_cert(own, others, &name, &[], UnixTime::now())
-            .map(drop)
-            .map_err(OutboundError::Untrusted)
+        let verified = verifier.verify_server_cert(own, others, &name, &[], UnixTime::now());
+        verified.map(drop).map_err(OutboundError::Untrusted)
     }
 }
 

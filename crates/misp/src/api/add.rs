@@ -66,7 +66,7 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         if is_converted_copy(&uuid, &document) {
             return Err(forbidden(CONVERTED));
         }
-        let lock = shared.contributions.try_lock(uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
+        let _lock = shared.contributions.try_lock(uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
         if reader.with_other_formats().current(EventName::Uuid(uuid))?.is_some() {
             return Err(ApiError::event_exists(&uuid));
         }
@@ -94,18 +94,8 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         let mut clusters = Revision::default();
         clusters.attach_clusters(&document, None, &|tag| shared.events.clusters.get(&own.uuid, tag))?;
         let document = if clusters.is_empty() { document } else { clusters.apply(&document)? };
-        let (event, authors) = (uuid, vec![account.id]);
-        Ok(PendingVersion {
-            event,
-            version,
-            title,
-            is_published,
-            document,
-            before,
-            authors,
-            source_version: None,
-            _lock: lock,
-        })
+        let (event, authors, source_version) = (uuid, vec![account.id], None);
+        Ok(PendingVersion { event, version, title, is_published, document, before, authors, source_version, _lock })
     };
     api.read(writer, work).await
 }

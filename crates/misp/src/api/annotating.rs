@@ -30,14 +30,8 @@ impl<'r, 'a> Annotating<'r, 'a> {
         let is_own = own.is_some();
         let found = if is_own { own } else { reader.locate(Listing::AsAuthor, ElementKind::Event, event)? };
         let event = found.and_then(|found| found.target()).ok_or_else(ApiError::event_not_found)?;
-        let holder = match is_own {
-            true => event.uuid,
-            false => annotation_event_uuid(
-                &event.uuid,
-                &ObjectUuid(reader.events.hub.id().0),
-                &reader.account.organisation.uuid,
-            ),
-        };
+        let (hub, organisation) = (ObjectUuid(reader.events.hub.id().0), &reader.account.organisation.uuid);
+        let holder = if is_own { event.uuid } else { annotation_event_uuid(&event.uuid, &hub, organisation) };
         Ok(Self { reader, event, holder, revision: Revision::default() })
     }
 

@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{Edit, ElementKind, Fields, Indicator, ServedEvent, indicators, is_true};
+use cresset_interop::misp::server::{Edit, Element, ElementKind, Fields, Indicator, ServedEvent, indicators, is_true};
 use serde_json::{Value, json};
 
 use super::elements::{Change, attributes_of};
 use super::error::ApiError;
-use super::params::Params;
+use super::params::{Params, pick};
 use super::saving::run_to_completion;
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
@@ -58,12 +58,8 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
 )]
 pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     let (name, body) = (upload.name()?, std::mem::take(&mut upload.body));
-    let work = async move {
-        elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, move |attribute| {
-            Ok(Change::Merge(attribute.change(Edit::Fields(&body))?))
-        })
-        .await
-    };
+    let make = move |attribute: &Element<'_>| Ok(Change::Merge(attribute.change(Edit::Fields(&body))?));
+    let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
     Ok(run_to_completion(work).await?.document())
 }
 
@@ -89,12 +85,8 @@ pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The attribute as it is now.", body = Value))
 )]
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
-    let work = async move {
-        elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.name()?, |attribute| {
-            Change::fields(attribute, &json!({ "deleted": false }))
-        })
-        .await
-    };
+    let make = |attribute: &Element<'_>| Change::fields(attribute, &json!({ "deleted": false }));
+    let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.name()?, make).await };
     Ok(run_to_completion(work).await?.document())
 }
 
@@ -129,11 +121,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
             if known.contains(&(found.type_name, found.value.as_str())) || (is_listed && drops_listed) {
                 return None;
             }
-            let mut fields: Fields = params
-                .iter()
-                .filter(|(key, _)| ["distribution", "sharing_group_id", "comment"].contains(&key.as_str()))
-                .map(|(key, value)| (key.clone(), value.clone()))
-                .collect();
+            let mut fields = pick(&params, &["distribution", "sharing_group_id", "comment"]);
             let stated: [(&str, Value); 4] = [
                 ("type", found.type_name.into()),
                 ("category", found.category.into()),

@@ -189,11 +189,8 @@ fn gather(
         if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
     let mut add_all = |event: Option<EventView>| {
-        event
-            .iter()
-            .flat_map(EventView::readable)
-            .flat_map(|portion| portion.custom_clusters(is_wanted))
-            .try_for_each(&mut add)
+        let portions = event.iter().flat_map(EventView::readable);
+        portions.flat_map(|portion| portion.custom_clusters(is_wanted)).try_for_each(&mut add)
     };
     match events {
         Some(events) => {

@@ -94,6 +94,11 @@ pub(super) fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
+/// The fields with these names.
+pub(super) fn pick(fields: &Fields, names: &[&str]) -> Fields {
+    names.iter().filter_map(|name| Some(((*name).to_owned(), fields.get(*name)?.clone()))).collect()
+}
+
 /// Parses JSON, unless it has so many values that its tree would exhaust memory.
 pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
     if values(text) > VALUES_MAX {
@@ -131,6 +136,7 @@ fn unreadable(part: &str) -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    use axum::body::Body;
     use axum::routing::any;
     use axum::{Json, Router};
     use tower::ServiceExt;

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::ApiState;
 use super::error::ApiError;
+use super::params::pick;
 use crate::reader::EventReader;
 
 /// Largest response, large events not counted; clients ask for pages beyond it.
@@ -44,6 +45,5 @@ pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T, ApiErro
 
 /// The page of a list that `limit` and `page` ask for.
 pub(super) fn page(params: &Fields) -> Result<Page, ApiError> {
-    let paging = params.iter().filter(|(key, _)| ["limit", "page"].contains(&key.as_str()));
-    Ok(Criteria::read(&paging.map(|(key, value)| (key.clone(), value.clone())).collect(), Scope::Events, 0)?.page)
+    Ok(Criteria::read(&pick(params, &["limit", "page"]), Scope::Events, 0)?.page)
 }

@@ -22,11 +22,8 @@ const REPORT: ElementKind = ElementKind::Report;
 /// The reports of the events that the caller sees, or of the one that `event_id` names.
 #[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "Each wrapped in `EventReport`.", body = [Value])))]
 pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
-    let event = params
-        .fields
-        .get("event_id")
-        .map(|name| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found));
-    let event = event.transpose()?;
+    let named = |name: &Value| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found);
+    let event = params.fields.get("event_id").map(named).transpose()?;
     let work = move |reader: &EventReader<'_>| {
         let (mut lines, mut bytes) = (Vec::new(), 0);
         let mut add = |event: Option<EventView>| {
@@ -95,9 +92,8 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     // Clients send back the time that they were shown.
     given.remove("timestamp");
     let make = move |report: &Element<'_>| Change::fields(report, &given.into());
-    Ok(run_to_completion(async move { elements::edit(&api, &upload.writer, &[REPORT], name, make).await })
-        .await?
-        .document())
+    let work = async move { elements::edit(&api, &upload.writer, &[REPORT], name, make).await };
+    Ok(run_to_completion(work).await?.document())
 }
 
 /// Soft-deletes a report; with `hard`, removes it from an event that was never published.

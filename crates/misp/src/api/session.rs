@@ -138,11 +138,7 @@ pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Valu
     let own = organisation_of(&account);
     let host = host(&api.hub);
     let others = (own.uuid != host.uuid).then_some(own);
-    let lines = [host]
-        .into_iter()
-        .chain(others)
-        .map(|organisation| json!({ "Organisation": organisation_line(&organisation) }));
-    Json(lines.collect())
+    Json([host].into_iter().chain(others).map(|it| json!({ "Organisation": organisation_line(&it) })).collect())
 }
 
 /// One of these organisations.

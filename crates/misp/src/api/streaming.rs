@@ -38,10 +38,7 @@ enum Connection {
 }
 
 /// The start of a response.
-struct Head {
-    headers: HeaderMap,
-    text: Content,
-}
+type Head = (HeaderMap, Content);
 
 enum Content {
     Complete(Vec<u8>),
@@ -66,7 +63,7 @@ pub(super) async fn stream(
         let outcome = work(&api.events.reader(&caller, surface, waiting), &mut writer);
         writer.end(outcome);
     });
-    let Head { headers, text } = begun.await.map_err(|_| ApiError::interrupted())??;
+    let (headers, text) = begun.await.map_err(|_| ApiError::interrupted())??;
     let mut response = match text {
         Content::Complete(text) => Response::new(Body::from(text)),
         Content::Streaming(chunks) => {
@@ -86,7 +83,7 @@ impl ResponseWriter {
     }
 
     fn begin(&mut self, text: Content) -> io::Result<()> {
-        let head = Head { headers: std::mem::take(&mut self.headers), text };
+        let head = (std::mem::take(&mut self.headers), text);
         match std::mem::replace(&mut self.connection, Connection::Gone) {
             Connection::Buffering { begin, .. } => begin.send(Ok(head)).map_err(|_| disconnected()),
             _ => Err(disconnected()),

@@ -64,16 +64,17 @@ outbound_section! {
 }
 
 /// What a connector talks to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
     /// A MISP server.
+    #[default]
     Server,
     /// A feed.
     Feed,
 }
 
 /// The configuration of a connector of either kind.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ConnectorConfig {
     /// Server or feed.
     pub kind: Kind,
@@ -106,20 +107,8 @@ impl From<&ServerConfig> for ConnectorConfig {
         let ServerConfig { name, id, url, key_file, pull, push, withdraw, every, organisations, formats, .. } =
             server.clone();
         let (egress, id) = (server.egress(), id.unwrap_or_else(|| name.clone()));
-        Self {
-            kind: Kind::Server,
-            name,
-            id,
-            url,
-            key_file: Some(key_file),
-            egress,
-            pull,
-            push,
-            withdraw,
-            every,
-            organisations,
-            formats,
-        }
+        let (kind, key_file) = (Kind::Server, Some(key_file));
+        Self { kind, name, id, url, key_file, egress, pull, push, withdraw, every, organisations, formats }
     }
 }
 
@@ -127,20 +116,7 @@ impl From<&FeedConfig> for ConnectorConfig {
     fn from(feed: &FeedConfig) -> Self {
         let FeedConfig { name, id, url, key_file, every, .. } = feed.clone();
         let (egress, id) = (feed.egress(), id.unwrap_or_else(|| name.clone()));
-        Self {
-            kind: Kind::Feed,
-            name,
-            id,
-            url,
-            key_file,
-            egress,
-            pull: true,
-            push: false,
-            withdraw: false,
-            every,
-            organisations: Vec::new(),
-            formats: Vec::new(),
-        }
+        Self { kind: Kind::Feed, name, id, url, key_file, egress, pull: true, every, ..Self::default() }
     }
 }
 

@@ -79,9 +79,6 @@ impl Diagnostic for ConnectorError {
 
 impl ConnectorError {
     pub(super) const fn retry_after(&self) -> Option<Duration> {
-        match self {
-            Self::Refused { retry_after, .. } => *retry_after,
-            _ => None,
-        }
+        if let Self::Refused { retry_after, .. } = self { *retry_after } else { None }
     }
 }

@@ -2,6 +2,8 @@
 
 use minicbor::{Decode, Encode};
 
+use self::Outcome::*;
+
 /// The outcome for an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
@@ -73,41 +75,32 @@ impl Outcome {
     /// Its stable name in reports.
     pub(super) const fn code(self) -> &'static str {
         match self {
-            Self::Waiting => "waiting",
-            Self::Published => "published",
-            Self::OnHold => "on-hold",
-            Self::Unchanged => "unchanged",
-            Self::NotOurs => "not-ours",
-            Self::Refused => "refused",
-            Self::Unreadable => "unreadable",
-            Self::TooLarge => "too-large",
-            Self::Gone => "gone",
-            Self::Pushed => "given",
-            Self::Known => "known",
-            Self::Declined => "declined",
-            Self::Failed => "failed",
-            Self::Retracted => "taken-back",
-            Self::StillThere => "still-there",
-            Self::Unlisted => "unlisted",
-            Self::Deleted => "deleted",
-            Self::Withdrawn => "withdrawn",
-            Self::Incomplete => "incomplete",
-            Self::Unpublished => "unpublished",
+            Waiting => "waiting",
+            Published => "published",
+            OnHold => "on-hold",
+            Unchanged => "unchanged",
+            NotOurs => "not-ours",
+            Refused => "refused",
+            Unreadable => "unreadable",
+            TooLarge => "too-large",
+            Gone => "gone",
+            Pushed => "given",
+            Known => "known",
+            Declined => "declined",
+            Failed => "failed",
+            Retracted => "taken-back",
+            StillThere => "still-there",
+            Unlisted => "unlisted",
+            Deleted => "deleted",
+            Withdrawn => "withdrawn",
+            Incomplete => "incomplete",
+            Unpublished => "unpublished",
         }
     }
 
     /// Whether the event was offered to the server: then it is never published for that server.
     pub(super) const fn was_offered(self) -> bool {
-        matches!(
-            self,
-            Self::Pushed
-                | Self::Incomplete
-                | Self::Known
-                | Self::Declined
-                | Self::Failed
-                | Self::Retracted
-                | Self::StillThere
-        )
+        matches!(self, Pushed | Incomplete | Known | Declined | Failed | Retracted | StillThere)
     }
 
     /// Whether the event came from the server: then it is never pushed.
@@ -117,36 +110,33 @@ impl Outcome {
 
     /// Whether this hub published it for the server, and the server's last index still had it.
     pub(super) const fn is_out(self) -> bool {
-        matches!(self, Self::Published | Self::OnHold | Self::Unchanged)
+        matches!(self, Published | OnHold | Unchanged)
     }
 
     /// Whether it has disappeared from the server's index.
     pub(super) const fn is_missing(self) -> bool {
-        matches!(self, Self::Unlisted | Self::Deleted | Self::Unpublished | Self::Withdrawn)
+        matches!(self, Unlisted | Deleted | Unpublished | Withdrawn)
     }
 
     /// Whether both sides have the event, so that its sightings are synced.
     pub(super) const fn is_on_both_sides(self) -> bool {
-        matches!(
-            self,
-            Self::Published | Self::Unchanged | Self::NotOurs | Self::Pushed | Self::Incomplete | Self::Known
-        )
+        matches!(self, Published | Unchanged | NotOurs | Pushed | Incomplete | Known)
     }
 
     /// Whether it may need attention.
     pub(super) const fn is_noteworthy(self) -> bool {
         matches!(
             self,
-            Self::Waiting
-                | Self::Refused
-                | Self::Unreadable
-                | Self::TooLarge
-                | Self::Declined
-                | Self::Failed
-                | Self::StillThere
-                | Self::Deleted
-                | Self::Unpublished
-                | Self::Incomplete
+            Waiting
+                | Refused
+                | Unreadable
+                | TooLarge
+                | Declined
+                | Failed
+                | StillThere
+                | Deleted
+                | Unpublished
+                | Incomplete
         )
     }
 }

@@ -57,12 +57,9 @@ impl RemoteCopy {
         if members(body) > MEMBERS_MAX {
             return Err(ConnectorError::Unreadable(what));
         }
-        let response: Option<Response> = serde_json::from_slice(body).ok();
+        let event = serde_json::from_slice::<Response>(body).ok().map(|response| response.event);
         // Without the UUID check, any other object would pass for an empty event.
-        response
-            .map(|response| response.event)
-            .filter(|event| event.uuid.is_some())
-            .ok_or(ConnectorError::Unreadable(what))
+        event.filter(|event| event.uuid.is_some()).ok_or(ConnectorError::Unreadable(what))
     }
 
     /// Reads an event that this hub is about to push.

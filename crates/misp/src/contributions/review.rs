@@ -92,18 +92,7 @@ impl Contributions {
         Ok((self.summary(accounts, &entry)?, self.submitted_document(&entry)?))
     }
 
-    /// Publishes one like any other document: policy, second person and hold window apply. Also returns the event if it was accepted.
-    pub async fn publish(
-        self: &Arc<Self>,
-        operator: Option<u32>,
-        request: PublishContribution,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
-        let PublishContribution { id, group, to, dry_run } = request;
-        self.publish_after(operator, id, PublishQuery { group, to, dry_run, ..PublishQuery::default() }, Vec::new())
-            .await
-    }
-
-    /// The same exactly as a plan file says, with the approvals of that plan.
+    /// [`Self::publish`] exactly as a plan file says, with the approvals of that plan.
     pub async fn publish_planned(
         self: &Arc<Self>,
         operator: Option<u32>,
@@ -111,11 +100,12 @@ impl Contributions {
         plan: Vec<u8>,
     ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
         let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
-        self.publish_after(operator, id, query, plan).await
+        self.publish(operator, id, query, plan).await
     }
 
-    /// `plan` precedes the document in the request.
-    async fn publish_after(
+    /// Publishes one like any other document: policy, second person and hold window apply. Also returns the event if it was accepted.
+    /// `plan` precedes the document in the request, and is empty without a plan file.
+    pub async fn publish(
         self: &Arc<Self>,
         operator: Option<u32>,
         id: u64,

@@ -33,13 +33,10 @@ impl EventView {
         let only = if portions.is_one() { portions.iter().next().transpose()? } else { None };
         Ok(match only {
             Some(event) => Self::from(event),
-            None => Self::Large(Box::new(Large {
-                portions,
-                local_tags: Vec::new(),
-                status: None,
-                own: None,
-                is_brief: false,
-            })),
+            None => {
+                let large = Large { portions, local_tags: Vec::new(), status: None, own: None, is_brief: false };
+                Self::Large(Box::new(large))
+            }
         })
     }
 

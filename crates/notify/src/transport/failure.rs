@@ -45,10 +45,7 @@ impl Diagnostic for Failure {
 
 impl Failure {
     pub(crate) fn for_runner(self) -> connector::Failure {
-        let retry_after = match &self {
-            Self::Throttled(_, pause) => Some(RETRY_AFTER_MAX.min(*pause)),
-            _ => None,
-        };
+        let retry_after = if let Self::Throttled(_, pause) = &self { Some(RETRY_AFTER_MAX.min(*pause)) } else { None };
         connector::Failure::new(&self).with_retry_after(retry_after)
     }
 }

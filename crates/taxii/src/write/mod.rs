@@ -157,11 +157,8 @@ impl Writer {
     /// A draft as it would be published after the documents in `without` are withdrawn; never to be served.
     fn view(&self, draft: &Draft, without: &[ObjectUuid]) -> Result<VerifiedView, ServiceError> {
         // The tree is not stored, so its seed need not be secret.
-        let view = VerifiedView::of_own(
-            self.publisher.parse_stix(&draft.native, without)?,
-            Suite::Hybrid2026,
-            AttributeSeed::new([0; 32]),
-        );
+        let seed = AttributeSeed::new([0; 32]);
+        let view = VerifiedView::of_own(self.publisher.parse_stix(&draft.native, without)?, Suite::Hybrid2026, seed);
         view.map_err(|_| ServiceError::internal("a STIX bundle cannot be read"))
     }
 

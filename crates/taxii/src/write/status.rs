@@ -89,11 +89,17 @@ impl Statuses {
         let Receipt { requested, document, added, known: mut successes, mut failures, note } = receipt;
         let mut pendings = Vec::new();
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
-            let (list, message) = match self.progress(&uuid)? {
-                Progress::Stored => (&mut successes, note.as_deref()),
-                Progress::InReview => (&mut pendings, Some("It waits for an operator of this hub.")),
-                Progress::OnHold => (&mut pendings, Some("It is released when its hold window ends.")),
-                Progress::Dropped => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
+            // Asks in the order in which a document moves, so that it cannot slip between two questions.
+            let (list, message) = if self.context.submissions.waiting()?.iter().any(|(_, it)| it.object == uuid) {
+                (&mut pendings, Some("It waits for an operator of this hub."))
+            } else {
+                let held = self.context.publisher.held().map_err(ServiceError::internal)?;
+                let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(object, _)| *object == uuid);
+                match self.context.publisher.known_versions(&uuid)?.is_empty() {
+                    false => (&mut successes, note.as_deref()),
+                    true if is_held => (&mut pendings, Some("It is released when its hold window ends.")),
+                    true => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
+                }
             };
             list.extend(added.into_iter().map(|detail| Detail { message: message.map(str::to_owned), ..detail }));
         }
@@ -111,25 +117,4 @@ impl Statuses {
             x_cresset_object: document,
         })
     }
-
-    /// Asks in the order in which a document moves, so that it cannot slip between two questions.
-    fn progress(&self, document: &ObjectUuid) -> Result<Progress, ServiceError> {
-        if self.context.submissions.waiting()?.iter().any(|(_, waiting)| waiting.object == *document) {
-            return Ok(Progress::InReview);
-        }
-        let held = self.context.publisher.held().map_err(|error| ServiceError::internal(error.to_string()))?;
-        let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(uuid, _)| uuid == document);
-        Ok(match self.context.publisher.known_versions(document)?.is_empty() {
-            false => Progress::Stored,
-            true if is_held => Progress::OnHold,
-            true => Progress::Dropped,
-        })
-    }
-}
-
-enum Progress {
-    InReview,
-    OnHold,
-    Stored,
-    Dropped,
 }

@@ -4,6 +4,8 @@ use cresset_interop::misp::server::{Fields, ServedEvent, is_local, is_true, numb
 use cresset_interop::misp::warninglist::WarningLists;
 use serde_json::{Value, json};
 
+use crate::api::params::pick;
+
 /// The parameters of [`Detail`].
 pub(super) const PARAMETERS: [&str; 13] = [
     "excludeGalaxy",
@@ -161,10 +163,6 @@ pub(super) fn warnings(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
         })
     });
     warnings.collect()
-}
-
-fn pick(element: &Fields, keys: &[&str]) -> Fields {
-    keys.iter().filter_map(|key| Some(((*key).to_owned(), element.get(*key)?.clone()))).collect()
 }
 
 fn members<'f>(element: &'f Fields, list: &str) -> impl Iterator<Item = &'f Value> + use<'f> {

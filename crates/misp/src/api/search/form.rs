@@ -88,10 +88,8 @@ pub(super) struct Form {
 
 impl Form {
     pub(super) fn of(params: &Fields, scope: Scope) -> Result<Self, ApiError> {
-        refuse_unknown(
-            params,
-            &[PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &detection::PARAMETERS].concat(),
-        )?;
+        let known = [PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &detection::PARAMETERS].concat();
+        refuse_unknown(params, &known)?;
         let decay = Decay::of(params)?;
         let table = Table::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;
         Ok(Self {
