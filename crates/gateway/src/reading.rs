@@ -9,8 +9,8 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::caller::Caller;
 use crate::error::HttpError;
 
-/// Reads on a blocking thread, as this caller and for this surface. Scans stop when the request is dropped. A public route has `None`
-/// as its caller: policy then decides what anybody may see.
+/// Reads on a blocking thread, as this caller and for this surface. Scans stop when the request is dropped.
+/// A public route has `None` as its caller: policy then decides what anybody may see.
 pub async fn read_as<T: Send + 'static>(
     access: &Arc<Access>,
     caller: impl Into<Option<Caller>>,

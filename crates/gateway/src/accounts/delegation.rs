@@ -31,8 +31,7 @@ impl AccountAdmin {
         for account in &mut list.accounts {
             (account.name, account.subject, account.groups) = (String::new(), None, BTreeSet::new());
         }
-        list = self.list();
-        AccountList { accounts: accounts.into_iter().map(unnamed).collect(), key }
+        list
     }
 
     /// Adds an account with a subset of the administrator's rights.

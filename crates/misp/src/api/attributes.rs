@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::elements::{Change, attributes_of};
 use super::error::ApiError;
-use super::params::{Params, pick};
+use super::params::Params;
 use super::saving::run_to_completion;
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
@@ -121,7 +121,10 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
             if known.contains(&(found.type_name, found.value.as_str())) || (is_listed && drops_listed) {
                 return None;
             }
-            let mut fields = pick(&params, &["distribution", "sharing_group_id", "comment"]);
+            let given = params
+                .iter()
+                .filter(|(key, _)| ["distribution", "sharing_group_id", "comment"].contains(&key.as_str()));
+            let mut fields: Fields = given.map(|(key, value)| (key.clone(), value.clone())).collect();
             let stated: [(&str, Value); 4] = [
                 ("type", found.type_name.into()),
                 ("category", found.category.into()),

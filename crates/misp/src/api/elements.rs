@@ -59,7 +59,7 @@ pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, 
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
         Ok(fields)
     };
-    Ok(Json(json!({ kind.key(): api.look_up(& caller, work).await? })))
+    Ok(Json(json!({ kind.key(): api.look_up(&caller, work).await? })))
 }
 
 /// Adds the elements that `make` returns as JSON to an event; returns them as the caller then sees them.

@@ -252,7 +252,8 @@ async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: F
 }
 
 fn pick_state(proposal: &Fields) -> Fields {
-    params::pick(proposal, &["timestamp", "deleted"])
+    let state = proposal.iter().filter(|(key, _)| ["timestamp", "deleted"].contains(&key.as_str()));
+    state.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 /// Applies a proposal to a draft of its event, and closes it.

@@ -21,7 +21,7 @@ use super::error::ApiError;
 use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::success;
-use super::{Api, ApiState, JsonResult, params, schemas};
+use super::{Api, ApiState, JsonResult, schemas};
 use crate::reader::{EventReader, EventView, Reporters};
 
 /// Largest list of sightings that a server pushes at once.

@@ -9,7 +9,7 @@ use cresset_gateway::connector::retry_after;
 use cresset_gateway::outbound::{OutboundError, Remote, Response};
 use cresset_interop::misp::server::{Fields, is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 

@@ -103,7 +103,8 @@ impl Contributions {
         self.publish(operator, id, query, plan).await
     }
 
-    /// Publishes one like any other document: policy, second person and hold window apply. Also returns the event if it was accepted.
+    /// Publishes one like any other document: policy, second person and hold window apply.
+    /// Also returns the event if it was accepted.
     /// `plan` precedes the document in the request, and is empty without a plan file.
     pub async fn publish(
         self: &Arc<Self>,
