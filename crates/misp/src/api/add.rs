@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, 
 use cresset_policy::ClientKind;
 
 use super::editing::{PendingVersion, random_uuid};
-use super::error::{ApiError, forbidden};
+use super::error::{ApiError, Result, forbidden};
 use super::saving::{NOT_SAVED, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{Api, ApiState, schemas};
@@ -34,7 +34,7 @@ const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, an
     request_body = Value,
     responses((status = 200, description = "The event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response, ApiError> {
+pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
     let work = async move {
         let Upload { writer, is_brief, body, _permit, .. } = upload;
         let _permit = _permit.filter(|_| body.len() > SMALL_BYTES_MAX);
@@ -46,7 +46,7 @@ pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response, A
 }
 
 /// Parses and checks a new event.
-async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion, ApiError> {
+async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
     let (now, spare) = (api.hub.now(), random_uuid());
     let shared = api.clone();
     let work = move |reader: &EventReader<'_>| {

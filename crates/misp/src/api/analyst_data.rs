@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::annotating::Annotating;
 use super::editing::{PendingVersion, random_uuid};
-use super::error::{ApiError, forbidden};
+use super::error::{ApiError, Result, forbidden};
 use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
@@ -41,7 +41,7 @@ type Versions = BTreeMap<String, BTreeMap<String, String>>;
     request_body = schemas::Creators,
     responses((status = 200, description = "Times by type and UUID.", body = Value))
 )]
-pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) -> Result<Json<Versions>, ApiError> {
+pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) -> Result<Json<Versions>> {
     let rules = params.fields.get("orgc_name").cloned().unwrap_or_default();
     let work = move |reader: &EventReader<'_>| {
         let rules = params::one_or_many(&rules).iter().filter_map(Value::as_str);
@@ -71,7 +71,7 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) ->
     params(("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note")),
     responses((status = 200, description = "Each wrapped in its type.", body = [Value]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
     let kind = kind_of(&params.subject)?;
     let uuids = params.fields.get("uuid").map(params::one_or_many);
     let uuids = uuids.map(|all| all.iter().filter_map(|uuid| uuid_in(Some(uuid))).collect::<HashSet<_>>());
@@ -112,7 +112,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Jso
     responses((status = 200, description = "Times by type and UUID.", body = Value)),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versions>, ApiError> {
+pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versions>> {
     let invalid = || {
         ApiError::bad_request(format!(
             "The body must have times by type and UUID, in {OFFERED_BYTES_MAX} bytes at most."
@@ -244,7 +244,7 @@ async fn store_all(
     given: Fields,
     subject: (ElementKind, ObjectUuid),
     is_push: bool,
-) -> Result<ObjectUuid, ApiError> {
+) -> Result<ObjectUuid> {
     let (mut all, mut next) = (vec![(kind, given, subject)], 0);
     while let Some((kind, given, _)) = all.get_mut(next) {
         let parent = (*kind, uuid_in(given.get("uuid")).unwrap_or_else(random_uuid));
@@ -275,7 +275,7 @@ fn store(
     given: &Fields,
     subject: (ElementKind, ObjectUuid),
     is_push: bool,
-) -> Result<Option<PendingVersion>, ApiError> {
+) -> Result<Option<PendingVersion>> {
     let (organisation, now) = (organisation_of(reader.account), reader.now());
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let read = || NewAnnotation::analyst_data(kind, given, subject, annotator, random_uuid());
@@ -306,7 +306,7 @@ fn store(
 }
 
 /// What analyst data is about, if the caller sees it.
-fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<Target, ApiError> {
+fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<Target> {
     let locate = |listing| reader.locate(listing, kind, EventName::Uuid(uuid)).map(|found| found?.target());
     let target = match kind {
         _ if kind.is_analyst_data() => {
@@ -319,7 +319,7 @@ fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> 
     target.ok_or_else(no_subject)
 }
 
-fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<Annotating<'r, 'a>, ApiError> {
+fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<Annotating<'r, 'a>> {
     let annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
     match annotating.holds(known) {
         true => Ok(annotating),
@@ -327,7 +327,7 @@ fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<Annota
     }
 }
 
-fn find(reader: &EventReader<'_>, name: EventName) -> Result<Annotation, ApiError> {
+fn find(reader: &EventReader<'_>, name: EventName) -> Result<Annotation> {
     reader.annotation(&ElementKind::is_analyst_data, name)?.ok_or_else(none)
 }
 
@@ -336,12 +336,12 @@ async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResul
     Ok(Json(json!({ found.own.kind.key(): found.fields })))
 }
 
-fn kind_of(name: &str) -> Result<ElementKind, ApiError> {
+fn kind_of(name: &str) -> Result<ElementKind> {
     let kind = ElementKind::ANALYST_DATA.into_iter().find(|kind| kind.key() == name);
     kind.ok_or_else(|| ApiError::bad_request("The type is `Note`, `Opinion` or `Relationship`."))
 }
 
-fn subject_kind(name: Option<&str>) -> Result<ElementKind, ApiError> {
+fn subject_kind(name: Option<&str>) -> Result<ElementKind> {
     let kind = SUBJECTS.into_iter().chain(ElementKind::ANALYST_DATA).find(|kind| Some(kind.key()) == name);
     kind.ok_or_else(|| {
         forbidden(

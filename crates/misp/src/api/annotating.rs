@@ -8,7 +8,7 @@ use cresset_interop::misp::server::{
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, begin_edit, lock_event};
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use crate::contributions::{Contribution, Entry, Status};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, Listing};
@@ -25,7 +25,7 @@ pub(super) struct Annotating<'r, 'a> {
 
 impl<'r, 'a> Annotating<'r, 'a> {
     /// Begins to annotate an event that the caller sees.
-    pub(super) fn begin(reader: &'r EventReader<'a>, event: EventName) -> Result<Self, ApiError> {
+    pub(super) fn begin(reader: &'r EventReader<'a>, event: EventName) -> Result<Self> {
         let own = reader.locate(Listing::Own, ElementKind::Event, event)?;
         let is_own = own.is_some();
         let found = if is_own { own } else { reader.locate(Listing::AsAuthor, ElementKind::Event, event)? };
@@ -57,7 +57,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
 
     /// The next version; `None` if nothing changes. A client's change to its own event makes a draft. What a server pushes, and annotations
     /// of others' events, are shared at once.
-    pub(super) fn finish(self, is_push: bool) -> Result<Option<PendingVersion>, ApiError> {
+    pub(super) fn finish(self, is_push: bool) -> Result<Option<PendingVersion>> {
         if self.revision.is_empty() {
             return Ok(None);
         }

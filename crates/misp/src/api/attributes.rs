@@ -9,7 +9,7 @@ use cresset_interop::misp::server::{Edit, Element, ElementKind, Fields, Indicato
 use serde_json::{Value, json};
 
 use super::elements::{Change, attributes_of};
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::params::Params;
 use super::saving::run_to_completion;
 use super::upload::Upload;
@@ -99,7 +99,7 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     request_body = schemas::FreeText,
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
-pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {
     let (name, params) = (upload.name()?, upload.fields(ATTRIBUTE)?);
     if is_true(params.get("returnMetaAttributes")) {
         let list = move |reader: &EventReader<'_>| {
@@ -140,7 +140,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
     run_to_completion(async move { elements::add(&api, &upload, ATTRIBUTE, make).await }).await.map(Json)
 }
 
-fn found_in(params: &Fields) -> Result<Vec<Indicator>, ApiError> {
+fn found_in(params: &Fields) -> Result<Vec<Indicator>> {
     let text =
         params.get("value").and_then(Value::as_str).ok_or_else(|| ApiError::bad_request("Put the text in `value`."))?;
     let found: Vec<Indicator> = indicators(text).take(INDICATORS_MAX + 1).collect();

@@ -15,7 +15,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::begin_edit;
-use super::error::{ApiError, forbidden};
+use super::error::{ApiError, Result, forbidden};
 use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
@@ -63,7 +63,7 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
 }
 
 /// Puts a cluster into the organisation's events that have its tag already.
-async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<(), ApiError> {
+async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
     let tagged = api.read(writer, move |reader| {
         let mut events = Vec::new();
         reader.each_listed(Listing::Own, &reader.query(&Selection::with_tag(&tag))?, &mut |listed| {
@@ -165,7 +165,7 @@ fn is_server(caller: &Caller, headers: &HeaderMap) -> bool {
     is_misp_server(headers) || caller.kind == ClientKind::Organisation
 }
 
-fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster, ApiError> {
+fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster> {
     let none = || ApiError::not_found("Invalid galaxy cluster");
     let name = EventName::parse(name).ok_or_else(none)?;
     gather(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(none)
@@ -176,7 +176,7 @@ fn gather(
     reader: &EventReader<'_>,
     events: Option<&[EventName]>,
     is_wanted: &dyn Fn(&ObjectUuid) -> bool,
-) -> Result<BTreeMap<ObjectUuid, CustomCluster>, ApiError> {
+) -> Result<BTreeMap<ObjectUuid, CustomCluster>> {
     let (mut clusters, mut bytes) = (BTreeMap::<ObjectUuid, CustomCluster>::new(), 0);
     // Of two visible copies of one version, the one with the wider distribution wins.
     let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());

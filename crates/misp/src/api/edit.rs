@@ -12,7 +12,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::{begin_edit_in_portions, own_event};
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::saving::{Saved, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
@@ -32,7 +32,7 @@ const WITHDRAWN: &str =
     request_body = Value,
     responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response, ApiError> {
+pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response> {
     let work = async move {
         let (name, is_push, change) = (upload.name()?, upload.is_push, std::mem::take(&mut upload.body));
         let merge = move |reader: &EventReader<'_>| {
@@ -54,7 +54,7 @@ pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Respons
     request_body = Value,
     responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response, ApiError> {
+pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response> {
     event(api, upload).await
 }
 
@@ -176,7 +176,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     run_to_completion(work).await
 }
 
-async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<(), ApiError> {
+async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
     let order = Order { uuid, class: Class::Error, reason: reason.to_owned(), by: format!("account {}", caller.id) };
     let withdrawals = api.events.withdrawals.clone();
     tokio::task::spawn_blocking(move || withdrawals.withdraw(&order)).await.map_err(|_| ApiError::interrupted())??;

@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{
 };
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
-use super::error::{ApiError, forbidden};
+use super::error::{ApiError, Result, forbidden};
 use crate::contributions::{Contribution, Entry, EventLock, Status};
 use crate::reader::{EventReader, EventView, Events, OVERTAKEN};
 
@@ -56,16 +56,13 @@ pub(super) struct PendingVersion {
 }
 
 /// Locks and loads an event of the caller's organisation.
-pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit, ApiError> {
+pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit> {
     let (edit, shown) = begin_edit_in_portions(reader, name)?.replace_shown(());
     Ok(edit.replace_shown(shown.whole().ok_or_else(ApiError::event_not_found)?).0)
 }
 
 /// The same for callers that do not look into the event, so that a large one is never whole in memory.
-pub(super) fn begin_edit_in_portions(
-    reader: &EventReader<'_>,
-    name: EventName,
-) -> Result<EventEdit<EventView>, ApiError> {
+pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
     let subject = own_event(reader, name)?;
     match reader.is_overtaken(&subject.entry)? {
         true => Err(forbidden(OVERTAKEN)),
@@ -74,7 +71,7 @@ pub(super) fn begin_edit_in_portions(
 }
 
 /// The same, even if it is overtaken: such a draft can only be deleted.
-pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>, ApiError> {
+pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
     let contributions = reader.contributions();
     let Some(known) = reader.own_contribution(name)? else {
         return Err(if reader.event(name)?.is_some() { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
@@ -111,7 +108,7 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
 }
 
 /// Fails while somebody else changes the event.
-pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<EventLock, ApiError> {
+pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<EventLock> {
     let lock = reader.contributions().try_lock(event);
     lock.ok_or_else(|| forbidden("Somebody is changing this event at the moment: try again."))
 }
@@ -124,7 +121,7 @@ impl EventEdit<EventView> {
         change: Vec<u8>,
         is_push: bool,
         mut revision: Revision,
-    ) -> Result<PendingVersion, ApiError> {
+    ) -> Result<PendingVersion> {
         let (mut edit, view) = self.replace_shown(());
         edit.document = edit.document.pack()?;
         let shown = PackedShown::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
@@ -157,7 +154,7 @@ impl EventEdit<EventView> {
 
 impl EventEdit {
     /// The same merge of a client's change, for an event that was loaded whole.
-    pub(super) fn merge(self, events: &Events, change: &[u8], revision: Revision) -> Result<PendingVersion, ApiError> {
+    pub(super) fn merge(self, events: &Events, change: &[u8], revision: Revision) -> Result<PendingVersion> {
         let (edit, shown) = self.replace_shown(());
         edit.replace_shown(EventView::from(shown)).0.merge(events, change.to_vec(), false, revision)
     }
@@ -181,7 +178,7 @@ impl<S> EventEdit<S> {
 
     /// Adds what belongs to the event but arrives separately. A draft stays a draft; otherwise this is the next version, and is shared.
     /// `None` if nothing changes.
-    pub(super) fn amend(self, events: &Events, mut revision: Revision) -> Result<Option<PendingVersion>, ApiError> {
+    pub(super) fn amend(self, events: &Events, mut revision: Revision) -> Result<Option<PendingVersion>> {
         let document = self.document.document().into_owned();
         self.attach_clusters(events, &document, &mut revision)?;
         if revision.is_empty() {
@@ -204,7 +201,7 @@ impl<S> EventEdit<S> {
         PendingVersion { event, version, title, is_published: true, document, before, authors, source_version, _lock }
     }
 
-    fn attach_clusters(&self, events: &Events, document: &[u8], revision: &mut Revision) -> Result<(), ApiError> {
+    fn attach_clusters(&self, events: &Events, document: &[u8], revision: &mut Revision) -> Result<()> {
         let pushed = |tag: &str| events.clusters.get(&self.entry.contribution.organisation, tag);
         Ok(revision.attach_clusters(document, Some(&self.document.annotated()), &pushed)?)
     }
@@ -215,7 +212,7 @@ impl<S> EventEdit<S> {
         merged: Merged,
         revision: &Revision,
         source_version: Option<ObjectVersion>,
-    ) -> Result<PendingVersion, ApiError> {
+    ) -> Result<PendingVersion> {
         let Self {
             entry: Entry { contribution: before, .. }, document: old, shown, editor, authors, lock: _lock, ..
         } = self;

@@ -12,7 +12,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
 use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
-use super::error::{ApiError, forbidden};
+use super::error::{ApiError, Result, forbidden};
 use super::saving::{save, show};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
@@ -30,7 +30,7 @@ pub(super) enum Change {
 
 impl Change {
     /// The element gets these fields.
-    pub(super) fn fields(element: &Element<'_>, fields: &Value) -> Result<Self, ApiError> {
+    pub(super) fn fields(element: &Element<'_>, fields: &Value) -> Result<Self> {
         Ok(Self::Merge(element.change(Edit::Fields(fields.to_string().as_bytes()))?))
     }
 }
@@ -67,8 +67,8 @@ pub(super) async fn add(
     api: &Arc<ApiState>,
     upload: &Upload,
     kind: ElementKind,
-    make: impl FnOnce(&EventReader<'_>, &ServedEvent) -> Result<Option<Vec<u8>>, ApiError> + Send + 'static,
-) -> Result<Vec<Value>, ApiError> {
+    make: impl FnOnce(&EventReader<'_>, &ServedEvent) -> Result<Option<Vec<u8>>> + Send + 'static,
+) -> Result<Vec<Value>> {
     let name = upload.name()?;
     let work = move |reader: &EventReader<'_>| {
         let subject = begin_edit(reader, name)?;
@@ -96,8 +96,8 @@ pub(super) async fn edit(
     writer: &Caller,
     kinds: &'static [ElementKind],
     name: EventName,
-    make: impl FnOnce(&Element<'_>) -> Result<Change, ApiError> + Send + 'static,
-) -> Result<Changed, ApiError> {
+    make: impl FnOnce(&Element<'_>) -> Result<Change> + Send + 'static,
+) -> Result<Changed> {
     let work = move |reader: &EventReader<'_>| {
         let locate =
             |listing| kinds.iter().find_map(|kind| reader.locate(listing, *kind, name).transpose()).transpose();
@@ -142,11 +142,7 @@ pub(super) async fn edit(
 }
 
 /// Deletes the element that the path names.
-pub(super) async fn delete(
-    api: &Arc<ApiState>,
-    upload: &Upload,
-    kinds: &'static [ElementKind],
-) -> Result<Changed, ApiError> {
+pub(super) async fn delete(api: &Arc<ApiState>, upload: &Upload, kinds: &'static [ElementKind]) -> Result<Changed> {
     let is_hard = upload.asks_for_hard_delete();
     edit(api, &upload.writer, kinds, upload.name()?, move |_| Ok(Change::Delete { is_hard })).await
 }

@@ -15,6 +15,8 @@ use cresset_provenance::StoreError;
 use crate::contributions::ContributionError;
 use crate::local_tags::LocalTagsError;
 
+pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
+
 /// Why a request fails.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiError(HttpError);

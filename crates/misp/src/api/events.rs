@@ -15,7 +15,7 @@ use cresset_policy::Surface;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::index::{Index, IndexRequest, conditional, known_etags};
 use super::params::Params;
 use super::read::pad_not_found;
@@ -35,12 +35,7 @@ use crate::reader::{Drafts, EventReader, EventView, Listing};
         (status = 304, description = "The list is the one whose `ETag` the caller showed in `If-None-Match`.")
     )
 )]
-pub(super) async fn index(
-    State(api): Api,
-    caller: Caller,
-    headers: HeaderMap,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, params: Params) -> Result<Response> {
     let criteria = Criteria::read_index(&params.fields, api.hub.now().0)?;
     if !params.positional.is_empty() {
         return Err(ApiError::bad_request("The index takes parameters as `name:value`."));
@@ -76,7 +71,7 @@ pub(super) async fn index(
     request_body = schemas::Shown,
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Result<Response> {
     let name = EventName::parse(&params.subject).ok_or_else(ApiError::event_not_found)?;
     let started = Instant::now();
     // Sent by servers that pull, which get no drafts.
@@ -131,7 +126,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view_in_place(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn view_in_place(api: Api, caller: Caller, params: Params) -> Result<Response> {
     view(api, caller, params).await
 }
 
@@ -141,8 +136,8 @@ pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
     api: Arc<ApiState>,
     caller: Caller,
     beside: Fields,
-    find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>, ApiError> + Send + 'static,
-) -> Result<Response, ApiError> {
+    find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + 'static,
+) -> Result<Response> {
     let response = stream(api, caller, Surface::Misp, move |reader, out| {
         let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;
         write(&event, change, &beside, out)
@@ -156,7 +151,7 @@ pub(super) fn write(
     mut change: impl FnMut(&mut ServedEvent),
     beside: &Fields,
     out: &mut dyn Write,
-) -> Result<(), ApiError> {
+) -> Result<()> {
     let mut document = DocumentWriter::new(out).map_err(write_failed)?;
     for portion in event.portions() {
         let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();

@@ -13,7 +13,7 @@ use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::index::{conditional, known_etags};
 use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, pull, schemas};
@@ -29,7 +29,7 @@ use crate::reader::EventReader;
         (status = 304, description = "The manifest is the one whose `ETag` the caller showed in `If-None-Match`.")
     )
 )]
-pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response, ApiError> {
+pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
     let tagged = api.events.read(caller, Surface::Feed, |reader| {
         let reader = &reader.for_pull();
         reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
@@ -39,7 +39,7 @@ pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap
 }
 
 /// Visible events by UUID, then tombstones. Written as text at once: as JSON values it would take ten times the memory.
-fn build_manifest(reader: &EventReader<'_>) -> Result<String, ApiError> {
+fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let (mut body, mut retired) = ("{".to_owned(), reader.retired_after_fetch()?);
     let fetches = reader.fetches()?;
     let mut add = |uuid: &ObjectUuid, event: &Fields| {
@@ -69,7 +69,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String, ApiError> {
     params(("event" = String, Path, description = "UUID with `.json` behind it")),
     responses((status = 200, description = "The event; of what was deleted or withheld since an earlier version, only a tombstone.", body = schemas::EventDocument))
 )]
-pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<String>) -> Result<Response, ApiError> {
+pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<String>) -> Result<Response> {
     // Numeric ids are for the API only.
     let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
     let name = name.ok_or_else(ApiError::event_not_found)?;

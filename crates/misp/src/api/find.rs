@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::Api;
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::params::Params;
 use crate::reader::{EventReader, EventView};
 
@@ -89,7 +89,7 @@ struct Place {
     request_body = Question,
     responses((status = 200, description = "For each value the events that hold it.", body = Findings))
 )]
-pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Result<Json<Findings>, ApiError> {
+pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Result<Json<Findings>> {
     let values = values(&params.fields)?;
     let started = Instant::now();
     let response = api.read(&caller, move |reader| {
@@ -112,7 +112,7 @@ pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Res
     response.map(Json)
 }
 
-fn values(fields: &Fields) -> Result<Vec<String>, ApiError> {
+fn values(fields: &Fields) -> Result<Vec<String>> {
     let values: Option<Vec<String>> = match fields.get("value") {
         Some(Value::String(one)) => Some(vec![one.clone()]),
         Some(Value::Array(list)) => list.iter().map(|value| value.as_str().map(str::to_owned)).collect(),

@@ -9,7 +9,7 @@ use cresset_gateway::Caller;
 use cresset_interop::misp::server::{EventName, Galaxies, Selection};
 use serde_json::Value;
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, ApiState, JsonResult, schemas};
@@ -22,7 +22,7 @@ use super::{Api, ApiState, JsonResult, schemas};
     request_body = schemas::GalaxyText,
     responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyLine]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
     let sought = params.fields.get("value").and_then(Value::as_str).unwrap_or_default().to_lowercase();
     let is_sought = |line: &Value| {
         let text = |key| line.get("Galaxy")?.get(key)?.as_str();
@@ -48,7 +48,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<Strin
     found.next().map(Json).ok_or_else(none)
 }
 
-async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies, ApiError> {
+async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
     let gathered = api.read(&caller, move |reader| {
         reader.index(&Selection::default(), &mut |handle, entry| {
             if entry.has_galaxies()

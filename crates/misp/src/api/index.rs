@@ -10,7 +10,7 @@ use cresset_hub::access::{ObjectHandle, Visibility};
 use cresset_interop::misp::server::{Criteria, IndexEntry, SortKey};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::events::is_found;
 use super::read::RESPONSE_BYTES_MAX;
 use crate::reader::{Drafts, EventReader, Fetches, Tagged};
@@ -66,7 +66,7 @@ impl AsRef<str> for Index {
 
 impl IndexRequest {
     /// Drafts first, then published events by UUID, then tombstones, unless another order is requested.
-    pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &Drafts) -> Result<Index, ApiError> {
+    pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &Drafts) -> Result<Index> {
         let (criteria, index) = (&self.criteria, Index { body: "[".to_owned(), count: 0 });
         let fetches = if self.is_pull { reader.fetches()? } else { Fetches::default() };
         let mut builder = Builder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
@@ -104,7 +104,7 @@ impl IndexRequest {
 
 impl Builder<'_> {
     /// For a visible event. Its line and content are read only if a filter needs them.
-    fn is_requested(&self, handle: &ObjectHandle) -> Result<bool, ApiError> {
+    fn is_requested(&self, handle: &ObjectHandle) -> Result<bool> {
         let (reader, criteria) = (self.reader, &self.request.criteria);
         Ok(!self.drafts.lines.contains_key(&handle.object.uuid)
             && criteria.accept_published(handle.object.version, handle.stored)
@@ -114,7 +114,7 @@ impl Builder<'_> {
                 || reader.content(handle)?.is_some_and(|event| is_found(&event, criteria))))
     }
 
-    fn add(&mut self, row: Row<'_>) -> Result<(), ApiError> {
+    fn add(&mut self, row: Row<'_>) -> Result<()> {
         let Criteria { order, page, .. } = &self.request.criteria;
         let Some(order) = order else {
             if !page.holds(self.index.count) || self.write(row)? {
@@ -142,7 +142,7 @@ impl Builder<'_> {
         if self.sorted.len() > SORTED_MAX { Err(ApiError::too_long()) } else { Ok(()) }
     }
 
-    fn finish(mut self) -> Result<Index, ApiError> {
+    fn finish(mut self) -> Result<Index> {
         for row in std::mem::take(&mut self.sorted).into_values().skip(self.request.criteria.page.skipped()) {
             match row {
                 Waiting::Published(event) => {
@@ -156,7 +156,7 @@ impl Builder<'_> {
     }
 
     /// `false` if the event has no line after all.
-    fn write(&mut self, row: Row<'_>) -> Result<bool, ApiError> {
+    fn write(&mut self, row: Row<'_>) -> Result<bool> {
         let (line, sighted) = match row {
             Row::Line(line) => (Cow::Borrowed(line), None),
             Row::Published(handle) => {

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 
 /// Largest search: thousands of values.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -30,7 +30,7 @@ pub(super) struct Params {
 impl<S: Send + Sync> FromRequest<S> for Params {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, _: &S) -> Result<Self> {
         let (mut parts, body) = request.into_parts();
         let mut params = Self { subject: String::new(), fields: Fields::new(), positional: Vec::new() };
         let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable("path"))?;
@@ -100,7 +100,7 @@ pub(super) fn pick(fields: &Fields, names: &[&str]) -> Fields {
 }
 
 /// Parses JSON, unless it has so many values that its tree would exhaust memory.
-pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
+pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
     if values(text) > VALUES_MAX {
         let message = format!("The body has more than {VALUES_MAX} JSON values: ask in several requests.");
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
@@ -113,7 +113,7 @@ fn values(json: &[u8]) -> usize {
     1 + marks(json).filter(|mark| matches!(mark, b',' | b'[' | b'{')).count()
 }
 
-fn body_fields(body: &[u8]) -> Result<Fields, ApiError> {
+fn body_fields(body: &[u8]) -> Result<Fields> {
     if body.trim_ascii().is_empty() {
         return Ok(Fields::new());
     }

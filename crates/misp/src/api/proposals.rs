@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::annotating::Annotating;
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
-use super::error::{ApiError, forbidden};
+use super::error::{ApiError, Result, forbidden};
 use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
@@ -34,7 +34,7 @@ pub(super) async fn index(
     caller: Caller,
     path: RawPathParams,
     params: Params,
-) -> Result<Json<Vec<Value>>, ApiError> {
+) -> Result<Json<Vec<Value>>> {
     let tail = path.iter().flat_map(|(_, tail)| tail.split('/')).find(|part| !part.contains(':') && !part.is_empty());
     let event = tail
         .map(|name| EventName::parse(name.trim_end_matches(".json")).ok_or_else(ApiError::event_not_found))
@@ -79,7 +79,7 @@ pub(super) async fn index_of_clients(
     caller: Caller,
     path: RawPathParams,
     params: Params,
-) -> Result<Json<Vec<Value>>, ApiError> {
+) -> Result<Json<Vec<Value>>> {
     index(api, caller, path, params).await
 }
 
@@ -142,7 +142,7 @@ fn import(
     reader: &EventReader<'_>,
     name: EventName,
     pushed: &[Fields],
-) -> Result<(Option<PendingVersion>, (usize, usize)), ApiError> {
+) -> Result<(Option<PendingVersion>, (usize, usize))> {
     let mut annotating = Annotating::begin(reader, name)?;
     let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
     let known = reader.annotations(Listing::AsAuthor, &event)?;
@@ -230,7 +230,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
 }
 
 /// Stores a proposal about the event or attribute that the path names; returns it as it is served.
-async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: Fields) -> Result<Fields, ApiError> {
+async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: Fields) -> Result<Fields> {
     let name = upload.name()?;
     let store = move |reader: &EventReader<'_>| {
         let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
@@ -282,7 +282,7 @@ pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, uplo
     Ok(success(uri.path(), "Proposal discarded."))
 }
 
-async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<(), ApiError> {
+async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<()> {
     let name = upload.subject.clone();
     let work = move |reader: &EventReader<'_>| {
         let (known, now) = (find(reader, &name)?, reader.now());
@@ -320,7 +320,7 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
 }
 
 /// An open proposal by its number, or by its UUID, which a proposal to change an attribute shares with that attribute.
-fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation, ApiError> {
+fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
     let (name, mut found) = (EventName::parse(name).ok_or_else(none)?, None);
     let may_be =
         |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));

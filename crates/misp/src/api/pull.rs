@@ -10,17 +10,12 @@ use cresset_policy::Surface;
 use tokio::time::Instant;
 
 use super::ApiState;
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::read::pad_not_found;
 use super::streaming::stream;
 
 /// Responds with one event.
-pub(super) async fn event(
-    api: Arc<ApiState>,
-    caller: Caller,
-    surface: Surface,
-    name: EventName,
-) -> Result<Response, ApiError> {
+pub(super) async fn event(api: Arc<ApiState>, caller: Caller, surface: Surface, name: EventName) -> Result<Response> {
     let started = Instant::now();
     let response = stream(api, caller, surface, move |reader, out| {
         let pulled = reader.for_pull().pulled(name)?.ok_or_else(ApiError::event_not_found)?;

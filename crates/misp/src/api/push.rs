@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::Api;
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::saving::run_to_completion;
 use super::upload::Upload;
 use crate::reader::EventReader;
@@ -47,7 +47,7 @@ fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
     responses((status = 200, description = "UUIDs of the events that are wanted.", body = [String])),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>, ApiError> {
+pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>> {
     let work = async move {
         let Upload { writer, body, _permit, .. } = upload;
         let offers: Vec<Offer> = serde_json::from_slice(&body)

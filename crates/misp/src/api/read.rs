@@ -7,7 +7,7 @@ use cresset_policy::Surface;
 use tokio::time::Instant;
 
 use super::ApiState;
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::params::pick;
 use crate::reader::EventReader;
 
@@ -19,8 +19,8 @@ impl ApiState {
     pub(super) async fn read<T: Send + 'static>(
         &self,
         caller: &Caller,
-        work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
-    ) -> Result<T, ApiError> {
+        work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         self.events.read(caller.clone(), Surface::Misp, work).await.ok_or_else(ApiError::interrupted)?
     }
 
@@ -28,15 +28,15 @@ impl ApiState {
     pub(super) async fn look_up<T: Send + 'static>(
         &self,
         caller: &Caller,
-        work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
-    ) -> Result<T, ApiError> {
+        work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let started = Instant::now();
         pad_not_found(started, self.read(caller, work).await).await
     }
 }
 
 /// Delays a not-found result by [`pad_latency`].
-pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T, ApiError>) -> Result<T, ApiError> {
+pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T>) -> Result<T> {
     if result.as_ref().is_err_and(ApiError::is_not_found) {
         pad_latency(started).await;
     }
@@ -44,6 +44,6 @@ pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T, ApiErro
 }
 
 /// The page of a list that `limit` and `page` ask for.
-pub(super) fn page(params: &Fields) -> Result<Page, ApiError> {
+pub(super) fn page(params: &Fields) -> Result<Page> {
     Ok(Criteria::read(&pick(params, &["limit", "page"]), Scope::Events, 0)?.page)
 }

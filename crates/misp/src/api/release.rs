@@ -6,10 +6,10 @@ use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
 use cresset_hub::review::quality::report::Quality;
 use serde_json::{Value, json};
 
-use super::error::{ApiError, forbidden};
+use super::error::{Result, forbidden};
 
 /// Who gets the event, and how many of its elements are held back for which reason; with a `warning` if it stays at this hub.
-pub(super) fn release(report: &PublishAnswer) -> Result<Value, ApiError> {
+pub(super) fn release(report: &PublishAnswer) -> Result<Value> {
     let refused = |reason: &str| forbidden(format!("Event not published: {reason}."));
     let Some(object) = report.objects.first() else { return Err(refused("it is empty")) };
     if let Some(reason) = &object.refused {

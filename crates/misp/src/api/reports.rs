@@ -9,7 +9,7 @@ use cresset_interop::misp::server::{Element, ElementKind, EventName, Selection, 
 use serde_json::{Value, json};
 
 use super::elements::Change;
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success};
@@ -21,7 +21,7 @@ const REPORT: ElementKind = ElementKind::Report;
 
 /// The reports of the events that the caller sees, or of the one that `event_id` names.
 #[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "Each wrapped in `EventReport`.", body = [Value])))]
-pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
     let named = |name: &Value| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found);
     let event = params.fields.get("event_id").map(named).transpose()?;
     let work = move |reader: &EventReader<'_>| {

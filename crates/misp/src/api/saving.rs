@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::ApiState;
 use super::editing::PendingVersion;
-use super::error::{ApiError, forbidden};
+use super::error::{ApiError, Result, forbidden};
 use super::events::document;
 use super::read::pad_not_found;
 use super::release::release;
@@ -36,8 +36,8 @@ pub(super) struct Saved {
 
 /// Finishes a write even if the client disconnects, and pads not-found latency.
 pub(super) async fn run_to_completion<T: Send + 'static>(
-    work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
-) -> Result<T, ApiError> {
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<T> {
     let started = Instant::now();
     pad_not_found(started, tokio::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
 }
@@ -46,8 +46,8 @@ pub(super) async fn run_to_completion<T: Send + 'static>(
 pub(super) async fn write<T: Send + 'static>(
     api: &Arc<ApiState>,
     caller: &Caller,
-    make: impl FnOnce(&EventReader<'_>) -> Result<(Option<PendingVersion>, T), ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
+    make: impl FnOnce(&EventReader<'_>) -> Result<(Option<PendingVersion>, T)> + Send + 'static,
+) -> Result<T> {
     let (pending, outcome) = api.read(caller, make).await?;
     if let Some(pending) = pending {
         save(api, caller, pending).await?;
@@ -59,7 +59,7 @@ pub(super) async fn write<T: Send + 'static>(
 ///
 /// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
 /// operator decides.
-pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<Saved, ApiError> {
+pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<Saved> {
     let may_publish = pending.is_published && caller.publishes && !is_of_others(api, caller, pending.event).await?;
     let is_amended = pending.source_version.is_some();
     let is_waiting = pending.before.as_ref().is_some_and(|before| matches!(before.state, Status::Submitted));
@@ -70,20 +70,20 @@ pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingV
     }
 }
 
-async fn was_addressed(api: &Arc<ApiState>, event: ObjectUuid) -> Result<bool, ApiError> {
+async fn was_addressed(api: &Arc<ApiState>, event: ObjectUuid) -> Result<bool> {
     let publisher = api.publisher.clone();
     let looked = tokio::task::spawn_blocking(move || publisher.was_addressed(&event)).await;
     Ok(looked.map_err(|_| ApiError::interrupted())??)
 }
 
-async fn is_of_others(api: &Arc<ApiState>, caller: &Caller, event: ObjectUuid) -> Result<bool, ApiError> {
+async fn is_of_others(api: &Arc<ApiState>, caller: &Caller, event: ObjectUuid) -> Result<bool> {
     let (contributions, organisation) = (api.contributions.clone(), caller.organisation.uuid);
     let look = move || contributions.is_of_others(&event, &organisation);
     let looked = tokio::task::spawn_blocking(look).await.map_err(|_| ApiError::interrupted())?;
     Ok(looked?)
 }
 
-async fn keep(api: Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<Saved, ApiError> {
+async fn keep(api: Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<Saved> {
     let state = if pending.is_published { Status::Submitted } else { Status::Draft };
     let work = move || {
         // Reject now what could never be published.
@@ -97,7 +97,7 @@ async fn keep(api: Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Re
     tokio::task::spawn_blocking(work).await.map_err(|_| ApiError::interrupted())?
 }
 
-async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<Saved, ApiError> {
+async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<Saved> {
     // Shared, not moved: if the event is put on hold, its organisation still has to see it.
     let document = Arc::new(std::mem::take(&mut pending.document));
     let (shared, claimed) = (api.clone(), contribution(api, caller, &pending, Status::Published));
@@ -132,7 +132,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
 }
 
 /// A held version that its author has corrected must not be released.
-fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<(), ApiError> {
+fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
     let on_hold = pending.before.as_ref().filter(|before| before.state == Status::OnHold);
     Ok(on_hold.map_or(Ok(()), |on_hold| api.contributions.cancel_hold(on_hold))?)
 }
@@ -172,18 +172,13 @@ fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state
 }
 
 /// What the caller sees of an event that was saved.
-pub(super) async fn show(api: &Arc<ApiState>, caller: &Caller, saved: &Saved) -> Result<Option<ServedEvent>, ApiError> {
+pub(super) async fn show(api: &Arc<ApiState>, caller: &Caller, saved: &Saved) -> Result<Option<ServedEvent>> {
     let name = EventName::Uuid(saved.event);
     api.read(caller, move |reader| Ok(reader.current(name)?.and_then(|event| event.whole()))).await
 }
 
 /// The response to saving a whole event: the event as the caller now sees it, and who gets it.
-pub(super) async fn respond(
-    api: &Arc<ApiState>,
-    caller: &Caller,
-    saved: Saved,
-    is_brief: bool,
-) -> Result<Response, ApiError> {
+pub(super) async fn respond(api: &Arc<ApiState>, caller: &Caller, saved: Saved, is_brief: bool) -> Result<Response> {
     let name = EventName::Uuid(saved.event);
     let find = move |reader: &EventReader<'_>| {
         let change = move |portion: &mut ServedEvent| {

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use self::detection::Screen;
 use self::form::{Form, Format};
 use self::results::{Position, Results};
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::events::{write, write_failed};
 use super::params::Params;
 use super::streaming::{ResponseWriter, stream};
@@ -44,7 +44,7 @@ use crate::reader::{EventReader, EventView, Listed, Listing};
     request_body = schemas::Filters,
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<Response> {
     search(api, caller, url::parameters(params, url::positions(Scope::Events))?, Scope::Events).await
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<R
     request_body = schemas::Filters,
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Result<Response> {
     search(api, caller, url::parameters(params, url::positions(Scope::Attributes))?, Scope::Attributes).await
 }
 
@@ -68,11 +68,11 @@ pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Resu
     request_body = schemas::Filters,
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn objects(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn objects(api: Api, caller: Caller, params: Params) -> Result<Response> {
     search(api, caller, url::parameters(params, url::positions(Scope::Objects))?, Scope::Objects).await
 }
 
-async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -> Result<Response, ApiError> {
+async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -> Result<Response> {
     let criteria = Criteria::read(&params, scope, api.hub.now().0)?;
     let form = Form::of(&params, scope)?;
     let criteria = if form.format.is_for_detection() { criteria.for_detection() } else { criteria };
@@ -116,7 +116,7 @@ struct Search<'r, 'a> {
 }
 
 impl Search<'_, '_> {
-    fn run(&self) -> Result<Results, ApiError> {
+    fn run(&self) -> Result<Results> {
         let Self { reader, criteria, form, .. } = *self;
         let mut page = Results::new(criteria, form.format);
         let mut visit = |event: Option<EventView>| -> Result<ControlFlow<()>, ContributionError> {
@@ -172,7 +172,7 @@ impl Search<'_, '_> {
     }
 
     /// Whether the search would have a result if PAP allowed it.
-    fn is_limited_by_pap(&self) -> Result<bool, ApiError> {
+    fn is_limited_by_pap(&self) -> Result<bool> {
         let mut criteria = self.criteria.clone();
         (criteria.page, criteria.order) = (Page { limit: Some(1), before: 0 }, None);
         let probe = Search { reader: &self.reader.without_pap(), criteria: &criteria, ..*self };
@@ -236,7 +236,7 @@ impl Search<'_, '_> {
         mut sightings: SightingsByAttribute,
         shared: &mut Shared,
         out: &mut dyn Write,
-    ) -> Result<Result<(), ApiError>, StoreError> {
+    ) -> Result<Result<()>, StoreError> {
         let mut failure = None;
         let change = |portion: &mut ServedEvent| {
             if let Some(Err(error)) = self.screen.map(|screen| screen.apply(portion)) {
@@ -260,7 +260,7 @@ impl Search<'_, '_> {
         failure.map_or(Ok(written), Err)
     }
 
-    fn write(&self, mut page: Results, out: &mut ResponseWriter) -> Result<(), ApiError> {
+    fn write(&self, mut page: Results, out: &mut ResponseWriter) -> Result<()> {
         if self.form.format != Format::Stix {
             return self.write_results(&mut page, out);
         }
@@ -269,7 +269,7 @@ impl Search<'_, '_> {
         bundle.finish(page.shared, &host(&self.reader.events.hub)).map_err(write_failed)
     }
 
-    fn write_results(&self, page: &mut Results, out: &mut dyn Write) -> Result<(), ApiError> {
+    fn write_results(&self, page: &mut Results, out: &mut dyn Write) -> Result<()> {
         out.write_all(self.form.beginning().as_bytes()).map_err(write_failed)?;
         for (before, uuid) in &page.large {
             out.write_all(before).map_err(write_failed)?;
@@ -307,7 +307,7 @@ fn write_stix(
     mut change: impl FnMut(&mut ServedEvent),
     shared: &mut Shared,
     out: &mut dyn Write,
-) -> Result<(), ApiError> {
+) -> Result<()> {
     let mut separator = "";
     let mut write =
         |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(write_failed);

@@ -17,7 +17,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::success;
@@ -129,7 +129,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Js
     request_body = schemas::SightingFilters,
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
 )]
-pub(super) async fn search(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn search(api: Api, caller: Caller, params: Params) -> Result<Response> {
     let context = params.fields.get("context").and_then(Value::as_str).map_or(Ok(Context::Anything), Context::of)?;
     search_in(api, caller, params, context).await
 }
@@ -143,12 +143,12 @@ pub(super) async fn search(api: Api, caller: Caller, params: Params) -> Result<R
     request_body = schemas::SightingFilters,
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
 )]
-pub(super) async fn search_context(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn search_context(api: Api, caller: Caller, params: Params) -> Result<Response> {
     let context = Context::of(&params.subject)?;
     search_in(api, caller, params, context).await
 }
 
-async fn search_in(State(api): Api, caller: Caller, params: Params, context: Context) -> Result<Response, ApiError> {
+async fn search_in(State(api): Api, caller: Caller, params: Params, context: Context) -> Result<Response> {
     let criteria = SightingCriteria::read(&params.fields, api.hub.now().0)?;
     SightingCriteria::refuse_unknown(&params.fields)?;
     if context == Context::Anything && criteria.subjects.is_some() {
@@ -189,7 +189,7 @@ enum Context {
 }
 
 impl Context {
-    fn of(text: &str) -> Result<Self, ApiError> {
+    fn of(text: &str) -> Result<Self> {
         match text {
             "event" => Ok(Self::Event),
             "attribute" => Ok(Self::Attribute),
@@ -218,7 +218,7 @@ async fn find(
     criteria: SightingCriteria,
     context: Context,
     is_pull: bool,
-) -> Result<Vec<Found>, ApiError> {
+) -> Result<Vec<Found>> {
     let started = Instant::now();
     let found = api.read(&caller, move |reader| {
         let reader = &if is_pull { reader.without_embargoed() } else { reader.with_other_formats() };
@@ -320,7 +320,7 @@ pub(super) async fn known(
     caller: Caller,
     Path(event): Path<String>,
     body: Body,
-) -> Result<Json<Vec<String>>, ApiError> {
+) -> Result<Json<Vec<String>>> {
     let unreadable = |_| ApiError::bad_request("The body is not a list of UUIDs.");
     let offered: Vec<String> =
         serde_json::from_slice(&read_body(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
@@ -359,8 +359,8 @@ async fn of_event<T: Send + 'static>(
     api: Arc<ApiState>,
     caller: Caller,
     event: &str,
-    work: impl FnOnce(&EventReader<'_>, &EventView) -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
+    work: impl FnOnce(&EventReader<'_>, &EventView) -> Result<T> + Send + 'static,
+) -> Result<T> {
     let name = EventName::parse(event).ok_or_else(ApiError::event_not_found)?;
     api.look_up(&caller, move |reader| work(reader, &reader.event(name)?.ok_or_else(ApiError::event_not_found)?)).await
 }

@@ -13,7 +13,7 @@ use cresset_policy::Surface;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::ApiState;
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use crate::reader::EventReader;
 
 /// A response up to this size is buffered whole, so that an error still gets its own status.
@@ -30,7 +30,7 @@ pub(super) struct ResponseWriter {
 enum Connection {
     /// Nothing is sent yet. The reader permit is released with the first byte, so that a slow client does not hold it.
     Buffering {
-        begin: oneshot::Sender<Result<Head, ApiError>>,
+        begin: oneshot::Sender<Result<Head>>,
         _permit: OwnedSemaphorePermit,
     },
     Sending(mpsc::Sender<Chunk>),
@@ -51,8 +51,8 @@ pub(super) async fn stream(
     api: Arc<ApiState>,
     caller: Caller,
     surface: Surface,
-    work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<(), ApiError> + Send + 'static,
-) -> Result<Response, ApiError> {
+    work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
+) -> Result<Response> {
     let permit = api.events.permit().await.ok_or_else(ApiError::interrupted)?;
     // Dropped with this future or with the body, when the client disconnects or times out.
     let request = Arc::new(());
@@ -77,7 +77,7 @@ pub(super) async fn stream(
 }
 
 impl ResponseWriter {
-    fn new(begin: oneshot::Sender<Result<Head, ApiError>>, permit: OwnedSemaphorePermit) -> Self {
+    fn new(begin: oneshot::Sender<Result<Head>>, permit: OwnedSemaphorePermit) -> Self {
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         Self { headers, written: Vec::new(), connection: Connection::Buffering { begin, _permit: permit } }
     }
@@ -104,7 +104,7 @@ impl ResponseWriter {
         Ok(())
     }
 
-    fn end(mut self, outcome: Result<(), ApiError>) {
+    fn end(mut self, outcome: Result<()>) {
         match (outcome, self.connection) {
             (Err(error), Connection::Buffering { begin, .. }) => drop(begin.send(Err(error))),
             (Err(_), _) => {}

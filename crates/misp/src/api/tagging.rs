@@ -11,7 +11,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
 use super::elements::{Change, Changed, edit, shown};
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::saving::{run_to_completion, success};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
@@ -94,7 +94,7 @@ async fn on_event_of_others<T: Send + 'static>(
     caller: &Caller,
     name: EventName,
     write: impl FnOnce(&ApiState, ObjectUuid, ObjectUuid) -> Result<T, LocalTagsError> + Send + 'static,
-) -> Result<Option<T>, ApiError> {
+) -> Result<Option<T>> {
     let (shared, organisation) = (api.clone(), caller.organisation.uuid);
     let work = move |reader: &EventReader<'_>| {
         if reader.locate(Listing::Own, ElementKind::Event, name)?.is_some() {
@@ -107,7 +107,7 @@ async fn on_event_of_others<T: Send + 'static>(
 }
 
 /// Only accounts that may write can change an event's own tags.
-fn writer(caller: &Caller) -> Result<&Caller, ApiError> {
+fn writer(caller: &Caller) -> Result<&Caller> {
     if caller.may_write() { Ok(caller) } else { Err(ApiError::read_only_account()) }
 }
 
@@ -122,7 +122,7 @@ pub(super) struct Tagging {
 impl FromRequest<Arc<ApiState>> for Tagging {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self> {
         let (mut parts, body) = request.into_parts();
         let caller = Caller::from_request_parts(&mut parts, api).await?;
         let fields: Fields = params::parse(&read_body(body, BODY_BYTES_MAX).await?)?;

@@ -10,7 +10,7 @@ use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Selection, TagCriteria, is_true, number_of_name};
 use serde_json::{Value, json};
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::params::Params;
 use super::{Api, ApiState, JsonResult, schemas};
 
@@ -36,7 +36,7 @@ pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
     request_body = schemas::TagName,
     responses((status = 200, description = "Tags with their numbers.", body = [Value]))
 )]
-pub(super) async fn search(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn search(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
     let sought = TagCriteria::read(&params.fields)?;
     let tags = visible(api, caller).await?;
     let found = tags.iter().filter(|((name, _), _)| sought.accept(name));
@@ -85,7 +85,7 @@ pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResu
 }
 
 /// Name and colour of each visible tag, with its uses.
-pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), Uses>, ApiError> {
+pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), Uses>> {
     let tags = api.read(&caller, |reader| {
         let mut tags = BTreeMap::<(String, String), Uses>::new();
         reader.index(&Selection::default(), &mut |_, entry| {

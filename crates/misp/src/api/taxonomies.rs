@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use cresset_gateway::Caller;
 use serde_json::Value;
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::tags::visible;
 use super::{Api, ApiState, JsonResult};
 
@@ -19,7 +19,7 @@ use super::{Api, ApiState, JsonResult};
     tag = "Tags",
     responses((status = 200, description = "Each with the number of its tags that the caller sees.", body = [Value]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>, ApiError> {
+pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>> {
     let used = used(&api, caller).await?;
     Ok(Json(api.taxonomies.iter().map(|taxonomy| taxonomy.line(|tag| used.contains(tag))).collect()))
 }
@@ -41,7 +41,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<Strin
 }
 
 /// Names of all tags that the caller sees somewhere.
-async fn used(api: &Arc<ApiState>, caller: Caller) -> Result<BTreeSet<String>, ApiError> {
+async fn used(api: &Arc<ApiState>, caller: Caller) -> Result<BTreeSet<String>> {
     if api.taxonomies.is_empty() {
         return Ok(BTreeSet::new());
     }

@@ -16,7 +16,7 @@ use cresset_policy::ClientKind;
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::{ApiState, params};
 
 /// Largest event after decompression: 250,000 attributes as MISP servers write them.
@@ -48,7 +48,7 @@ pub(super) struct Upload {
 impl FromRequest<Arc<ApiState>> for Upload {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self> {
         let (mut parts, body) = request.into_parts();
         let writer = Caller::from_request_parts(&mut parts, api).await?;
         if !writer.may_write() {
@@ -89,7 +89,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
 
 impl Upload {
     /// What the path names.
-    pub(super) fn name(&self) -> Result<EventName, ApiError> {
+    pub(super) fn name(&self) -> Result<EventName> {
         EventName::parse(&self.subject).ok_or_else(ApiError::event_not_found)
     }
 
@@ -99,7 +99,7 @@ impl Upload {
     }
 
     /// The fields of the one element in the body, which may be wrapped in its kind.
-    pub(super) fn fields(&self, kind: ElementKind) -> Result<Fields, ApiError> {
+    pub(super) fn fields(&self, kind: ElementKind) -> Result<Fields> {
         let mut fields: Fields = params::parse(&self.body)?;
         match fields.get_mut(kind.key()) {
             Some(Value::Object(inner)) => Ok(std::mem::take(inner)),

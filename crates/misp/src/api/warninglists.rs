@@ -9,7 +9,7 @@ use cresset_interop::misp::server::number_of_name;
 use cresset_interop::misp::warninglist::WarningList;
 use serde_json::{Map, Value, json};
 
-use super::error::ApiError;
+use super::error::{ApiError, Result};
 use super::{Api, JsonResult, params, schemas};
 
 /// Largest request.
@@ -74,7 +74,7 @@ pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonRe
     Ok(Json(if found.is_empty() { json!([]) } else { Value::Object(found) }))
 }
 
-fn values(body: &[u8]) -> Result<Vec<String>, ApiError> {
+fn values(body: &[u8]) -> Result<Vec<String>> {
     let values: Option<Vec<String>> = match params::parse(body)? {
         Value::String(one) => Some(vec![one]),
         Value::Array(list) => list.iter().map(|value| value.as_str().map(str::to_owned)).collect(),

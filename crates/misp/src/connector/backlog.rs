@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_hub::access::Checkpoint;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::{Connector, ConnectorError, SyncState};
+use super::{Connector, Result, SyncState};
 use crate::reader::Fingerprint;
 
 /// Unfinished events that are carried into the next round; with more, that round looks at all events.
@@ -32,11 +32,7 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Looks at what changed or was left unfinished. Without `has_offers`, only events that were pushed before matter.
-    pub(super) async fn take(
-        connector: &Connector,
-        state: &mut SyncState,
-        has_offers: bool,
-    ) -> Result<Self, ConnectorError> {
+    pub(super) async fn take(connector: &Connector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
         let pushed = (!has_offers)
             .then(|| state.entries().filter(|(_, entry)| entry.may_be_stored()).map(|(event, _)| *event).collect());

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use cresset_interop::misp::server::{CustomCluster, Organisation, Revision};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::ConnectorError;
 use super::server::Server;
+use super::{ConnectorError, Result};
 
 /// Clusters that are asked for with one event, tagged ones first. The others stay plain tags.
 const CLUSTERS_MAX: usize = 200;
@@ -18,11 +18,7 @@ type Fetched = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 
 /// Puts the custom clusters that an event is tagged with, and those that these relate to, into its document. `creator` stands in for a
 /// cluster that names none.
-pub(super) async fn attach(
-    server: &Server,
-    mut document: Vec<u8>,
-    creator: &Organisation,
-) -> Result<Vec<u8>, ConnectorError> {
+pub(super) async fn attach(server: &Server, mut document: Vec<u8>, creator: &Organisation) -> Result<Vec<u8>> {
     let mut fetched = Fetched::new();
     loop {
         let attempt = move || {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::failures::FailureCounter;
 use super::server::{Server, Version};
 use super::sync_state::Marks;
-use super::{Connector, ConnectorError, Entry, SyncState, proposals};
+use super::{Connector, Entry, Result, SyncState, proposals};
 use crate::reader::{EventContext, Fingerprint};
 
 /// Events without any context whose progress is recorded together.
@@ -34,7 +34,7 @@ pub(super) async fn push(
     (server, version): (&Server, &Version),
     state: &mut SyncState,
     shown: &BTreeMap<ObjectUuid, Fingerprint>,
-) -> Result<(), ConnectorError> {
+) -> Result<()> {
     let (mut done, mut failures) = (Vec::new(), FailureCounter::default());
     for (&event, fingerprint) in shown {
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
@@ -61,7 +61,7 @@ async fn push_event_context(
     version: &Version,
     event: &ObjectUuid,
     EventContext { clusters, annotations }: EventContext,
-) -> Result<(), ConnectorError> {
+) -> Result<()> {
     // Related clusters come last, and MISP links a relation only to a target that it has.
     let clusters = if version.takes_clusters { clusters } else { Vec::new() };
     for cluster in clusters.into_iter().rev() {
@@ -97,7 +97,7 @@ async fn offer(
     route: &'static str,
     in_path: Option<&ObjectUuid>,
     body: Value,
-) -> Result<(), ConnectorError> {
+) -> Result<()> {
     if let Some(reason) = server.refusal(server.push(route, in_path, &body).await).await? {
         tracing::warn!(event = %event.hyphenated(), reason, "a MISP server refuses a cluster, note or proposal");
     }

@@ -9,6 +9,8 @@ use thiserror::Error;
 
 use crate::contributions::ContributionError;
 
+pub(super) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
+
 /// Why a run ended early. Its progress is saved, and the next run resumes there.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]

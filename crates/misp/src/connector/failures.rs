@@ -1,6 +1,6 @@
 //! Ends a stage of a run when event after event fails.
 
-use super::ConnectorError;
+use super::{ConnectorError, Result};
 
 /// Consecutive failures that end a stage.
 const FAILURES_MAX: usize = 3;
@@ -17,7 +17,7 @@ impl FailureCounter {
     }
 
     /// Returns the error when the threshold is reached, or when the server asks for a pause.
-    pub(super) fn record_failure(&mut self, error: ConnectorError) -> Result<(), ConnectorError> {
+    pub(super) fn record_failure(&mut self, error: ConnectorError) -> Result<()> {
         self.in_a_row += 1;
         if self.in_a_row >= FAILURES_MAX || error.retry_after().is_some() { Err(error) } else { Ok(()) }
     }
@@ -31,7 +31,7 @@ pub(super) struct Stages {
 
 impl Stages {
     /// Returns the stage's error if the server asks for a pause, and keeps any other for the end.
-    pub(super) fn record(&mut self, outcome: Result<(), ConnectorError>) -> Result<(), ConnectorError> {
+    pub(super) fn record(&mut self, outcome: Result<()>) -> Result<()> {
         match outcome {
             Err(error) if error.retry_after().is_some() => return Err(error),
             Err(error) if self.error.is_none() => self.error = Some(error),
@@ -40,7 +40,7 @@ impl Stages {
         Ok(())
     }
 
-    pub(super) fn finish(self) -> Result<(), ConnectorError> {
+    pub(super) fn finish(self) -> Result<()> {
         self.error.map_or(Ok(()), Err)
     }
 }

@@ -11,7 +11,7 @@ use super::members::read_members;
 use super::server::{
     EVENT_BYTES_MAX, INDEX_BYTES_MAX, Index, Listed, check_status, if_found, number, read_key, unless_known,
 };
-use super::{ConnectorConfig, ConnectorError};
+use super::{ConnectorConfig, ConnectorError, Result};
 
 /// One feed.
 pub(super) struct Feed {
@@ -21,13 +21,13 @@ pub(super) struct Feed {
 
 impl Feed {
     /// Reads the key, if there is one. Nothing is sent yet.
-    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self, ConnectorError> {
+    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
         let key = config.key_file.as_deref().map(read_key).transpose()?;
         Ok(Self { remote: Remote::new(&config.url, &config.egress)?, key })
     }
 
     /// Its events; `None` if the manifest still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>, ConnectorError> {
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>> {
         const WHAT: &str = "manifest.json";
         let response = self.fetch(WHAT, known, INDEX_BYTES_MAX).await?;
         if response.status == StatusCode::NOT_MODIFIED {
@@ -45,7 +45,7 @@ impl Feed {
     }
 
     /// One event; `None` if its file is missing.
-    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, ConnectorError> {
+    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
         if_found("an event's file", self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?)
     }
 

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::ConnectorError;
+use super::{ConnectorError, Result};
 
 /// Members of one response: more than the sync state of one server holds.
 const MEMBERS_MAX: usize = 600_000;
@@ -16,7 +16,7 @@ pub(super) fn read_members<'b, T: Deserialize<'b>, K>(
     what: &'static str,
     body: &'b [u8],
     keep: impl FnMut(&str, T) -> Option<K>,
-) -> Result<Vec<K>, ConnectorError> {
+) -> Result<Vec<K>> {
     let mut json = serde_json::Deserializer::from_slice(body);
     let kept = json.deserialize_any(Members { keep, member: PhantomData });
     let kept = kept.and_then(|kept| json.end().map(|()| kept));

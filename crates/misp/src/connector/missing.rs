@@ -16,7 +16,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::failures::FailureCounter;
 use super::server::{Listed, Server};
 use super::source::Source;
-use super::{Connector, ConnectorError, Entry, Outcome, SyncState};
+use super::{Connector, ConnectorError, Entry, Outcome, Result, SyncState};
 use crate::organisations::host;
 
 /// Events that are checked in one run. If more are missing, the key has probably lost access to them.
@@ -25,7 +25,7 @@ const CHECKS_MAX: usize = 1_000;
 const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
 
 /// Records which events are missing from the server's index.
-pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<(), ConnectorError> {
+pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<()> {
     let listed: BTreeSet<&ObjectUuid> = listed.iter().map(|event| &event.uuid).collect();
     let missing =
         state.entries().filter(|(event, entry)| entry.is_theirs && entry.outcome.is_out() && !listed.contains(event));
@@ -36,7 +36,7 @@ pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<(), Con
 }
 
 /// Asks the server what became of each of them, and withdraws those that are gone.
-pub(super) async fn check(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+pub(super) async fn check(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
     let Source::Server(server) = source else { return Ok(()) };
     let waiting = record_withdrawn(connector, state)?;
     let (mut gone, mut failures) = (Vec::new(), FailureCounter::default());
@@ -73,7 +73,7 @@ pub(super) async fn check(connector: &Connector, source: &Source, state: &mut Sy
     Ok(())
 }
 
-async fn fate(server: &Server, event: &ObjectUuid, entry: &Entry) -> Result<Outcome, ConnectorError> {
+async fn fate(server: &Server, event: &ObjectUuid, entry: &Entry) -> Result<Outcome> {
     Ok(match server.has(event).await? {
         false => Outcome::Deleted,
         true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => Outcome::Unpublished,
@@ -90,7 +90,7 @@ fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
 }
 
 /// Notes the events that an operator has withdrawn by command, and returns how many others still wait for one.
-fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usize, ConnectorError> {
+fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usize> {
     let (mut withdrawn, mut waiting) = (Vec::new(), 0);
     for (event, entry) in state.with(&[Outcome::Deleted, Outcome::Unpublished]) {
         match connector.publisher.known_versions(&event)?.last() {
@@ -105,7 +105,7 @@ fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usiz
 }
 
 /// Withdraws an event as an error, so that holders keep a hidden copy and nothing is lost.
-async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Result<Entry, ConnectorError> {
+async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Result<Entry> {
     let detail = format!("{} on the server", entry.outcome.code());
     let (order, publisher) = (connector.order(event, &detail), connector.publisher.clone());
     let withdrawals = connector.events.withdrawals.clone();

@@ -48,6 +48,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use self::error::Result;
 use self::rounds::Rounds;
 use self::source::Source;
 use crate::api::ApiState;
@@ -218,7 +219,7 @@ impl Connector {
     }
 
     /// The server's version, and warnings.
-    async fn probe(&self) -> Result<(String, Vec<String>), ConnectorError> {
+    async fn probe(&self) -> Result<(String, Vec<String>)> {
         let server = match Source::connect(&self.config)? {
             Source::Server(server) => server,
             Source::Feed(feed) => {
@@ -263,7 +264,7 @@ impl Connector {
     async fn read<T: Send + 'static>(
         &self,
         work: impl FnOnce(&EventReader<'_>) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, ConnectorError> {
+    ) -> Result<T> {
         let formats = self.config.formats.as_slice().into();
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         let caller = Caller::new(self.account.clone(), None);

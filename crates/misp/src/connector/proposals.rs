@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::server::{PROPOSALS_PAGE, Server};
 use super::source::Source;
 use super::sync_state::IndexMark;
-use super::{Connector, ConnectorError, Outcome, SyncState};
+use super::{Connector, ConnectorError, Outcome, Result, SyncState};
 use crate::api::import_proposals;
 
 /// How far a first run looks back: as far as MISP's own pull.
@@ -21,7 +21,7 @@ const CLOCK_SKEW_S: u64 = 300;
 const PAGES_MAX: usize = 20;
 
 /// Shares the proposals of the server's local organisations. Others arrive through their own hubs.
-pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
     let Source::Server(server) = source else { return Ok(()) };
     let now = connector.hub.now().0;
     let since = state.mark().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
@@ -70,11 +70,7 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
 }
 
 /// Those of an event's proposals that the server lacks, or has open although they are closed, as `events/pushProposals` takes them.
-pub(super) async fn missing(
-    server: &Server,
-    event: &ObjectUuid,
-    proposals: Vec<Annotation>,
-) -> Result<Vec<Fields>, ConnectorError> {
+pub(super) async fn missing(server: &Server, event: &ObjectUuid, proposals: Vec<Annotation>) -> Result<Vec<Fields>> {
     if proposals.is_empty() {
         return Ok(Vec::new());
     }

@@ -24,7 +24,7 @@ use super::server::Listed;
 use super::source::Source;
 use super::sync_state::IndexMark;
 use super::{
-    Connector, ConnectorError, Entry, Kind, Outcome, SyncState, clusters, missing, proposals, reason, sightings,
+    Connector, ConnectorError, Entry, Kind, Outcome, Result, SyncState, clusters, missing, proposals, reason, sightings,
 };
 use crate::api::{reasons, recipients};
 use crate::contributions::claim_of;
@@ -40,7 +40,7 @@ const UNSHARED: [Outcome; 5] =
 /// Further runs in which a missing or invalid file of a feed is fetched. A web server may have the manifest before the file is complete.
 const FEED_ATTEMPTS_MAX: u32 = 24;
 
-pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<(), ConnectorError> {
+pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<()> {
     state.is_listed = false;
     // An event that is fetched while this hub cannot publish would count as refused for good.
     connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
@@ -55,7 +55,7 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<
     stages.finish()
 }
 
-async fn process_waiting(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+async fn process_waiting(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
     let mut due = state.with(&[Outcome::Waiting]);
     if connector.config.kind == Kind::Feed {
         let incomplete = state.with(&[Outcome::Gone, Outcome::Unreadable]).into_iter();
@@ -83,7 +83,7 @@ async fn process_waiting(connector: &Connector, source: &Source, state: &mut Syn
 }
 
 /// Records which events are new or changed.
-async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
     let basis = basis(connector);
     let is_same_basis = state.mark().basis == basis;
     if !is_same_basis {
@@ -127,7 +127,7 @@ async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> 
 
 /// A hold that expired during a long outage is no longer released automatically. The server still has the event, so it is published again.
 /// One that an operator cancelled is not.
-fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<(), ConnectorError> {
+fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<()> {
     let on_hold: BTreeMap<ObjectUuid, Entry> = state.with(&[Outcome::OnHold]).into_iter().collect();
     if on_hold.is_empty() {
         return Ok(());
@@ -145,7 +145,7 @@ fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<(
 }
 
 /// Marks held events that have been released as published.
-fn record_ended_holds(connector: &Connector, state: &mut SyncState) -> Result<(), ConnectorError> {
+fn record_ended_holds(connector: &Connector, state: &mut SyncState) -> Result<()> {
     for (event, entry) in state.with(&[Outcome::OnHold]) {
         if matches!(settled(connector, &event, &entry)?, Some((Outcome::Unchanged, _))) {
             state.record(vec![(event, Entry { outcome: Outcome::Published, ..entry })])?;
@@ -183,7 +183,7 @@ async fn process(
     state: &mut SyncState,
     event: &ObjectUuid,
     waiting: &Entry,
-) -> Result<Resolution, ConnectorError> {
+) -> Result<Resolution> {
     if let Some(resolution) = settled(connector, event, waiting)? {
         return Ok(resolution);
     }
@@ -257,7 +257,7 @@ async fn process(
 }
 
 /// The outcome, if it follows without fetching the event: from who owns it, and whether this version is published.
-fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Resolution>, ConnectorError> {
+fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Resolution>> {
     let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
     if waiting.is_theirs {
         // Releases up to 0.2.0 noted a connector's events in its own state alone.
@@ -293,11 +293,7 @@ fn organisation(connector: &Connector) -> ObjectUuid {
 
 /// The lowest version under which an event that the connector withdrew is shared again: MISP publishes it with its old timestamp, and the
 /// next number is that of the tombstone. `None` if it was not withdrawn, or if an operator has since given a graver reason.
-fn returning_version(
-    connector: &Connector,
-    event: &ObjectUuid,
-    waiting: &Entry,
-) -> Result<Option<ObjectVersion>, ConnectorError> {
+fn returning_version(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<ObjectVersion>> {
     if !waiting.may_return || connector.events.withdrawals.class_of(event)? != Some(Class::Error) {
         return Ok(None);
     }

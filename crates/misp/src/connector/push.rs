@@ -16,19 +16,16 @@ use super::server::Server;
 use super::sync_state::Marks;
 use super::update::{Deletion, complete, save_after};
 use super::verify::Missing;
-use super::{Connector, ConnectorError, Entry, Kind, Outcome, SyncState, context, reason, retraction, sightings};
+use super::{
+    Connector, ConnectorError, Entry, Kind, Outcome, Result, SyncState, context, reason, retraction, sightings,
+};
 use crate::reader::{EventReader, Fingerprint};
 
 /// Events that are offered in one request.
 const OFFERED_MAX: usize = 1_000;
 
 /// Without `pushes`, only events that were pushed before are updated or retracted.
-pub(super) async fn run(
-    connector: &Connector,
-    state: &mut SyncState,
-    pushes: bool,
-    retries: bool,
-) -> Result<(), ConnectorError> {
+pub(super) async fn run(connector: &Connector, state: &mut SyncState, pushes: bool, retries: bool) -> Result<()> {
     if connector.config.kind == Kind::Feed {
         return Err(ConnectorError::NoServer);
     }
@@ -72,12 +69,7 @@ pub(super) async fn run(
 }
 
 /// Pushes those of the events that the server lacks.
-async fn offer(
-    connector: &Connector,
-    server: &Server,
-    state: &mut SyncState,
-    offers: &[Visible],
-) -> Result<(), ConnectorError> {
+async fn offer(connector: &Connector, server: &Server, state: &mut SyncState, offers: &[Visible]) -> Result<()> {
     let mut failures = FailureCounter::default();
     for offered in offers.chunks(OFFERED_MAX) {
         let names: Vec<(ObjectUuid, u64)> =
@@ -148,7 +140,7 @@ async fn push_all(
     state: &mut SyncState,
     events: Vec<Visible>,
     failures: &mut FailureCounter,
-) -> Result<(), ConnectorError> {
+) -> Result<()> {
     for (event, fingerprint) in events {
         let before = state.get(&event).cloned();
         let mut marks = Marks { was_pushed: true, ..before.as_ref().map(Entry::marks).unwrap_or_default() };
@@ -201,7 +193,7 @@ async fn push_event(
     fingerprint: Fingerprint,
     before: Option<&Entry>,
     marks: &mut Marks,
-) -> Result<Option<Entry>, ConnectorError> {
+) -> Result<Option<Entry>> {
     let entry = |outcome, detail: String| Ok(Some(Entry::new(fingerprint.version, outcome, detail)));
     let mut left = 0;
     for deletion in [Deletion::Emptied, Deletion::Bare] {

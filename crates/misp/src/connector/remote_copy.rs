@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Error, Visitor};
 use serde_json::Value;
 
-use super::ConnectorError;
+use super::{ConnectorError, Result};
 
 /// The fields that hold an element's content.
 const CONTENT_FIELDS: [&str; 6] = ["type", "value", "comment", "info", "name", "content"];
@@ -48,7 +48,7 @@ pub(super) struct RemoteCopy {
 
 impl RemoteCopy {
     /// Parses the response to `events/view`.
-    pub(super) fn read(what: &'static str, body: &[u8]) -> Result<Self, ConnectorError> {
+    pub(super) fn read(what: &'static str, body: &[u8]) -> Result<Self> {
         #[derive(Deserialize)]
         struct Response {
             #[serde(rename = "Event")]
@@ -63,7 +63,7 @@ impl RemoteCopy {
     }
 
     /// Reads an event that this hub is about to push.
-    pub(super) fn of_pushed(event: &serde_json::Map<String, Value>) -> Result<Self, ConnectorError> {
+    pub(super) fn of_pushed(event: &serde_json::Map<String, Value>) -> Result<Self> {
         Self::deserialize(event).map_err(|_| ConnectorError::Unreadable("events/edit"))
     }
 

@@ -13,7 +13,7 @@ use super::remote_copy::{RemoteCopy, hash_content};
 use super::server::Server;
 use super::sync_state::Marks;
 use super::update::{Deletion, emptied};
-use super::{Connector, ConnectorError, Entry, Outcome, SyncState, reason};
+use super::{Connector, Entry, Outcome, Result, SyncState, reason};
 use crate::reader::KnownElements;
 
 /// Whether retractions may be sent now. They must not follow from a passing policy fault, or from the erasure of a hub that leaves.
@@ -26,7 +26,7 @@ pub(super) async fn closed(
     connector: &Connector,
     state: &mut SyncState,
     hidden: Vec<ObjectUuid>,
-) -> Result<Vec<(ObjectUuid, Unavailable)>, ConnectorError> {
+) -> Result<Vec<(ObjectUuid, Unavailable)>> {
     if hidden.is_empty() || !is_time(connector) {
         return Ok(Vec::new());
     }
@@ -55,7 +55,7 @@ pub(super) async fn run(
     server: &Server,
     state: &mut SyncState,
     mut events: Vec<(ObjectUuid, Unavailable)>,
-) -> Result<(), ConnectorError> {
+) -> Result<()> {
     let mut failures = FailureCounter::default();
     events.sort_by_key(|(event, _)| state.get(event).map(|entry| entry.marks().missed));
     for (event, why) in events {
@@ -81,12 +81,7 @@ pub(super) async fn run(
 }
 
 /// `known` is absent for an event that is permanently unavailable.
-async fn retract(
-    server: &Server,
-    event: &ObjectUuid,
-    known: Option<&KnownElements>,
-    before: &Entry,
-) -> Result<Entry, ConnectorError> {
+async fn retract(server: &Server, event: &ObjectUuid, known: Option<&KnownElements>, before: &Entry) -> Result<Entry> {
     let gone = || Ok(Entry::new(before.version, Outcome::Retracted, ""));
     let was_added = before.marks().was_added;
     if known.is_none() && was_added && server.has(event).await? {
@@ -135,7 +130,7 @@ pub(super) async fn remove_proposals(
     event: &ObjectUuid,
     remote: &RemoteCopy,
     is_to_go: &(impl Fn(&ObjectUuid) -> bool + Sync),
-) -> Result<Option<RemoteCopy>, ConnectorError> {
+) -> Result<Option<RemoteCopy>> {
     let quoted = remote.all_attributes().filter(|attribute| !attribute.proposals.is_empty());
     let quoted: Vec<ObjectUuid> = quoted.filter_map(|attribute| attribute.uuid).filter(is_to_go).collect();
     for attribute in &quoted {

@@ -8,7 +8,7 @@ use cresset_gateway::{Direction as Flow, HubInfo};
 use cresset_protocol::diagnostic::Problem;
 
 use super::server::Server;
-use super::{Connector, ConnectorConfig, ConnectorError, Direction, Kind, Outcome, SyncReport, SyncState};
+use super::{Connector, ConnectorConfig, Direction, Kind, Outcome, Result, SyncReport, SyncState};
 
 /// The scheduled work of one connector.
 pub(super) struct Rounds(pub(super) Arc<Connector>);
@@ -90,7 +90,7 @@ impl Connector {
         Ok(())
     }
 
-    async fn ping(&self) -> Result<(), ConnectorError> {
+    async fn ping(&self) -> Result<()> {
         let server = Server::connect(&self.config)?;
         server.version().await.map(drop)
     }

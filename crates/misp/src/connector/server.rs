@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::members::read_members;
 use super::remote_copy::RemoteCopy;
-use super::{ConnectorConfig, ConnectorError, reason};
+use super::{ConnectorConfig, ConnectorError, Result, reason};
 
 /// Largest index: some 300,000 events.
 pub(super) const INDEX_BYTES_MAX: usize = 64 << 20;
@@ -88,12 +88,12 @@ pub(super) struct Index {
 
 impl Server {
     /// Reads the key. Nothing is sent yet.
-    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self, ConnectorError> {
+    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
         let key = config.key_file.as_deref().map(read_key).transpose()?.ok_or(ConnectorError::NoServer)?;
         Ok(Self { remote: Remote::new(&config.url, &config.egress)?, key })
     }
 
-    pub(super) async fn version(&self) -> Result<Version, ConnectorError> {
+    pub(super) async fn version(&self) -> Result<Version> {
         const WHAT: &str = "getVersion";
         let response = self.call(WHAT, Method::GET, "servers/getVersion", None, RESPONSE_BYTES_MAX).await?;
         let found: Version = read(WHAT, &response)?;
@@ -101,7 +101,7 @@ impl Server {
     }
 
     /// The published events; `None` if the index still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>, ConnectorError> {
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>> {
         const WHAT: &str = "events/index";
         let request = self.request(Method::POST, WHAT).json(&json!({ "minimal": 1, "published": 1 }));
         let response = self.remote.send(unless_known(request, known), INDEX_BYTES_MAX).await?;
@@ -116,13 +116,13 @@ impl Server {
     }
 
     /// One event as the server has it; `None` if it has none for this key.
-    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, ConnectorError> {
+    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
         let request = self.request(Method::GET, &format!("events/view/{}/{VIEW}", name(uuid)));
         if_found("events/view", self.remote.send(request, EVENT_BYTES_MAX).await?)
     }
 
     /// The server's local organisations.
-    pub(super) async fn local_organisations(&self) -> Result<BTreeSet<ObjectUuid>, ConnectorError> {
+    pub(super) async fn local_organisations(&self) -> Result<BTreeSet<ObjectUuid>> {
         #[derive(Deserialize)]
         struct Found {
             #[serde(rename = "Organisation")]
@@ -145,7 +145,7 @@ impl Server {
     }
 
     /// Which of these versions the server does not have.
-    pub(super) async fn wanted(&self, events: &[(ObjectUuid, u64)]) -> Result<BTreeSet<ObjectUuid>, ConnectorError> {
+    pub(super) async fn wanted(&self, events: &[(ObjectUuid, u64)]) -> Result<BTreeSet<ObjectUuid>> {
         let offer = |(uuid, saved): &(ObjectUuid, u64)| json!({ "Event": { "uuid": name(uuid), "timestamp": saved.to_string() } });
         let offers: Value = events.iter().map(offer).collect();
         const WHAT: &str = "events/filterEventIdsForPush";
@@ -156,14 +156,14 @@ impl Server {
     }
 
     /// Whether the server has an event for this key, published or not.
-    pub(super) async fn has(&self, uuid: &ObjectUuid) -> Result<bool, ConnectorError> {
+    pub(super) async fn has(&self, uuid: &ObjectUuid) -> Result<bool> {
         let request = self.request(Method::HEAD, &format!("events/view/{}", name(uuid)));
         Ok(if_found("events/view", self.remote.send(request, RESPONSE_BYTES_MAX).await?)?.is_some())
     }
 
     /// Whether an event is unpublished and still has this timestamp. MISP also unpublishes an event whenever somebody edits it, but then
     /// advances its timestamp.
-    pub(super) async fn is_unpublished(&self, uuid: &ObjectUuid, saved: u64) -> Result<bool, ConnectorError> {
+    pub(super) async fn is_unpublished(&self, uuid: &ObjectUuid, saved: u64) -> Result<bool> {
         #[derive(Deserialize)]
         struct Found<'a> {
             #[serde(borrow, rename = "Event")]
@@ -184,41 +184,41 @@ impl Server {
     }
 
     /// An event as the server has it, to be compared with what it should have.
-    pub(super) async fn copy(&self, uuid: &ObjectUuid) -> Result<Option<RemoteCopy>, ConnectorError> {
+    pub(super) async fn copy(&self, uuid: &ObjectUuid) -> Result<Option<RemoteCopy>> {
         let Some(body) = self.event(uuid).await? else { return Ok(None) };
         let read = tokio::task::spawn_blocking(move || RemoteCopy::read("events/view", &body)).await;
         read.map_err(|_| ConnectorError::Stopped)?.map(Some)
     }
 
     /// Pushes a new event.
-    pub(super) async fn add(&self, event: Vec<u8>) -> Result<(), ConnectorError> {
+    pub(super) async fn add(&self, event: Vec<u8>) -> Result<()> {
         self.put("events/add", "events/add/metadata:1", event).await
     }
 
     /// Pushes the next version of an event.
-    pub(super) async fn edit(&self, uuid: &ObjectUuid, event: &Value) -> Result<(), ConnectorError> {
+    pub(super) async fn edit(&self, uuid: &ObjectUuid, event: &Value) -> Result<()> {
         self.put("events/edit", &format!("events/edit/{}/metadata:1", name(uuid)), event.to_string().into_bytes()).await
     }
 
-    async fn put(&self, what: &'static str, path: &str, event: Vec<u8>) -> Result<(), ConnectorError> {
+    async fn put(&self, what: &'static str, path: &str, event: Vec<u8>) -> Result<()> {
         let request = self.request(Method::POST, path).body(event);
         check_status(what, self.remote.send(request, EVENT_BYTES_MAX).await?).map(drop)
     }
 
     /// Deletes an event.
-    pub(super) async fn delete(&self, uuid: &ObjectUuid) -> Result<(), ConnectorError> {
+    pub(super) async fn delete(&self, uuid: &ObjectUuid) -> Result<()> {
         let path = format!("events/delete/{}", name(uuid));
         self.call("events/delete", Method::POST, &path, None, RESPONSE_BYTES_MAX).await.map(drop)
     }
 
     /// Deletes an attribute for good, with its file and its proposals.
-    pub(super) async fn delete_attribute(&self, uuid: &ObjectUuid) -> Result<(), ConnectorError> {
+    pub(super) async fn delete_attribute(&self, uuid: &ObjectUuid) -> Result<()> {
         let path = format!("attributes/delete/{}/1", uuid.hyphenated());
         self.call("attributes/delete", Method::POST, &path, None, RESPONSE_BYTES_MAX).await.map(drop)
     }
 
     /// Closes a proposal, by the server's number for it.
-    pub(super) async fn discard_proposal(&self, number: u64) -> Result<(), ConnectorError> {
+    pub(super) async fn discard_proposal(&self, number: u64) -> Result<()> {
         let path = format!("shadow_attributes/discard/{number}");
         match self.call("shadow_attributes/discard", Method::POST, &path, None, RESPONSE_BYTES_MAX).await {
             // How MISP says that the key may not.
@@ -228,18 +228,13 @@ impl Server {
     }
 
     /// Pushes clusters, analyst data, or the proposals or sightings of an event.
-    pub(super) async fn push(
-        &self,
-        what: &'static str,
-        event: Option<&ObjectUuid>,
-        body: &Value,
-    ) -> Result<(), ConnectorError> {
+    pub(super) async fn push(&self, what: &'static str, event: Option<&ObjectUuid>, body: &Value) -> Result<()> {
         let path = event.map_or_else(|| what.to_owned(), |event| format!("{what}/{}", name(event)));
         self.call(what, Method::POST, &path, Some(body), RESPONSE_BYTES_MAX).await.map(drop)
     }
 
     /// A galaxy cluster; `None` if the server has none for this key, or it is too large.
-    pub(super) async fn cluster(&self, uuid: &ObjectUuid) -> Result<Option<Value>, ConnectorError> {
+    pub(super) async fn cluster(&self, uuid: &ObjectUuid) -> Result<Option<Value>> {
         const WHAT: &str = "galaxy_clusters/view";
         match self.call(WHAT, Method::GET, &format!("{WHAT}/{}", uuid.hyphenated()), None, CLUSTER_BYTES_MAX).await {
             Ok(body) => Ok(read(WHAT, &body).ok()),
@@ -250,7 +245,7 @@ impl Server {
     }
 
     /// The open and closed proposals that a filter selects; none if the key may not list them.
-    pub(super) async fn proposals(&self, filter: &str) -> Result<Vec<Fields>, ConnectorError> {
+    pub(super) async fn proposals(&self, filter: &str) -> Result<Vec<Fields>> {
         #[derive(Deserialize)]
         struct Found<'a> {
             #[serde(borrow, rename = "ShadowAttribute")]
@@ -267,7 +262,7 @@ impl Server {
     }
 
     /// Which of the `offered` versions of analyst data the server lacks.
-    pub(super) async fn wanted_analyst_data(&self, offered: &Value) -> Result<BTreeSet<ObjectUuid>, ConnectorError> {
+    pub(super) async fn wanted_analyst_data(&self, offered: &Value) -> Result<BTreeSet<ObjectUuid>> {
         const WHAT: &str = "analyst_data/filterAnalystDataForPush";
         let response = self.call(WHAT, Method::POST, WHAT, Some(offered), RESPONSE_BYTES_MAX).await?;
         // PHP writes an empty object as a list.
@@ -278,20 +273,20 @@ impl Server {
     }
 
     /// The server's number and the UUID of the organisation of the hub's user.
-    pub(super) async fn own_organisation(&self) -> Result<(String, ObjectUuid), ConnectorError> {
+    pub(super) async fn own_organisation(&self) -> Result<(String, ObjectUuid)> {
         let user = self.user().await?;
         let field = |key: &str| user.get("Organisation")?.get(key)?.as_str();
         let uuid = field("uuid").and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
         field("id").map(str::to_owned).zip(uuid).ok_or(ConnectorError::Unreadable(USER))
     }
 
-    async fn user(&self) -> Result<Value, ConnectorError> {
+    async fn user(&self) -> Result<Value> {
         read(USER, &self.call(USER, Method::GET, USER, None, TREE_BYTES_MAX).await?)
     }
 
     /// The server's reason if it rejected a request permanently. Any other error is about the key, a rate limit or a proxy, and is
     /// returned.
-    pub(super) async fn refusal(&self, response: Result<(), ConnectorError>) -> Result<Option<String>, ConnectorError> {
+    pub(super) async fn refusal(&self, response: Result<()>) -> Result<Option<String>> {
         let Err(error) = response else { return Ok(None) };
         match &error {
             ConnectorError::Refused { status: 401 | 408 | 413 | 429, .. } => Err(error),
@@ -305,7 +300,7 @@ impl Server {
     }
 
     /// The server's sightings of an event, as JSON.
-    pub(super) async fn sightings(&self, event: &ObjectUuid) -> Result<Vec<u8>, ConnectorError> {
+    pub(super) async fn sightings(&self, event: &ObjectUuid) -> Result<Vec<u8>> {
         const WHAT: &str = "sightings/restSearch";
         let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [name(event)] });
         self.call(WHAT, Method::POST, "sightings/restSearch/event", Some(&asked), RESPONSE_BYTES_MAX).await
@@ -316,7 +311,7 @@ impl Server {
         &self,
         event: &ObjectUuid,
         sightings: &[String],
-    ) -> Result<BTreeSet<ObjectUuid>, ConnectorError> {
+    ) -> Result<BTreeSet<ObjectUuid>> {
         const WHAT: &str = "sightings/filterSightingUuidsForPush";
         let path = format!("{WHAT}/{}", name(event));
         let response = self.call(WHAT, Method::POST, &path, Some(&json!(sightings)), RESPONSE_BYTES_MAX).await?;
@@ -325,14 +320,14 @@ impl Server {
     }
 
     /// Permissions that pushing needs and that the role of the hub's user lacks.
-    pub(super) async fn missing_permissions(&self) -> Result<Vec<&'static str>, ConnectorError> {
+    pub(super) async fn missing_permissions(&self) -> Result<Vec<&'static str>> {
         let user = self.user().await?;
         let role = user.get("Role").ok_or(ConnectorError::Unreadable(USER))?;
         Ok(PERMISSIONS.into_iter().filter(|permission| !is_true(role.get(permission))).collect())
     }
 
     /// Other servers that it synchronises with.
-    pub(super) async fn servers(&self) -> Result<Vec<Value>, ConnectorError> {
+    pub(super) async fn servers(&self) -> Result<Vec<Value>> {
         const WHAT: &str = "servers/index";
         read(WHAT, &self.call(WHAT, Method::GET, WHAT, None, TREE_BYTES_MAX).await?)
     }
@@ -344,7 +339,7 @@ impl Server {
         path: &str,
         body: Option<&Value>,
         bytes_max: usize,
-    ) -> Result<Vec<u8>, ConnectorError> {
+    ) -> Result<Vec<u8>> {
         let request = self.request(method, path);
         let request = if let Some(body) = body { request.json(body) } else { request };
         Ok(check_status(what, self.remote.send(request, bytes_max).await?)?.body)
@@ -384,7 +379,7 @@ pub(super) fn name(event: &ObjectUuid) -> String {
 }
 
 /// Reads an API key, and marks it as sensitive so that it is never logged.
-pub(super) fn read_key(path: &Path) -> Result<HeaderValue, ConnectorError> {
+pub(super) fn read_key(path: &Path) -> Result<HeaderValue> {
     let unusable = || ConnectorError::Key(path.to_owned());
     let text = std::fs::read_to_string(path).map_err(|_| unusable())?;
     let text = text.trim();
@@ -401,7 +396,7 @@ pub(super) fn number(value: Option<&RawValue>) -> Option<u64> {
     value?.get().trim_matches('"').parse().ok()
 }
 
-fn read<'b, T: Deserialize<'b>>(what: &'static str, body: &'b [u8]) -> Result<T, ConnectorError> {
+fn read<'b, T: Deserialize<'b>>(what: &'static str, body: &'b [u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|_| ConnectorError::Unreadable(what))
 }
 
@@ -432,12 +427,12 @@ pub(super) fn unless_known(request: reqwest::RequestBuilder, known: Option<&str>
 }
 
 /// The body of a response; `None` for status 404.
-pub(super) fn if_found(what: &'static str, response: Response) -> Result<Option<Vec<u8>>, ConnectorError> {
+pub(super) fn if_found(what: &'static str, response: Response) -> Result<Option<Vec<u8>>> {
     if response.status == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(check_status(what, response)?.body)) }
 }
 
 /// Turns an error status into an error.
-pub(super) fn check_status(what: &'static str, response: Response) -> Result<Response, ConnectorError> {
+pub(super) fn check_status(what: &'static str, response: Response) -> Result<Response> {
     if response.status.is_success() {
         return Ok(response);
     }

@@ -15,7 +15,7 @@ use super::failures::FailureCounter;
 use super::server::{Listed, Server};
 use super::source::Source;
 use super::sync_state::Marks;
-use super::{Connector, ConnectorError, SyncState};
+use super::{Connector, ConnectorError, Result, SyncState};
 use crate::reader::{Fingerprint, Reporters};
 
 /// Sightings in one request.
@@ -39,7 +39,7 @@ pub(super) async fn push(
     server: &Server,
     state: &mut SyncState,
     shown: &BTreeMap<ObjectUuid, Fingerprint>,
-) -> Result<(), ConnectorError> {
+) -> Result<()> {
     let (news, mut failures) = (Vec::from_iter(news(state, shown)), FailureCounter::default());
     for (event, marks) in news {
         let seen = connector.read(move |reader| {
@@ -58,11 +58,7 @@ pub(super) async fn push(
     Ok(())
 }
 
-async fn push_event_sightings(
-    server: &Server,
-    event: &ObjectUuid,
-    seen: Vec<ServedSighting>,
-) -> Result<usize, ConnectorError> {
+async fn push_event_sightings(server: &Server, event: &ObjectUuid, seen: Vec<ServedSighting>) -> Result<usize> {
     let mut told = 0;
     for seen in seen.chunks(BATCH_MAX) {
         let uuids: Vec<String> = seen.iter().map(|seen| seen.sighting.uuid.hyphenated()).collect();
@@ -88,7 +84,7 @@ async fn push_event_sightings(
 }
 
 /// Records the time of each event's last sighting, as the server's index has it.
-pub(super) fn record_listed(state: &mut SyncState, listed: &[Listed]) -> Result<(), ConnectorError> {
+pub(super) fn record_listed(state: &mut SyncState, listed: &[Listed]) -> Result<()> {
     let marks = listed.iter().filter_map(|event| {
         let marks = state.get(&event.uuid)?.marks();
         (marks.listed != event.sighted).then_some((event.uuid, Marks { listed: event.sighted, ..marks }))
@@ -98,7 +94,7 @@ pub(super) fn record_listed(state: &mut SyncState, listed: &[Listed]) -> Result<
 }
 
 /// Imports the server's sightings, as if it had pushed them.
-pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
     let Source::Server(server) = source else { return Ok(()) };
     let due = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     let due = due.map(|(event, entry)| (*event, entry.marks())).filter(|(_, marks)| marks.listed != marks.heard);
@@ -146,7 +142,7 @@ fn read(
     response: &[u8],
     local_creators: &BTreeSet<ObjectUuid>,
     now: u64,
-) -> Result<Vec<(Sighting, String)>, ConnectorError> {
+) -> Result<Vec<(Sighting, String)>> {
     #[derive(Deserialize)]
     struct Response<'a> {
         #[serde(borrow)]

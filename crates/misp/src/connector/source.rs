@@ -6,7 +6,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::feed::Feed;
 use super::server::{Index, Server};
-use super::{ConnectorConfig, ConnectorError, Kind};
+use super::{ConnectorConfig, ConnectorError, Kind, Result};
 
 pub(super) enum Source {
     Server(Server),
@@ -14,7 +14,7 @@ pub(super) enum Source {
 }
 
 impl Source {
-    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self, ConnectorError> {
+    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
         match config.kind {
             Kind::Server => Server::connect(config).map(Self::Server),
             Kind::Feed => Feed::connect(config).map(Self::Feed),
@@ -22,7 +22,7 @@ impl Source {
     }
 
     /// The published events; `None` if the index still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>, ConnectorError> {
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>> {
         match self {
             Self::Server(server) => server.index(known).await,
             Self::Feed(feed) => feed.index(known).await,
@@ -30,7 +30,7 @@ impl Source {
     }
 
     /// One event; `None` if it is not there.
-    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, ConnectorError> {
+    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
         match self {
             Self::Server(server) => server.event(uuid).await,
             Self::Feed(feed) => feed.event(uuid).await,
@@ -38,10 +38,7 @@ impl Source {
     }
 
     /// Organisations whose events this hub publishes; `None` for all of them.
-    pub(super) async fn local_creators(
-        &self,
-        config: &ConnectorConfig,
-    ) -> Result<Option<BTreeSet<ObjectUuid>>, ConnectorError> {
+    pub(super) async fn local_creators(&self, config: &ConnectorConfig) -> Result<Option<BTreeSet<ObjectUuid>>> {
         let Self::Server(server) = self else { return Ok(None) };
         let named: BTreeSet<ObjectUuid> = config.organisations.iter().copied().collect();
         match server.local_organisations().await {

@@ -7,10 +7,10 @@ use cresset_interop::misp::server::{Fields, Scope};
 use super::search;
 use super::url::parameters;
 use crate::api::Api;
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, Result};
 use crate::api::params::Params;
 
-fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields, ApiError> {
+fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields> {
     let mut fields = parameters(params, positions)?;
     if *fields.entry("returnFormat").or_insert_with(|| format.into()) != format {
         return Err(ApiError::bad_request("A download URL has one format. Use `restSearch` for another."));
@@ -25,7 +25,7 @@ fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields, Ap
     tag = "Search",
     responses((status = 200, description = "One value on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn text(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn text(api: Api, caller: Caller, params: Params) -> Result<Response> {
     let mut fields =
         in_format(params, "type tags eventid allowNonIDS from to last enforceWarninglist allowNotPublished", "text")?;
     fields.retain(|name, value| name != "type" || *value != "all");
@@ -39,7 +39,7 @@ pub(crate) async fn text(api: Api, caller: Caller, params: Params) -> Result<Res
     tag = "Search",
     responses((status = 200, description = "One attribute in each row.", content((String = "text/csv"))))
 )]
-pub(crate) async fn csv(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn csv(api: Api, caller: Caller, params: Params) -> Result<Response> {
     let positions =
         "eventid ignore tags category type includeContext from to last headerless enforceWarninglist value timestamp";
     let mut fields = in_format(params, positions, "csv")?;
@@ -56,7 +56,7 @@ pub(crate) async fn csv(api: Api, caller: Caller, params: Params) -> Result<Resp
     tag = "Search",
     responses((status = 200, description = "One rule on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn rules(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn rules(api: Api, caller: Caller, params: Params) -> Result<Response> {
     let positions = "eventid headerless tags from to last type enforceWarninglist includeAllTags eventid";
     search(api, caller, in_format(params, positions, "suricata")?, Scope::Events).await
 }
@@ -68,7 +68,7 @@ pub(crate) async fn rules(api: Api, caller: Caller, params: Params) -> Result<Re
     tag = "Search",
     responses((status = 200, description = "A bundle.", body = serde_json::Value))
 )]
-pub(crate) async fn stix(api: Api, caller: Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn stix(api: Api, caller: Caller, params: Params) -> Result<Response> {
     let fields = in_format(params, "eventid withAttachments tags from to last", "stix2")?;
     search(api, caller, fields, Scope::Events).await
 }

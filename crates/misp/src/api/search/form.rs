@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::detail;
 use super::detail::Detail;
 use super::detection::{self, Decay};
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, Result};
 
 const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
 const MODULE: HeaderName = HeaderName::from_static("x-export-module-used");
@@ -44,7 +44,7 @@ pub(super) enum Format {
 }
 
 impl Format {
-    fn of(params: &Fields) -> Result<Self, ApiError> {
+    fn of(params: &Fields) -> Result<Self> {
         let name = params.get("returnFormat").filter(|name| !name.is_null()).map_or(Some(""), Value::as_str);
         match name.unwrap_or("invalid") {
             "json" | "download" | "" => Ok(Self::Json),
@@ -87,7 +87,7 @@ pub(super) struct Form {
 }
 
 impl Form {
-    pub(super) fn of(params: &Fields, scope: Scope) -> Result<Self, ApiError> {
+    pub(super) fn of(params: &Fields, scope: Scope) -> Result<Self> {
         let known = [PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &detection::PARAMETERS].concat();
         refuse_unknown(params, &known)?;
         let decay = Decay::of(params)?;

@@ -3,7 +3,7 @@
 use cresset_interop::misp::server::{Fields, Scope, is_true};
 use serde_json::json;
 
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, Result};
 use crate::api::params::Params;
 
 /// MISP's order of the parameters behind `restSearch`.
@@ -25,7 +25,7 @@ pub(super) fn positions(scope: Scope) -> &'static str {
 }
 
 /// All parameters of a request by name; `positions` names those that have no name, with spaces between them.
-pub(super) fn parameters(params: Params, positions: &str) -> Result<Fields, ApiError> {
+pub(super) fn parameters(params: Params, positions: &str) -> Result<Fields> {
     let (mut fields, mut names) = (params.fields, positions.split_whitespace());
     for value in params.positional {
         let too_many =
