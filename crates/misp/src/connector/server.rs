@@ -146,8 +146,8 @@ impl Server {
 
     /// Which of these versions the server does not have.
     pub(super) async fn wanted(&self, events: &[(ObjectUuid, u64)]) -> Result<BTreeSet<ObjectUuid>> {
-        let offer = |(uuid, saved): &(ObjectUuid, u64)| json!({ "Event": { "uuid": name(uuid), "timestamp": saved.to_string() } });
-        let offers: Value = events.iter().map(offer).collect();
+        let offered = events.iter().map(|(uuid, saved)| json!({ "uuid": name(uuid), "timestamp": saved.to_string() }));
+        let offers: Value = offered.map(|event| json!({ "Event": event })).collect();
         const WHAT: &str = "events/filterEventIdsForPush";
         let response = self.call(WHAT, Method::POST, WHAT, Some(&offers), RESPONSE_BYTES_MAX).await?;
         let wanted = read_members(WHAT, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());

@@ -15,7 +15,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 
 use super::lock::EventLocks;
-use super::{Contribution, ContributionError, ContributionQueue, Entry, EventLock, Status};
+use super::{Contribution, ContributionError, ContributionQueue, Entry, EventLock, Result, Status};
 
 /// The drafts and submissions of this hub.
 pub struct Contributions {
@@ -46,7 +46,7 @@ impl Contributions {
     }
 
     /// Brings an entry up to date: what was on hold may have been released or cancelled since. `None` if it is gone.
-    pub fn refresh(&self, entry: Entry) -> Result<Option<Entry>, ContributionError> {
+    pub fn refresh(&self, entry: Entry) -> Result<Option<Entry>> {
         let Contribution { event, version, published, ref state, .. } = entry.contribution;
         let awaited = match state {
             Status::Published => None,
@@ -68,7 +68,7 @@ impl Contributions {
 
     /// The same, allowing for a missing document: document keys are in no backup. A published event can then be changed again, and
     /// anything else is gone.
-    pub(crate) fn refresh_with_document(&self, entry: Entry) -> Result<Option<Entry>, ContributionError> {
+    pub(crate) fn refresh_with_document(&self, entry: Entry) -> Result<Option<Entry>> {
         let Some(entry) = self.refresh(entry)? else { return Ok(None) };
         if entry.contribution.state == Status::Published || self.queue.document(&entry)?.is_some() {
             return Ok(Some(entry));
@@ -88,7 +88,7 @@ impl Contributions {
     }
 
     /// Cancels the hold of an event before it is changed: a version that its author has corrected must not be released.
-    pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<(), ContributionError> {
+    pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<()> {
         let object = (on_hold.event, on_hold.version);
         for (number, held) in self.holds()?.into_iter().filter(|(_, held)| held.objects.contains(&object)) {
             if held.objects.len() > 1 {
@@ -110,7 +110,7 @@ impl Contributions {
         contribution: Contribution,
         is_on_hold: bool,
         document: Arc<Vec<u8>>,
-    ) -> Result<Entry, ContributionError> {
+    ) -> Result<Entry> {
         match is_on_hold {
             true => {
                 self.queue.save(Contribution { state: Status::OnHold, ..contribution }, Arc::unwrap_or_clone(document))
@@ -147,7 +147,7 @@ impl Contributions {
         Ok(self.publisher.draft_view(&document).inspect_err(warn).ok())
     }
 
-    fn holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, ContributionError> {
+    fn holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {
         self.publisher.held().map_err(|error| ContributionError::Hold(error.to_string()))
     }
 }

@@ -13,6 +13,7 @@ mod queue;
 mod removal;
 mod review;
 
+use contribution::Result;
 pub use contribution::{Contribution, ContributionError, Entry, Status};
 pub use lifecycle::{Contributions, PublishedDocument};
 pub(crate) use lock::EventLock;

@@ -6,7 +6,7 @@ use cresset_hub::publish::Claim;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::{Contribution, ContributionError, Contributions, Entry, Status};
+use super::{Contribution, ContributionError, Contributions, Entry, Result, Status};
 
 /// Set once the register has the events that were published before it existed.
 const REGISTERED: &str = "owners-registered";
@@ -18,11 +18,7 @@ pub(crate) fn claim_of(event: ObjectUuid, organisation: ObjectUuid, version: Opt
 
 impl Contributions {
     /// Whether an event is another hub's, or was or is about to be published through this hub by somebody other than `organisation`.
-    pub(crate) fn is_of_others(
-        &self,
-        event: &ObjectUuid,
-        organisation: &ObjectUuid,
-    ) -> Result<bool, ContributionError> {
+    pub(crate) fn is_of_others(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<bool> {
         let is_of_others = self.publisher.is_of_others(&claim_of(*event, *organisation, None));
         is_of_others.map_err(|error| ContributionError::Hold(error.to_string()))
     }

@@ -8,7 +8,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
-use super::{Contribution, ContributionError, Entry, Status};
+use super::{Contribution, ContributionError, Entry, Result, Status};
 
 /// Events whose owner this hub knows. Beyond it, the published ones that changed longest ago are forgotten and become read-only.
 const ENTRIES_MAX: usize = 100_000;
@@ -44,29 +44,25 @@ impl ContributionQueue {
     }
 
     /// The entry that an organisation has for an event.
-    pub(crate) fn find(
-        &self,
-        event: &ObjectUuid,
-        organisation: &ObjectUuid,
-    ) -> Result<Option<Entry>, ContributionError> {
+    pub(crate) fn find(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<Option<Entry>> {
         self.with_index(|index| Ok(index.get(&(*event, *organisation)).cloned()))
     }
 
     /// The entries of all organisations for an event.
-    pub fn about(&self, event: &ObjectUuid) -> Result<Vec<Entry>, ContributionError> {
+    pub fn about(&self, event: &ObjectUuid) -> Result<Vec<Entry>> {
         let all = (*event, ObjectUuid([0; 16]))..=(*event, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
     /// The entries among which the annotation events about an event are.
-    pub(crate) fn about_annotations(&self, event: &ObjectUuid) -> Result<Vec<Entry>, ContributionError> {
+    pub(crate) fn about_annotations(&self, event: &ObjectUuid) -> Result<Vec<Entry>> {
         let (first, last) = annotation_events(Some(event)).into_inner();
         let all = (first, ObjectUuid([0; 16]))..=(last, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
     /// The entries that `accepts`, by event.
-    pub(crate) fn list(&self, accepts: impl Fn(&Contribution) -> bool) -> Result<Vec<Entry>, ContributionError> {
+    pub(crate) fn list(&self, accepts: impl Fn(&Contribution) -> bool) -> Result<Vec<Entry>> {
         self.with_index(|index| Ok(index.values().filter(|entry| accepts(&entry.contribution)).cloned().collect()))
     }
 
@@ -76,7 +72,7 @@ impl ContributionQueue {
     }
 
     /// Saves a document in place of the previous one.
-    pub(crate) fn save(&self, contribution: Contribution, document: Vec<u8>) -> Result<Entry, ContributionError> {
+    pub(crate) fn save(&self, contribution: Contribution, document: Vec<u8>) -> Result<Entry> {
         let contribution = Contribution { bytes: document.len() as u64, ..with_short_title(contribution) };
         self.with_index(|index| {
             check_quota(index, &contribution)?;
@@ -91,12 +87,7 @@ impl ContributionQueue {
 
     /// Changes the status and keeps the document. Like every change that is based on a `copy`, it does nothing if the entry has changed
     /// since, and returns the current entry.
-    pub(crate) fn set_status(
-        &self,
-        copy: &Entry,
-        state: Status,
-        now: UnixSeconds,
-    ) -> Result<Option<Entry>, ContributionError> {
+    pub(crate) fn set_status(&self, copy: &Entry, state: Status, now: UnixSeconds) -> Result<Option<Entry>> {
         self.if_unchanged(copy, |index| {
             let contribution = Contribution { state, since: now, ..copy.contribution.clone() };
             self.update(index, Entry { number: copy.number, contribution }).map(Some)
@@ -104,16 +95,12 @@ impl ContributionQueue {
     }
 
     /// [`Self::close`], based on a copy.
-    pub(super) fn close_if_unchanged(
-        &self,
-        copy: &Entry,
-        closed: Contribution,
-    ) -> Result<Option<Entry>, ContributionError> {
+    pub(super) fn close_if_unchanged(&self, copy: &Entry, closed: Contribution) -> Result<Option<Entry>> {
         self.if_unchanged(copy, |index| self.close_in(index, closed).map(Some))
     }
 
     /// Destroys an entry with its document.
-    pub(crate) fn remove(&self, copy: &Entry) -> Result<Option<Entry>, ContributionError> {
+    pub(crate) fn remove(&self, copy: &Entry) -> Result<Option<Entry>> {
         self.if_unchanged(copy, |index| {
             self.stored.remove(&[copy.number])?;
             index.remove(&key(&copy.contribution));
@@ -122,13 +109,13 @@ impl ContributionQueue {
     }
 
     /// Records that an event is published, and destroys its document.
-    pub(crate) fn close(&self, contribution: Contribution) -> Result<Entry, ContributionError> {
+    pub(crate) fn close(&self, contribution: Contribution) -> Result<Entry> {
         self.with_index(|index| self.close_in(index, contribution))
     }
 
     /// Records whose event is about to be published, so that it has an owner even if the hub stops right then. Returns the previous entry,
     /// for [`Self::disclaim`].
-    pub(super) fn claim(&self, new: &Contribution) -> Result<Option<Entry>, ContributionError> {
+    pub(super) fn claim(&self, new: &Contribution) -> Result<Option<Entry>> {
         self.with_index(|index| {
             let before = index.get(&key(new)).cloned();
             match &before {
@@ -143,7 +130,7 @@ impl ContributionQueue {
     }
 
     /// Reverts a claim when nothing was published.
-    pub(super) fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<(), ContributionError> {
+    pub(super) fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<()> {
         self.with_index(|index| match before {
             Some(before) => self.update(index, before).map(drop),
             None => Ok(self.stored.remove(index.remove(&key(claimed)).map(|claim| claim.number).as_slice())?),
@@ -153,18 +140,15 @@ impl ContributionQueue {
     fn if_unchanged(
         &self,
         copy: &Entry,
-        change: impl FnOnce(&mut Index) -> Result<Option<Entry>, ContributionError>,
-    ) -> Result<Option<Entry>, ContributionError> {
+        change: impl FnOnce(&mut Index) -> Result<Option<Entry>>,
+    ) -> Result<Option<Entry>> {
         self.with_index(|index| match index.get(&key(&copy.contribution)) {
             Some(current) if current == copy => change(index),
             current => Ok(current.cloned()),
         })
     }
 
-    fn with_index<T>(
-        &self,
-        work: impl FnOnce(&mut Index) -> Result<T, ContributionError>,
-    ) -> Result<T, ContributionError> {
+    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> Result<T>) -> Result<T> {
         match &mut *self.index.lock() {
             Some(index) => work(index),
             unloaded => work(unloaded.insert(self.load()?)),
@@ -172,7 +156,7 @@ impl ContributionQueue {
     }
 
     /// A damaged entry does not hide the others.
-    fn load(&self) -> Result<Index, ContributionError> {
+    fn load(&self) -> Result<Index> {
         let (mut index, mut outdated) = (Index::new(), Vec::new());
         for (number, bytes) in self.stored.entries()? {
             match codec::decode::<Contribution>(&bytes, ENTRY_BYTES_MAX) {
@@ -189,13 +173,13 @@ impl ContributionQueue {
         Ok(index)
     }
 
-    fn update(&self, index: &mut Index, entry: Entry) -> Result<Entry, ContributionError> {
+    fn update(&self, index: &mut Index, entry: Entry) -> Result<Entry> {
         self.stored.update(entry.number, &codec::encode(&entry.contribution))?;
         index.insert(key(&entry.contribution), entry.clone());
         Ok(entry)
     }
 
-    fn close_in(&self, index: &mut Index, contribution: Contribution) -> Result<Entry, ContributionError> {
+    fn close_in(&self, index: &mut Index, contribution: Contribution) -> Result<Entry> {
         let contribution = Contribution {
             bytes: 0,
             state: Status::Published,
@@ -223,7 +207,7 @@ fn key(contribution: &Contribution) -> (ObjectUuid, ObjectUuid) {
     (contribution.event, contribution.organisation)
 }
 
-fn check_quota(index: &Index, new: &Contribution) -> Result<(), ContributionError> {
+fn check_quota(index: &Index, new: &Contribution) -> Result<()> {
     if new.state == Status::OnHold {
         // It will be released, and without its entry nobody could change it.
         return Ok(());

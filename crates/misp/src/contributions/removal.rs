@@ -4,17 +4,17 @@ use cresset_hub::access::Removal;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::{Contribution, ContributionError, Contributions, Entry, Status};
+use super::{Contribution, Contributions, Entry, Result, Status};
 
 impl Contributions {
     /// Whether an entry's organisation has published its event, and that is not withdrawn.
-    pub(crate) fn is_live(&self, entry: &Entry) -> Result<bool, ContributionError> {
+    pub(crate) fn is_live(&self, entry: &Entry) -> Result<bool> {
         let newest = self.publisher.known_versions(&entry.contribution.event)?.pop();
         Ok(entry.contribution.published.is_some() && newest.is_some_and(|newest| newest.is_live_local()))
     }
 
     /// The newest version of an entry's event, if its organisation has published it and it is withdrawn.
-    pub(crate) fn withdrawn_version(&self, entry: &Entry) -> Result<Option<ObjectVersion>, ContributionError> {
+    pub(crate) fn withdrawn_version(&self, entry: &Entry) -> Result<Option<ObjectVersion>> {
         let Contribution { event, organisation, published, .. } = &entry.contribution;
         let newest = self.publisher.known_versions(event)?.pop().filter(|newest| !newest.is_live_local());
         let is_theirs = newest.is_some() && published.is_some() && !self.is_of_others(event, organisation)?;
@@ -22,7 +22,7 @@ impl Contributions {
     }
 
     /// Destroys the document and title of an entry, and cancels its hold. A published event keeps its owner. Hold the event's lock.
-    pub(crate) fn discard(&self, entry: &Entry) -> Result<(), ContributionError> {
+    pub(crate) fn discard(&self, entry: &Entry) -> Result<()> {
         let open = &entry.contribution;
         if open.state == Status::OnHold {
             self.cancel_hold(open)?;

@@ -9,7 +9,7 @@ use cresset_hub::publish::response::PublishAnswer;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
-use super::{Contribution, ContributionError, Contributions, Entry, EventLock, Status};
+use super::{Contribution, Contributions, Entry, EventLock, Result, Status};
 
 /// `GET /v1/contributions`: what waits for an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ pub struct RefuseContribution {
 
 impl Contributions {
     /// The entries that wait for an operator.
-    pub fn submitted(&self) -> Result<Vec<Entry>, ContributionError> {
+    pub fn submitted(&self) -> Result<Vec<Entry>> {
         let mut submitted = Vec::new();
         for entry in self.queue.list(|one| one.state == Status::Submitted)? {
             submitted.extend(self.refresh(entry)?.filter(|entry| entry.contribution.state == Status::Submitted));
@@ -79,7 +79,7 @@ impl Contributions {
     }
 
     /// Their summaries.
-    pub fn waiting(&self, accounts: &Accounts) -> Result<ContributionList, ContributionError> {
+    pub fn waiting(&self, accounts: &Accounts) -> Result<ContributionList> {
         let mut waiting = self.submitted()?;
         waiting.sort_by_key(|entry| (entry.contribution.since, entry.number));
         let contributions = waiting.iter().map(|entry| self.summary(accounts, entry)).collect::<Result<_, _>>()?;
@@ -169,7 +169,7 @@ impl Contributions {
         self.queue.document(entry)?.ok_or_else(|| ServiceError::not_found("its document"))
     }
 
-    fn summary(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionSummary, ContributionError> {
+    fn summary(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionSummary> {
         let Contribution { event, version, title, organisation, account, since, .. } = &entry.contribution;
         let accounts = accounts.snapshot();
         let known = accounts.get(account);
