@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_alerts::{
     AlertDetail, AlertEntry, AlertError, Alerts, Author, ClearForm, EarlyWarningDraft, FORM_BYTES_MAX, Filter, Sent,
     form_from_json,
@@ -25,26 +24,12 @@ type Service = State<Arc<Alerts>>;
 type Reply<T> = Result<Json<T>, Failure>;
 
 /// A refusal, which for a form also lists the faulty fields.
-enum Failure {
+pub enum Failure {
     Form(cresset_alerts::Invalid),
     Other(Refusal),
 }
 
-pub fn routes(alerts: Arc<Alerts>) -> Router {
-    Router::new()
-        .route("/v1/alerts", get(list).post(send))
-        .route("/v1/alerts/{id}", get(show))
-        .route("/v1/alerts/{id}/update", post(update))
-        .route("/v1/alerts/{id}/clear", post(clear))
-        .route("/v1/alerts/{id}/acknowledge", post(acknowledge))
-        .route("/v1/alerts/{id}/early-warning", post(early_warning))
-        .route("/v1/alerts/{id}/early-warning/draft", post(draft))
-        .route("/v1/messages", get(messages).post(send_message))
-        .route("/v1/messages/{id}", get(thread))
-        .with_state(alerts)
-}
-
-async fn list(State(alerts): Service, query: Asked<Filter>) -> Reply<AlertList> {
+pub async fn list(State(alerts): Service, query: Asked<Filter>) -> Reply<AlertList> {
     let filter = asked(query)?;
     reading(alerts, move |alerts, reader| {
         Ok(AlertList { alerts: alerts.list(reader, &filter)?, escalations: alerts.escalations(reader)? })
@@ -52,53 +37,53 @@ async fn list(State(alerts): Service, query: Asked<Filter>) -> Reply<AlertList> 
     .await
 }
 
-async fn show(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
+pub async fn show(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
     let id = uuid(&id)?;
     let absent = || ServiceError::not_found_text("there is no such alert").hint(LISTS);
     reading(alerts, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(absent)).await
 }
 
-async fn send(State(alerts): Service, body: Body) -> Reply<Sent> {
+pub async fn send(State(alerts): Service, body: Body) -> Reply<Sent> {
     let form = form(body).await?;
     Ok(Json(alerts.send(&Author::operator(), form).await?))
 }
 
-async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+pub async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
     let (id, form) = (uuid(&id)?, form(body).await);
     Ok(Json(alerts.update(&Author::operator(), id, form?).await?))
 }
 
-async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+pub async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
     let (id, form) = (uuid(&id)?, form::<ClearForm>(body).await);
     Ok(Json(alerts.clear(&Author::operator(), id, form?.note).await?))
 }
 
-async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
+pub async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
     let id = uuid(&id)?;
     Ok(Json(alerts.acknowledge(&Author::operator(), id).await?))
 }
 
-async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+pub async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
     let (id, form) = (uuid(&id)?, form(body).await);
     Ok(Json(alerts.send_early_warning(&Author::operator(), id, form?).await?))
 }
 
-async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
+pub async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
     let (id, form) = (uuid(&id)?, form(body).await);
     Ok(Json(alerts.prepare_early_warning(&Author::operator(), id, form?).await?))
 }
 
-async fn messages(State(alerts): Service, query: Asked<Filter>) -> Reply<MessageList> {
+pub async fn messages(State(alerts): Service, query: Asked<Filter>) -> Reply<MessageList> {
     let filter = asked(query)?;
     reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.messages(reader, &filter)? })).await
 }
 
-async fn thread(State(alerts): Service, Path(id): Path<String>) -> Reply<MessageList> {
+pub async fn thread(State(alerts): Service, Path(id): Path<String>) -> Reply<MessageList> {
     let id = uuid(&id)?;
     reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.thread(reader, &id)? })).await
 }
 
-async fn send_message(State(alerts): Service, body: Body) -> Reply<Sent> {
+pub async fn send_message(State(alerts): Service, body: Body) -> Reply<Sent> {
     let form = form(body).await?;
     Ok(Json(alerts.send_message(&Author::operator(), form).await?))
 }

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
 use cresset_hub::benign::{Benign, Entry, Terms};
 use cresset_hub::error::ServiceError;
@@ -25,7 +24,7 @@ const RECORDED_VALUES_MAX: usize = 20;
 /// The query of `POST /v1/benign/lists`, whose body is a MISP warning list.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ImportQuery {
+pub struct ImportQuery {
     reason: String,
     #[serde(default)]
     expires_in_s: Option<u64>,
@@ -39,24 +38,17 @@ pub struct BenignValues {
     pub(super) orders: Orders,
 }
 
-pub fn routes(control: BenignValues) -> Router {
-    Router::new()
-        .route("/v1/benign", get(list).post(change))
-        .route("/v1/benign/lists", post(import))
-        .with_state(control)
-}
-
-async fn list(State(control): State<BenignValues>) -> Json<BenignAnswer> {
+pub async fn list(State(control): State<BenignValues>) -> Json<BenignAnswer> {
     let configured_lists = control.benign.configured_lists().iter().map(|list| list.name.clone()).collect();
     Json(BenignAnswer { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
 }
 
-async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> Answer<BenignAnswer> {
+pub async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> Answer<BenignAnswer> {
     let order: BenignOrder = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.change(caller, order))?))
 }
 
-async fn import(
+pub async fn import(
     State(control): State<BenignValues>,
     caller: Caller,
     query: Asked<ImportQuery>,

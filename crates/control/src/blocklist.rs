@@ -2,11 +2,10 @@
 
 use std::sync::{Arc, Weak};
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, ROUTE, growth_finding};
+use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, growth_finding};
 use cresset_feeds::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
@@ -33,15 +32,11 @@ impl GrowthWatch {
     }
 }
 
-pub fn routes(lists: Arc<BlockLists>, orders: Orders) -> Router {
-    Router::new().route(ROUTE, get(status).post(order)).with_state((lists, orders))
-}
-
-async fn status(State((lists, _)): State<(Arc<BlockLists>, Orders)>) -> Answer<BlockListStatus> {
+pub async fn status(State((lists, _)): State<(Arc<BlockLists>, Orders)>) -> Answer<BlockListStatus> {
     Ok(Json(block_in_place(|| lists.status())?))
 }
 
-async fn order(
+pub async fn order(
     State((lists, orders)): State<(Arc<BlockLists>, Orders)>,
     caller: Caller,
     body: Body,

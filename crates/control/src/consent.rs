@@ -1,13 +1,9 @@
 //! Consenting to a roster version that no quorum is left to sign.
 
-use std::sync::Arc;
-
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
 use cresset_api::consent::{ConsentAnswer, ConsentQuery, LoggedConsent};
-use cresset_api::log::ProofQuery;
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
@@ -31,72 +27,49 @@ use crate::http::{Answer, Asked, asked, blocking, read};
 use crate::log::Logs;
 use crate::socket::Caller;
 
-/// The service behind these routes.
-#[derive(Clone)]
-pub struct Consents {
-    pub(super) log: Arc<LocalLog>,
-    pub(super) logs: Logs,
-}
-
-pub fn routes(control: Consents) -> Router {
-    Router::new().route("/v1/roster/consent", post(consent)).with_state(control)
-}
-
-async fn consent(
-    State(control): State<Consents>,
+/// Logs that this hub lets a version follow, once two operators have said so, and gives the proof for the officers. May be repeated.
+pub async fn consent(
+    State(logs): State<Logs>,
     caller: Caller,
     query: Asked<ConsentQuery>,
     body: Body,
 ) -> Answer<ConsentAnswer> {
-    let query = asked(query)?;
-    Ok(Json(control.consent(caller, query, read(body, ROSTER_BYTES_MAX).await?).await?))
-}
-
-impl Consents {
-    /// Logs that this hub lets a version follow, once two operators have said so, and gives the proof for the officers. May be repeated.
-    pub async fn consent(
-        &self,
-        caller: Caller,
-        query: ConsentQuery,
-        body: Vec<u8>,
-    ) -> Result<ConsentAnswer, ServiceError> {
-        let uid = caller.person()?;
-        let (version, successor) = check(self, &query.digest, &body)?;
-        let answer = say(self, uid, version, successor);
-        let by = GateWord { uid, reason: format!("digest {successor}"), at: self.log.now().0 };
-        let order = format!("agree to roster version {version} without the old quorum");
-        let record = serde_json::to_vec(&OrderRecord { order, by });
-        let record = record.map_err(ServiceError::internal)?;
-        self.log.store.policies.put_access(&record)?;
-        if answer.until.is_some() {
-            return Ok(answer);
-        }
-        let control = self.clone();
-        let index = blocking(move || agree(&control, successor)).await?;
-        let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.log.store.logs.entry(&self.log.id, index)?.opening;
-        let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
-        let consent = Consent { log: self.log.id, opening, proof };
-        let before = self.log.membership.snapshot().roster.clone();
-        consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
+    let (query, log) = (asked(query)?, &logs.log);
+    let body = read(body, ROSTER_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    let (version, successor) = check(log, &query.digest, &body)?;
+    let answer = say(log, uid, version, successor);
+    let by = GateWord { uid, reason: format!("digest {successor}"), at: log.now().0 };
+    let order = format!("agree to roster version {version} without the old quorum");
+    let record = serde_json::to_vec(&OrderRecord { order, by });
+    let record = record.map_err(ServiceError::internal)?;
+    log.store.policies.put_access(&record)?;
+    if answer.until.is_some() {
+        return Ok(Json(answer));
+    }
+    let local = log.clone();
+    let index = blocking(move || agree(&local, successor)).await?;
+    let (opening, proof) = logs.proven(index)?;
+    let consent = Consent { log: log.id, opening, proof };
+    let before = log.membership.snapshot().roster.clone();
+    consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
             ServiceError::integrity(error.to_string())
                 .hint("the agreement is logged, and its proof does not hold yet: where log keys are about to change, repeat this afterwards")
         })?;
-        let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
-        Ok(ConsentAnswer { logged: Some(logged), ..answer })
-    }
+    let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
+    Ok(Json(ConsentAnswer { logged: Some(logged), ..answer }))
 }
 
 /// Whether this hub can agree to the version.
-fn check(control: &Consents, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
-    let before = control.log.membership.snapshot().roster.clone();
-    if !before.is_active(&control.log.me) {
+fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
+    let before = log.membership.snapshot().roster.clone();
+    if !before.is_active(&log.me) {
         return Err(ServiceError::usage(format!(
             "this hub is not active in roster version {}: it has no say",
             before.version()
         )));
     }
-    let body_of = control.log.membership.check_unsigned(body, control.log.now());
+    let body_of = log.membership.check_unsigned(body, log.now());
     let version = body_of.map_err(ServiceError::integrity)?.version;
     let successor = roster_digest(body);
     if successor.to_string() != digest {
@@ -108,17 +81,17 @@ fn check(control: &Consents, digest: &str, body: &[u8]) -> Result<(RosterVersion
 }
 
 /// One operator's word. Two count together only if they are about the same version.
-fn say(control: &Consents, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentAnswer {
-    let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: control.log.now() };
-    let (users, until) = match control.log.state.consenting.say(word) {
+fn say(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentAnswer {
+    let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
+    let (users, until) = match log.state.consenting.say(word) {
         Said::First { until } => (vec![uid], Some(until.0)),
         Said::Both { first } => (vec![first.uid, uid], None),
     };
     ConsentAnswer { version: version.0, digest: successor.to_string(), users, until, logged: None }
 }
 
-fn agree(control: &Consents, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
-    let before = control.log.membership.snapshot().roster.clone();
+fn agree(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
+    let before = log.membership.snapshot().roster.clone();
     let share = PublicShare::Roster(RosterShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,
@@ -126,11 +99,10 @@ fn agree(control: &Consents, successor: RosterDigest) -> Result<LeafIndex, Servi
         digest: before.digest(),
         successor: Some(successor),
     });
-    let maker =
-        LeafMaker { consortium: &control.log.consortium, log: &control.log.id, time: control.log.now(), urgent: false };
+    let maker = LeafMaker { consortium: &log.consortium, log: &log.id, time: log.now(), urgent: false };
     let leaf = maker.public(&share, Binding([0; 32])).map_err(ServiceError::internal)?;
-    let key = PublishKey(domain::LOG.digest(&[b"consent", control.log.id.as_bytes(), successor.as_bytes()]));
-    match control.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
+    let key = PublishKey(domain::LOG.digest(&[b"consent", log.id.as_bytes(), successor.as_bytes()]));
+    match log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
         AppendAnswer::Signed { first, .. } | AppendAnswer::Repeated { first: Some(first) } => Ok(first),
         AppendAnswer::Refused(error) => Err(ServiceError::from(&*error)),
         _ => Err(ServiceError::busy()),

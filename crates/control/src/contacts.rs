@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
@@ -28,23 +27,55 @@ pub struct Contacts {
     pub(super) sync: Arc<Replicator>,
 }
 
-pub fn routes(control: Contacts) -> Router {
-    Router::new().route("/v1/contacts", get(list).post(order)).route("/v1/contacts/copy", get(copy)).with_state(control)
-}
-
-async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
+pub async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
     Ok(Json(control.contacts()?))
 }
 
-async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
+/// States this hub's contacts, confirms or destroys them.
+pub async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // The parser's words may repeat what was sent.
-    let order = serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid request about contacts"))?;
-    Ok(Json(control.order_contacts(order)?))
+    let order: ContactsOrder =
+        serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid request about contacts"))?;
+    let contacts = match order {
+        ContactsOrder::State { contacts } if contacts.is_empty() => {
+            return Err(ServiceError::usage("there is no contact in it")
+                .hint("`cresset contacts erase` destroys them")
+                .into());
+        }
+        ContactsOrder::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
+        ContactsOrder::Renew => match control.own_card()? {
+            Some(card) if !card.contacts.is_empty() => card.contacts,
+            _ => return Err(ServiceError::not_found_text("this hub has stated no contacts").hint(STATE).into()),
+        },
+        ContactsOrder::Erase => Vec::new(),
+    };
+    let card = ContactCard { confirmed: control.log.now(), contacts };
+    card.check().map_err(ServiceError::usage)?;
+    contacts::state(&control.sync, &card.to_bytes())?;
+    Ok(Json(control.contacts()?))
 }
 
-async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> Answer<CopyAnswer> {
-    Ok(Json(control.copy_contacts(&asked(query)?.to)?))
+/// All contacts for a member without a log, if its role may read them.
+pub async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> Answer<CopyAnswer> {
+    let CopyQuery { to } = asked(query)?;
+    let snapshot = control.log.membership.snapshot();
+    let associate = snapshot.associates.iter().find(|associate| associate.name == to);
+    let associate =
+        associate.ok_or_else(|| ServiceError::not_found_text(format!("no associate `{to}` in the roster")))?;
+    if !associate.role.may_read(Matter::Contacts) {
+        let role = associate.role.word();
+        return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")).into());
+    }
+    let held = control.log.store.contacts()?;
+    let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
+    let directory = ContactDirectory { cards };
+    let (consortium, from) = (control.log.consortium, control.log.me);
+    let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, &to);
+    let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
+    let sealed = sealed.map_err(ServiceError::internal)?;
+    let copy = DirectoryCopy { consortium, from, to, sealed };
+    Ok(Json(CopyAnswer { to: copy.to.clone(), hubs: directory.cards.len(), file: HEXLOWER.encode(&copy.to_bytes()) }))
 }
 
 /// Contacts that nobody has confirmed for so long are worth a warning.
@@ -66,48 +97,6 @@ impl Contacts {
         }
         hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
         Ok(ContactsAnswer { hubs, waiting: contacts::waiting(&self.sync)? })
-    }
-
-    /// States this hub's contacts, confirms or destroys them.
-    pub(crate) fn order_contacts(&self, order: ContactsOrder) -> Result<ContactsAnswer, ServiceError> {
-        let contacts = match order {
-            ContactsOrder::State { contacts } if contacts.is_empty() => {
-                return Err(
-                    ServiceError::usage("there is no contact in it").hint("`cresset contacts erase` destroys them")
-                );
-            }
-            ContactsOrder::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
-            ContactsOrder::Renew => match self.own_card()? {
-                Some(card) if !card.contacts.is_empty() => card.contacts,
-                _ => return Err(ServiceError::not_found_text("this hub has stated no contacts").hint(STATE)),
-            },
-            ContactsOrder::Erase => Vec::new(),
-        };
-        let card = ContactCard { confirmed: self.log.now(), contacts };
-        card.check().map_err(ServiceError::usage)?;
-        contacts::state(&self.sync, &card.to_bytes())?;
-        self.contacts()
-    }
-
-    /// All contacts for a member without a log, if its role may read them.
-    pub(crate) fn copy_contacts(&self, to: &str) -> Result<CopyAnswer, ServiceError> {
-        let snapshot = self.log.membership.snapshot();
-        let associate = snapshot.associates.iter().find(|associate| associate.name == to);
-        let associate =
-            associate.ok_or_else(|| ServiceError::not_found_text(format!("no associate `{to}` in the roster")))?;
-        if !associate.role.may_read(Matter::Contacts) {
-            let role = associate.role.word();
-            return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")));
-        }
-        let held = self.log.store.contacts()?;
-        let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
-        let directory = ContactDirectory { cards };
-        let (consortium, from) = (self.log.consortium, self.log.me);
-        let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, to);
-        let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
-        let sealed = sealed.map_err(ServiceError::internal)?;
-        let copy = DirectoryCopy { consortium, from, to: to.to_owned(), sealed };
-        Ok(CopyAnswer { to: copy.to.clone(), hubs: directory.cards.len(), file: HEXLOWER.encode(&copy.to_bytes()) })
     }
 
     /// What a person should do about this hub's contacts.

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::{Path, State};
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::convert::Conversion;
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
@@ -19,11 +18,7 @@ use serde_json::{Value, json};
 
 use crate::http::Answer;
 
-pub fn routes(catalog: Arc<Catalog>) -> Router {
-    Router::new().route("/v1/objects/{uuid}/as/{format}", get(object)).with_state(catalog)
-}
-
-async fn object(
+pub async fn object(
     State(catalog): State<Arc<Catalog>>,
     Path((uuid, format)): Path<(String, String)>,
 ) -> Answer<Conversion> {

@@ -3,88 +3,66 @@
 pub mod backup;
 pub mod inspection;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_api::disk::{BackupAnswer, BackupRequest, FsckState};
 use cresset_api::status::DiskState;
 use cresset_hub::catalog::unreadable;
-use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_provenance::DiskTrouble;
 use cresset_provenance::unreadable::Unreadable;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use self::inspection::{Scope, answer};
-use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Disk {
     pub(super) log: Arc<LocalLog>,
-    pub(super) inspection: Inspection,
+    /// The look that is under way, or the last one.
+    pub(super) inspection: Arc<Mutex<FsckState>>,
 }
 
-pub fn routes(control: Disk) -> Router {
-    Router::new().route("/v1/fsck", get(state).post(begin)).route("/v1/backup", post(backup)).with_state(control)
+/// How far the look through the store is, and what the last one found.
+pub async fn state(State(control): State<Disk>) -> Json<FsckState> {
+    Json(control.inspection.lock().clone())
 }
 
-async fn state(State(control): State<Disk>) -> Json<FsckState> {
-    Json(control.fsck_state())
-}
-
-async fn begin(State(control): State<Disk>) -> Json<FsckState> {
-    Json(control.begin_fsck())
-}
-
-async fn backup(State(control): State<Disk>, body: Body) -> Answer<BackupAnswer> {
-    Ok(Json(control.back_up(read_json(body, REQUEST_BYTES_MAX).await?).await?))
-}
-
-/// The look that is under way, or the last one.
-#[derive(Clone, Default)]
-pub(super) struct Inspection(Arc<Mutex<FsckState>>);
-
-impl Inspection {
-    fn lock(&self) -> MutexGuard<'_, FsckState> {
-        self.0.lock()
-    }
-}
-
-impl Disk {
-    /// How far the look through the store is, and what the last one found.
-    pub(crate) fn fsck_state(&self) -> FsckState {
-        self.inspection.lock().clone()
-    }
-
-    /// Begins to look through the store, unless that is under way.
-    pub(crate) fn begin_fsck(&self) -> FsckState {
-        let mut state = self.inspection.lock();
-        if !state.running {
-            *state = FsckState { running: true, ..FsckState::default() };
-            let (control, inspection) = (self.clone(), self.inspection.clone());
-            tokio::task::spawn_blocking(move || {
-                let directory = control.log.membership.snapshot().directory.clone();
-                let scope = Scope { directory: &directory, own: control.log.id };
-                let report = scope.look(&control.log.store, &|progress| {
-                    let mut state = inspection.lock();
-                    progress.part.clone_into(&mut state.part);
-                    (state.done, state.total) = (progress.done, progress.total);
-                });
+/// Begins to look through the store, unless that is under way.
+pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
+    let mut state = control.inspection.lock();
+    if !state.running {
+        *state = FsckState { running: true, ..FsckState::default() };
+        let (control, inspection) = (control.clone(), control.inspection.clone());
+        tokio::task::spawn_blocking(move || {
+            let directory = control.log.membership.snapshot().directory.clone();
+            let scope = Scope { directory: &directory, own: control.log.id };
+            let report = scope.look(&control.log.store, &|progress| {
                 let mut state = inspection.lock();
-                state.running = false;
-                match report {
-                    Ok(report) => state.report = Some(answer(&control.log.store, &report)),
-                    Err(error) => state.failure = Some(error.to_string()),
-                }
+                progress.part.clone_into(&mut state.part);
+                (state.done, state.total) = (progress.done, progress.total);
             });
-        }
-        state.clone()
+            let mut state = inspection.lock();
+            state.running = false;
+            match report {
+                Ok(report) => state.report = Some(answer(&control.log.store, &report)),
+                Err(error) => state.failure = Some(error.to_string()),
+            }
+        });
     }
+    Json(state.clone())
+}
+
+/// Writes a backup into a directory on this machine.
+pub async fn backup(State(Disk { log, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
+    let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let directory = absolute(&request.directory)?;
+    let made = blocking(move || Ok(backup::back_up(&log.store, log.data_dir.software_keys(), &directory, log.now())?));
+    Ok(Json(made.await?))
 }
 
 /// Free space below which the disk is worth a warning, and a fault.
@@ -130,15 +108,5 @@ impl Disk {
             DiskTrouble::Damaged { .. } => "damaged",
             DiskTrouble::Refused { .. } => "refused",
         })
-    }
-
-    /// Writes a backup into a directory on this machine.
-    pub async fn back_up(&self, request: BackupRequest) -> Result<BackupAnswer, ServiceError> {
-        let directory = PathBuf::from(request.directory);
-        if !directory.is_absolute() {
-            return Err(ServiceError::usage("the directory must be an absolute path"));
-        }
-        let log = self.log.clone();
-        blocking(move || Ok(backup::back_up(&log.store, log.data_dir.software_keys(), &directory, log.now())?)).await
     }
 }

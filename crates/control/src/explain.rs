@@ -4,10 +4,9 @@ pub(crate) mod reasons;
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::explain::{ExplainAnswer, ExplainQuery};
 use cresset_hub::log::LocalLog;
 use cresset_hub::policy::Policy;
@@ -25,18 +24,11 @@ pub struct Explainer {
     pub(super) uploads: Uploads,
 }
 
-pub fn routes(control: Explainer) -> Router {
-    Router::new()
-        .route("/v1/explain", get(explain).post(explain_document))
-        .route("/v1/why-not", get(why_not).post(why_not_document))
-        .with_state(control)
-}
-
-async fn explain(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
+pub async fn explain(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
     Ok(Json(control.explain(asked(query)?, None).await?))
 }
 
-async fn explain_document(
+pub async fn explain_document(
     State(control): State<Explainer>,
     query: Asked<ExplainQuery>,
     body: Body,
@@ -46,11 +38,11 @@ async fn explain_document(
     Ok(Json(control.explain(query, Some(document(body).await?)).await?))
 }
 
-async fn why_not(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
+pub async fn why_not(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
     Ok(Json(control.why_not(asked(query)?, None).await?))
 }
 
-async fn why_not_document(
+pub async fn why_not_document(
     State(control): State<Explainer>,
     query: Asked<ExplainQuery>,
     body: Body,

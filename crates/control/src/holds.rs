@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_api::holds::{HoldsAnswer, UndoRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::report::hold_answer;
@@ -24,15 +23,11 @@ pub struct Holds {
     pub(super) orders: Orders,
 }
 
-pub fn routes(control: Holds) -> Router {
-    Router::new().route("/v1/holds", get(holds)).route("/v1/holds/undo", post(undo)).with_state(control)
-}
-
-async fn holds(State(control): State<Holds>) -> Answer<HoldsAnswer> {
+pub async fn holds(State(control): State<Holds>) -> Answer<HoldsAnswer> {
     Ok(Json(control.holds()?))
 }
 
-async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answer<HoldAnswer> {
+pub async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answer<HoldAnswer> {
     Ok(Json(control.undo(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 

@@ -1,5 +1,6 @@
 //! What the routes share: limits, request parsing and error responses.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Json;
@@ -21,7 +22,7 @@ pub const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 pub type Answer<T> = Result<Json<T>, Refusal>;
 
-pub(super) type Asked<T> = Result<Query<T>, QueryRejection>;
+pub type Asked<T> = Result<Query<T>, QueryRejection>;
 
 /// Limits how many documents are in memory at once.
 #[derive(Clone)]
@@ -55,6 +56,12 @@ pub(super) async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusa
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
 }
 
+/// The path of a directory or file that the hub is to write: its working directory is not the caller's.
+pub(super) fn absolute(path: &str) -> Result<PathBuf, ServiceError> {
+    let path = PathBuf::from(path);
+    if path.is_absolute() { Ok(path) } else { Err(ServiceError::usage("the directory must be an absolute path")) }
+}
+
 /// Runs work that blocks on a thread of its own.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
@@ -75,8 +82,9 @@ pub fn refuse(code: ErrorCode, status: u16, message: impl Into<String>) -> Refus
     Refusal { code, status, message: message.into(), hint: None }
 }
 
-impl From<ServiceError> for Refusal {
-    fn from(error: ServiceError) -> Self {
+impl<E: Into<ServiceError>> From<E> for Refusal {
+    fn from(error: E) -> Self {
+        let error: ServiceError = error.into();
         let (code, status) = match error.kind {
             ErrorKind::Invalid => (ErrorCode::Refused, 400),
             ErrorKind::NotFound => (ErrorCode::NotFound, 404),

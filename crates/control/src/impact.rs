@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::impact::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -15,23 +14,40 @@ use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::roster::LogEntry;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
-use cresset_provenance::StoreError;
+use cresset_provenance::{Store, StoreError};
 
 use crate::http::{Answer, Asked, asked, blocking};
 use crate::status::COUNTED_MAX;
 
-/// The service behind these routes.
-#[derive(Clone)]
-pub struct ImpactReports {
-    pub(super) log: Arc<LocalLog>,
-}
-
-pub fn routes(control: ImpactReports) -> Router {
-    Router::new().route("/v1/impact", get(impact)).with_state(control)
-}
-
-async fn impact(State(control): State<ImpactReports>, query: Asked<ImpactQuery>) -> Answer<ImpactAnswer> {
-    Ok(Json(control.impact(asked(query)?).await?))
+/// Everything that a hub was given since a moment.
+pub async fn impact(State(local): State<Arc<LocalLog>>, query: Asked<ImpactQuery>) -> Answer<ImpactAnswer> {
+    let query = asked(query)?;
+    let snapshot = local.membership.snapshot();
+    let hub =
+        snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
+    let logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
+    let (since, id) = (UnixSeconds(query.since), hub.id);
+    let read = move || {
+        let mut impact = Impact::default();
+        logs.iter().try_for_each(|log| impact.read(&local.store, log, &id, since))?;
+        Ok((impact, local.store.queues.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
+    };
+    let (impact, waiting) = blocking(read).await?;
+    let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
+        tlp: tlp.to_string(),
+        personal: personal(role).to_owned(),
+        units,
+        releases,
+    });
+    Ok(Json(ImpactAnswer {
+        country: hub.country.to_string(),
+        domain: hub.domain,
+        since: since.0,
+        classes: classes.collect(),
+        releases: impact.releases,
+        unreadable: impact.unreadable,
+        waiting,
+    }))
 }
 
 /// Leaves read at a time.
@@ -49,48 +65,10 @@ struct Impact {
     unreadable: u64,
 }
 
-impl ImpactReports {
-    /// Everything that a hub was given since a moment.
-    pub async fn impact(&self, query: ImpactQuery) -> Result<ImpactAnswer, ServiceError> {
-        let snapshot = self.log.membership.snapshot();
-        let hub =
-            snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
-        let logs = snapshot.roster.hub(&self.log.me).map(|own| own.logs.clone()).unwrap_or_default();
-        let (control, since, id) = (self.clone(), UnixSeconds(query.since), hub.id);
-        let read = move || {
-            let mut impact = Impact::default();
-            logs.iter().try_for_each(|log| impact.read(&control, log, &id, since))?;
-            Ok((impact, control.log.store.queues.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
-        };
-        let (impact, waiting) = blocking(read).await?;
-        let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
-            tlp: tlp.to_string(),
-            personal: personal(role).to_owned(),
-            units,
-            releases,
-        });
-        Ok(ImpactAnswer {
-            country: hub.country.to_string(),
-            domain: hub.domain,
-            since: since.0,
-            classes: classes.collect(),
-            releases: impact.releases,
-            unreadable: impact.unreadable,
-            waiting,
-        })
-    }
-}
-
 impl Impact {
     /// Reads the RELEASE records of one generation. What is not here may have released anything, and is counted.
-    fn read(
-        &mut self,
-        control: &ImpactReports,
-        log: &LogEntry,
-        hub: &HubId,
-        since: UnixSeconds,
-    ) -> Result<(), StoreError> {
-        let size = match control.log.store.logs.log_size(&log.id) {
+    fn read(&mut self, store: &Store, log: &LogEntry, hub: &HubId, since: UnixSeconds) -> Result<(), StoreError> {
+        let size = match store.logs.log_size(&log.id) {
             Err(StoreError::UnknownLog { .. }) => {
                 self.unreadable += 1;
                 return Ok(());
@@ -99,15 +77,15 @@ impl Impact {
         };
         for from in (0..size).step_by(ENTRIES_PER_READ) {
             let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
-            for (index, entry) in (from..).map(LeafIndex).zip(control.log.store.logs.entries(&log.id, from..to)?) {
+            for (index, entry) in (from..).map(LeafIndex).zip(store.logs.entries(&log.id, from..to)?) {
                 if entry.leaf.kind != LeafKind::Private || entry.leaf.time < since {
                     continue;
                 }
-                let opening = control.log.store.logs.opening(&log.id, index)?;
+                let opening = store.logs.opening(&log.id, index)?;
                 if opening.as_ref().is_some_and(|one| RecordKind::of_share(&one.share) != Some(RecordKind::Release)) {
                     continue;
                 }
-                let audit = control.log.store.logs.audit_part(&log.id, index)?.filter(|_| opening.is_some());
+                let audit = store.logs.audit_part(&log.id, index)?.filter(|_| opening.is_some());
                 match audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()) {
                     Some(table) => self.count(&table, hub, entry.leaf.time, &log.origin, index),
                     None => self.unreadable += 1,

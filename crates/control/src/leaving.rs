@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::leaving::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
-use cresset_api::log::ProofQuery;
 use cresset_api::orders::OrderRecord;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
@@ -39,42 +37,34 @@ pub struct Leave {
     pub(super) logs: Logs,
 }
 
-pub fn routes(control: Leave) -> Router {
-    Router::new().route("/v1/leaving", get(how_far).post(leave)).with_state(control)
-}
-
-async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
+pub async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
     Ok(Json(control.leaving().await?))
 }
 
-async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
-    Ok(Json(control.leave(caller, read_json(body, ORDER_BYTES_MAX).await?).await?))
+/// Orders this hub to leave. Repeating it changes nothing.
+pub async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
+    let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
+    let uid = caller.uid.ok_or_else(|| ServiceError::usage("the system does not say who asks"))?;
+    if control.log.leaving.is_ordered() {
+        return Ok(Json(control.leaving().await?));
+    }
+    let domain = control.log.origin.domain();
+    if request.confirm != domain {
+        return Err(
+            ServiceError::usage(format!("this hub is `{domain}`, and `{}` was confirmed", request.confirm)).into()
+        );
+    }
+    control.can_leave()?;
+    let (reason, holds) = (reason_of(request.reason)?, control.legal_holds(request.holds)?);
+    let order = Order { uid, at: control.log.now(), reason };
+    control.orders.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
+    let leaving = LeavingOrder { order, holds };
+    control.log.data_dir.set_leaving(&leaving).map_err(ServiceError::internal)?;
+    control.log.leaving.begin(leaving);
+    Ok(Json(control.leaving().await?))
 }
 
 impl Leave {
-    /// Orders this hub to leave. Repeating it changes nothing.
-    pub async fn leave(&self, caller: Caller, request: LeavingRequest) -> Result<LeavingAnswer, ServiceError> {
-        let uid = caller.uid.ok_or_else(|| ServiceError::usage("the system does not say who asks"))?;
-        if self.log.leaving.is_ordered() {
-            return self.leaving().await;
-        }
-        let domain = self.log.origin.domain();
-        if request.confirm != domain {
-            return Err(ServiceError::usage(format!(
-                "this hub is `{domain}`, and `{}` was confirmed",
-                request.confirm
-            )));
-        }
-        self.can_leave()?;
-        let (reason, holds) = (reason_of(request.reason)?, self.legal_holds(request.holds)?);
-        let order = Order { uid, at: self.log.now(), reason };
-        self.orders.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
-        let leaving = LeavingOrder { order, holds };
-        self.log.data_dir.set_leaving(&leaving).map_err(ServiceError::internal)?;
-        self.log.leaving.begin(leaving);
-        self.leaving().await
-    }
-
     /// The others have to hear of it, and only a hub that signs can say anything.
     fn can_leave(&self) -> Result<(), ServiceError> {
         let writes = self.log.state.standing() == LogStatus::Writer && self.log.writer.status().gate_open;
@@ -134,9 +124,7 @@ impl Leave {
     }
 
     fn closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
-        let proof = self.logs.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.log.store.logs.entry(&self.log.id, index)?.opening;
-        let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
+        let (opening, proof) = self.logs.proven(index)?;
         let departure = Departure { log: self.log.id, opening, proof };
         Ok(ClosedLog {
             index: index.0,

@@ -1,7 +1,7 @@
 //! The control API: HTTP and JSON over a Unix socket, whose directory is the access control.
 //!
-//! Each module has the routes and logic of one topic, and a struct with only the services that it uses. The console calls the same
-//! structs. The crate is internal to the node: its API may change in any release.
+//! Each module has the handlers and logic of one topic, and gets only the services that it uses; `node/src/routes.rs` has their paths. The
+//! console calls the same structs. The crate is internal to the node: its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
@@ -56,17 +56,14 @@ use cresset_hub::startup::Services;
 use cresset_misp::contributions::Contributions;
 
 use self::benign::BenignValues;
-use self::consent::Consents;
 use self::contacts::Contacts;
 use self::contributions::Submissions;
-use self::disk::{Disk, Inspection};
+use self::disk::Disk;
 use self::explain::Explainer;
 use self::export::Export;
 use self::holds::Holds;
 use self::http::Uploads;
-use self::impact::ImpactReports;
 use self::leaving::Leave;
-use self::legal_holds::LegalHolds;
 use self::list::ObjectList;
 use self::log::Logs;
 use self::objects::Objects;
@@ -74,8 +71,6 @@ use self::orders::Orders;
 use self::plans::Plans;
 use self::policy::Policies;
 use self::publish::Publishing;
-use self::recovery::Recovery;
-use self::renewal::Renewal;
 use self::review::Reviews;
 use self::roster::Rosters;
 use self::search::Search;
@@ -89,7 +84,6 @@ pub struct Control {
     pub objects: Objects,
     pub list: ObjectList,
     pub export: Export,
-    pub recovery: Recovery,
     pub policies: Policies,
     pub rosters: Rosters,
     pub publishing: Publishing,
@@ -97,16 +91,12 @@ pub struct Control {
     pub disk: Disk,
     pub holds: Holds,
     pub recalls: Recalls,
-    pub legal_holds: LegalHolds,
     pub reviews: Reviews,
     pub status: Status,
     pub explainer: Explainer,
-    pub consents: Consents,
     pub submissions: Submissions,
-    pub impact: ImpactReports,
     pub leave: Leave,
     pub plans: Plans,
-    pub renewal: Renewal,
     pub search: Search,
     pub benign: BenignValues,
 }
@@ -123,7 +113,7 @@ impl Control {
         let objects = Objects { log: log(), catalog: catalog(), logs: logs.clone() };
         let policies = Policies { log: log(), policy: policy(), orders: orders.clone(), history: Arc::default() };
         let contacts = Contacts { log: log(), sync: services.sync.clone() };
-        let disk = Disk { log: log(), inspection: Inspection::default() };
+        let disk = Disk { log: log(), inspection: Arc::default() };
         let holds = Holds { publisher: publisher(), orders: orders.clone() };
         let recalls =
             Recalls { log: log(), withdrawals: withdrawals(), sync: services.sync.clone(), orders: orders.clone() };
@@ -161,12 +151,9 @@ impl Control {
             },
             list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
             export: Export { lifecycle: lifecycle() },
-            recovery: Recovery { log: log(), lifecycle: lifecycle() },
             rosters: Rosters { log: log(), uploads: uploads.clone(), policies: policies.clone() },
             publishing: Publishing { publisher: publisher(), uploads: uploads.clone() },
-            legal_holds: LegalHolds { withdrawals: withdrawals(), orders: orders.clone() },
             explainer: Explainer { log: log(), policy: policy(), publisher: publisher(), uploads: uploads.clone() },
-            consents: Consents { log: log(), logs: logs.clone() },
             submissions: Submissions {
                 log: log(),
                 publisher: publisher(),
@@ -174,7 +161,6 @@ impl Control {
                 submissions: queue.clone(),
                 orders: orders.clone(),
             },
-            impact: ImpactReports { log: log() },
             leave: Leave { log: log(), lifecycle: lifecycle(), orders: orders.clone(), logs: logs.clone() },
             plans: Plans {
                 log: log(),
@@ -183,7 +169,6 @@ impl Control {
                 uploads: uploads.clone(),
                 orders: orders.clone(),
             },
-            renewal: Renewal { log: log(), lifecycle: lifecycle() },
             search: Search { catalog: catalog(), logs: logs.clone(), objects: objects.clone(), disk: disk.clone() },
             benign: BenignValues { benign: services.publisher.benign.clone(), uploads, orders: orders.clone() },
             orders,

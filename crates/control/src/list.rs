@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
@@ -30,7 +29,7 @@ const FEED_PAGE: usize = 256;
 /// The parameters of `GET /v1/objects`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct ListQuery {
+pub struct ListQuery {
     /// POSIX seconds.
     since: Option<u64>,
     from: Option<String>,
@@ -69,11 +68,7 @@ enum Origins {
     Others,
 }
 
-pub fn routes(list: ObjectList) -> Router {
-    Router::new().route("/v1/objects", get(objects)).with_state(list)
-}
-
-async fn objects(State(list): State<ObjectList>, query: Asked<ListQuery>) -> Answer<ListResponse> {
+pub async fn objects(State(list): State<ObjectList>, query: Asked<ListQuery>) -> Answer<ListResponse> {
     Ok(Json(list.page(asked(query)?).await?))
 }
 

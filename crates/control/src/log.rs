@@ -1,12 +1,10 @@
 //! Reading logs: leaves, proofs, static tiles and fork evidence.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_api::log::{
     Anchoring, EvidenceAnswer, EvidenceItem, LeafAnswer, LogAnswer, LogQuery, ProofAnswer, ProofQuery, TilesAnswer,
     TilesRequest,
@@ -23,9 +21,10 @@ use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::log::proof_file::ProofFile;
+use cresset_protocol::log::record::Opening;
 use data_encoding::BASE64;
 
-use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, blocking, read_json};
+use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, absolute, asked, blocking, read_json};
 
 /// Leaves of one log answer.
 const LOG_LEAVES_MAX: u64 = 1_000;
@@ -38,29 +37,46 @@ pub struct Logs {
     pub(super) log: Arc<LocalLog>,
 }
 
-pub fn routes(control: Logs) -> Router {
-    Router::new()
-        .route("/v1/log", get(log))
-        .route("/v1/evidence", get(evidence))
-        .route("/v1/tiles", post(tiles))
-        .route("/v1/proof", get(proof))
-        .with_state(control)
-}
-
-async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<LogAnswer> {
+pub async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<LogAnswer> {
     let LogQuery { origin, from, limit } = asked(query)?;
     Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
 }
 
-async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
-    Ok(Json(control.evidence()?))
+/// Logs that signed two histories, with the proof.
+pub async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
+    let directory = control.log.membership.snapshot().directory.clone();
+    let mut evidence = Vec::new();
+    for (log, _, bytes) in control.log.store.logs.all_evidence()? {
+        let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
+        let size = |note: &str| SignedCheckpoint::claims(note).map_or(0, |(checkpoint, _)| checkpoint.size.0);
+        evidence.push(EvidenceItem {
+            origin: directory.log(&log).map(|known| known.origin.clone()).unwrap_or_default(),
+            log_id: log.to_string(),
+            common: share.fork.as_ref().map(|fork| fork.index.0),
+            sizes: [size(&share.older), size(&share.newer)],
+            file: BASE64.encode(&bytes),
+        });
+    }
+    Ok(Json(EvidenceAnswer { evidence }))
 }
 
-async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
-    Ok(Json(control.export_tiles(read_json(body, REQUEST_BYTES_MAX).await?).await?))
+/// Writes a log in the layout of C2SP tlog-tiles.
+pub async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
+    let request: TilesRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let directory = absolute(&request.directory)?;
+    let log = control.log_or_own(request.origin.as_deref())?;
+    let local = control.log.clone();
+    let export = blocking(move || Ok(local.store.write_tiles(&log, &directory)?)).await?;
+    Ok(Json(TilesAnswer {
+        directory: request.directory,
+        origin: control.log.store.logs.log(&log)?.origin,
+        size: export.size.0,
+        written: export.written,
+        kept: export.kept,
+    }))
 }
 
-async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<ProofAnswer> {
+pub async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<ProofAnswer> {
     Ok(Json(control.proof(asked(query)?)?))
 }
 
@@ -93,24 +109,6 @@ impl Logs {
             note,
             leaves,
         })
-    }
-
-    /// Logs that signed two histories, with the proof.
-    pub fn evidence(&self) -> Result<EvidenceAnswer, ServiceError> {
-        let directory = self.log.membership.snapshot().directory.clone();
-        let mut evidence = Vec::new();
-        for (log, _, bytes) in self.log.store.logs.all_evidence()? {
-            let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
-            let size = |note: &str| SignedCheckpoint::claims(note).map_or(0, |(checkpoint, _)| checkpoint.size.0);
-            evidence.push(EvidenceItem {
-                origin: directory.log(&log).map(|known| known.origin.clone()).unwrap_or_default(),
-                log_id: log.to_string(),
-                common: share.fork.as_ref().map(|fork| fork.index.0),
-                sizes: [size(&share.older), size(&share.newer)],
-                file: BASE64.encode(&bytes),
-            });
-        }
-        Ok(EvidenceAnswer { evidence })
     }
 
     pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
@@ -151,31 +149,14 @@ impl Logs {
         })
     }
 
-    fn find_log(&self, text: &str) -> Result<LogId, ServiceError> {
+    pub fn log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {
+        let Some(text) = text else { return Ok(self.log.id) };
         let snapshot = self.log.membership.snapshot();
         if let Some((_, log)) = snapshot.roster.log_by_origin(text) {
             return Ok(log.id);
         }
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
         hub.current_log().map(|log| log.id).ok_or_else(|| ServiceError::not_found("the hub's log"))
-    }
-
-    /// Writes a log in the layout of C2SP tlog-tiles.
-    pub(crate) async fn export_tiles(&self, request: TilesRequest) -> Result<TilesAnswer, ServiceError> {
-        let directory = PathBuf::from(&request.directory);
-        if !directory.is_absolute() {
-            return Err(ServiceError::usage("the directory must be an absolute path"));
-        }
-        let log = self.log_or_own(request.origin.as_deref())?;
-        let control = self.clone();
-        let export = blocking(move || Ok(control.log.store.write_tiles(&log, &directory)?)).await?;
-        Ok(TilesAnswer {
-            directory: request.directory,
-            origin: self.log.store.logs.log(&log)?.origin,
-            size: export.size.0,
-            written: export.written,
-            kept: export.kept,
-        })
     }
 
     /// Proves that a leaf is under the newest signed head that covers it.
@@ -194,7 +175,10 @@ impl Logs {
         Ok(ProofAnswer { proof: proof.to_text() })
     }
 
-    pub fn log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {
-        text.map_or(Ok(self.log.id), |text| self.find_log(text))
+    /// The opening of an own leaf, and its proof file.
+    pub(super) fn proven(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
+        let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
+        let opening = self.log.store.logs.entry(&self.log.id, index)?.opening;
+        Ok((opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?, proof))
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::extract::{Path, State};
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::objects::{ObjectAnswer, ObjectQuery, ObjectSummary};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -31,11 +30,7 @@ pub struct Objects {
     pub(super) logs: Logs,
 }
 
-pub fn routes(control: Objects) -> Router {
-    Router::new().route("/v1/objects/{uuid}", get(object)).with_state(control)
-}
-
-async fn object(
+pub async fn object(
     State(control): State<Objects>,
     Path(uuid): Path<String>,
     query: Asked<ObjectQuery>,

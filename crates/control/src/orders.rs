@@ -3,10 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_api::orders::{BlockedHub, BrakeAnswer, BrakeOrder, GateAnswer, GateWord, OrderRecord, OrdersAnswer};
 use cresset_api::status::PeerStatus;
 use cresset_hub::error::ServiceError;
@@ -26,15 +25,11 @@ pub struct Orders {
     pub(super) log: Arc<LocalLog>,
 }
 
-pub fn routes(control: Orders) -> Router {
-    Router::new().route("/v1/brake", post(brake)).route("/v1/orders", get(orders)).with_state(control)
-}
-
-async fn brake(State(control): State<Orders>, caller: Caller, body: Body) -> Answer<BrakeAnswer> {
+pub async fn brake(State(control): State<Orders>, caller: Caller, body: Body) -> Answer<BrakeAnswer> {
     Ok(Json(control.brake(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
-async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
+pub async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
     Ok(Json(control.orders()?))
 }
 

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_api::plans::{PlanAnswer, PlanQuery};
 use cresset_hub::error::ServiceError;
@@ -36,27 +35,23 @@ pub struct Plans {
     pub(super) orders: Orders,
 }
 
-pub fn routes(control: Plans) -> Router {
-    Router::new().route("/v1/plans", post(look)).route("/v1/plans/approve", post(approve)).with_state(control)
-}
-
-async fn look(State(control): State<Plans>, query: Asked<PlanQuery>, body: Body) -> Answer<PlanAnswer> {
+pub async fn look(State(plans): State<Plans>, query: Asked<PlanQuery>, body: Body) -> Answer<PlanAnswer> {
     let query = asked(query)?;
-    let _permit = control.uploads.permit()?;
+    let _permit = plans.uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
-    Ok(Json(tokio::task::block_in_place(|| control.plan(&query, &body))?))
+    Ok(Json(tokio::task::block_in_place(|| plans.plan(&query, &body))?))
 }
 
-async fn approve(
-    State(control): State<Plans>,
+pub async fn approve(
+    State(plans): State<Plans>,
     caller: Caller,
     query: Asked<PlanQuery>,
     body: Body,
 ) -> Answer<PlanAnswer> {
     let query = asked(query)?;
-    let _permit = control.uploads.permit()?;
+    let _permit = plans.uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
-    Ok(Json(tokio::task::block_in_place(|| control.approve_plan(caller, query, &body))?))
+    Ok(Json(tokio::task::block_in_place(|| plans.approve_plan(caller, query, &body))?))
 }
 
 fn bytes_max(query: &PlanQuery) -> usize {

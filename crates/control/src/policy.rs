@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_api::policy::{
     AdoptRequest, BundleName, BundleText, BundleTitle, HistoryAnswer, ImportedPolicy, PolicyAnswer, PolicyChange,
@@ -39,29 +38,28 @@ pub struct Policies {
     pub(super) history: Arc<Mutex<Option<History>>>,
 }
 
-pub fn routes(control: Policies) -> Router {
-    Router::new()
-        .route("/v1/policy", get(in_force).post(adopt))
-        .route("/v1/policy/history", get(history))
-        .route("/v1/policy/rollback", post(roll_back))
-        .with_state(control)
-}
-
-async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
+pub async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
     Ok(Json(control.policy()?))
 }
 
-async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
-    Ok(Json(control.policy_history().await?))
+/// What was in force when, and by whose order.
+pub async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
+    let orders = control.orders.orders()?.orders;
+    let mut changes = blocking(move || control.changes()).await?;
+    for change in &mut changes {
+        let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
+        change.by = order.map(|record| record.by.clone());
+    }
+    Ok(Json(HistoryAnswer { changes }))
 }
 
-async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+pub async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
     // JSON writes some characters longer than they are.
     let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
     Ok(Json(control.adopt_policy(caller, request).await?))
 }
 
-async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+pub async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
     Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
@@ -75,18 +73,6 @@ impl Policies {
         let bundles = engine.bundles().iter().map(|digest| describe(self, digest)).collect::<Result<_, _>>()?;
         let fault = self.policy.fault().map(|fault| fault.to_string());
         Ok(PolicyAnswer { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
-    }
-
-    /// What was in force when, and by whose order.
-    pub(crate) async fn policy_history(&self) -> Result<HistoryAnswer, ServiceError> {
-        let orders = self.orders.orders()?.orders;
-        let control = self.clone();
-        let mut changes = blocking(move || control.changes()).await?;
-        for change in &mut changes {
-            let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
-            change.by = order.map(|record| record.by.clone());
-        }
-        Ok(HistoryAnswer { changes })
     }
 
     /// What was in force when, oldest first, without who ordered it. It blocks.

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
@@ -24,11 +23,7 @@ pub struct Publishing {
     pub(super) uploads: Uploads,
 }
 
-pub fn routes(control: Publishing) -> Router {
-    Router::new().route("/v1/publish", post(publish)).with_state(control)
-}
-
-async fn publish(
+pub async fn publish(
     State(control): State<Publishing>,
     caller: Caller,
     query: Asked<PublishQuery>,

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
 use cresset_api::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
@@ -17,62 +16,38 @@ use data_encoding::HEXLOWER;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
 
-/// The service behind these routes.
-#[derive(Clone)]
-pub struct Renewal {
-    pub(super) log: Arc<LocalLog>,
-    pub(super) lifecycle: Arc<Lifecycle>,
+/// Takes in a revocation list of the issuing CA.
+pub async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer<RevocationAnswer> {
+    let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
+    let work = move || revocation::take_in(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
+    let taken = blocking(work).await?;
+    Ok(Json(RevocationAnswer {
+        entries: taken.list.entries.len(),
+        counting: taken.counting,
+        roster: taken.roster.0,
+        next_update: taken.list.next_update.0,
+    }))
 }
 
-pub fn routes(control: Renewal) -> Router {
-    Router::new().route("/v1/renewal", post(renewal)).route("/v1/crl", post(revocation_list)).with_state(control)
-}
-
-async fn revocation_list(State(control): State<Renewal>, body: Body) -> Answer<RevocationAnswer> {
-    let body = read(body, REVOCATION_LIST_BYTES_MAX).await?;
-    Ok(Json(control.take_in_revocations(body).await?))
-}
-
-async fn renewal(State(control): State<Renewal>, body: Body) -> Answer<RenewalAnswer> {
-    Ok(Json(control.renew(read_json(body, REQUEST_BYTES_MAX).await?).await?))
-}
-
-impl Renewal {
-    /// Makes the keys and the request that the officers list.
-    pub async fn renew(&self, order: RenewalOrder) -> Result<RenewalAnswer, ServiceError> {
-        let wants = |kind| order.keys.contains(&kind);
-        let order = Order {
-            log: wants(KeyKind::Log),
-            encryption: wants(KeyKind::Encryption),
-            tls: wants(KeyKind::Tls),
-            authentication: wants(KeyKind::Authentication),
-            at_once: order.at_once,
-        };
-        let control = self.clone();
-        let made = blocking(move || make(&control.lifecycle, &order).map_err(ServiceError::internal)).await?;
-        Ok(RenewalAnswer {
-            log_keys: made.log_keys,
-            tls_key: made.tls_key,
-            authentication_key: made.authentication_key,
-            encryption_periods: made.periods.iter().map(|period| period.0).collect(),
-            digest: HEXLOWER.encode(&made.digest),
-            request: HEXLOWER.encode(&made.request),
-            supplement: made.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
-        })
-    }
-
-    /// Takes in a revocation list of the issuing CA.
-    pub(crate) async fn take_in_revocations(&self, list: Vec<u8>) -> Result<RevocationAnswer, ServiceError> {
-        let control = self.clone();
-        let work = move || {
-            revocation::take_in(&control.log.membership, &list, control.log.now()).map_err(ServiceError::integrity)
-        };
-        let taken = blocking(work).await?;
-        Ok(RevocationAnswer {
-            entries: taken.list.entries.len(),
-            counting: taken.counting,
-            roster: taken.roster.0,
-            next_update: taken.list.next_update.0,
-        })
-    }
+/// Makes the keys and the request that the officers list.
+pub async fn renewal(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<RenewalAnswer> {
+    let order: RenewalOrder = read_json(body, REQUEST_BYTES_MAX).await?;
+    let wants = |kind: KeyKind| order.keys.contains(&kind);
+    let order = Order {
+        log: wants(KeyKind::Log),
+        encryption: wants(KeyKind::Encryption),
+        tls: wants(KeyKind::Tls),
+        authentication: wants(KeyKind::Authentication),
+        at_once: order.at_once,
+    };
+    let made = blocking(move || make(&lifecycle, &order).map_err(ServiceError::internal)).await?;
+    Ok(Json(RenewalAnswer {
+        log_keys: made.log_keys,
+        tls_key: made.tls_key,
+        authentication_key: made.authentication_key,
+        encryption_periods: made.periods.iter().map(|period| period.0).collect(),
+        digest: HEXLOWER.encode(&made.digest),
+        request: HEXLOWER.encode(&made.request),
+        supplement: made.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
+    }))
 }

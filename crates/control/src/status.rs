@@ -8,9 +8,8 @@ pub(crate) mod upgrade;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use axum::Json;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
 use cresset_api::status::{PeerAnswer, PeersAnswer, Session, StatusAnswer};
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
@@ -70,15 +69,11 @@ pub struct Status {
     pub(super) recalls: Recalls,
 }
 
-pub fn routes(control: Status) -> Router {
-    Router::new().route("/v1/status", get(status)).route("/v1/peers", get(peers)).with_state(control)
-}
-
-async fn status(State(control): State<Status>) -> Answer<StatusAnswer> {
+pub async fn status(State(control): State<Status>) -> Answer<StatusAnswer> {
     Ok(Json(control.status().await?))
 }
 
-async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
+pub async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
     Ok(Json(control.peers().await?))
 }
 

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_hub::error::ServiceError;
 use cresset_taxii::TaxiiGateway;
 use cresset_taxii::client::{SourceList, SourceStatus};
@@ -14,21 +13,17 @@ use crate::http::{Answer, Asked, asked};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PollQuery {
+pub struct PollQuery {
     #[serde(default)]
     from_start: bool,
 }
 
-pub fn routes(state: Arc<TaxiiGateway>) -> Router {
-    Router::new().route("/v1/taxii", get(list)).route("/v1/taxii/{name}/poll", post(poll)).with_state(state)
+pub async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> Answer<SourceList> {
+    let sources = taxii.pollers().iter().map(|poller| poller.status()).collect::<Result<_, _>>()?;
+    Ok(Json(SourceList { sources }))
 }
 
-async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> Answer<SourceList> {
-    let sources = taxii.pollers().iter().map(|poller| poller.status()).collect::<Result<_, _>>();
-    Ok(Json(SourceList { sources: sources.map_err(ServiceError::from)? }))
-}
-
-async fn poll(
+pub async fn poll(
     State(taxii): State<Arc<TaxiiGateway>>,
     Path(name): Path<String>,
     query: Asked<PollQuery>,
@@ -37,5 +32,5 @@ async fn poll(
         ServiceError::not_found_text(format!("no [[taxii]] entry is named `{name}`"))
             .hint("`cresset taxii status` lists them")
     })?;
-    Ok(Json(poller.poll(asked(query)?.from_start).await.map_err(ServiceError::from)?))
+    Ok(Json(poller.poll(asked(query)?.from_start).await?))
 }

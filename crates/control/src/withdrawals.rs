@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use cresset_api::orders::OrderRecord;
 use cresset_api::withdrawals::{
     AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer,
@@ -33,7 +32,7 @@ const LISTED_MAX: usize = 10_000;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ListQuery {
+pub struct ListQuery {
     object: Option<String>,
     limit: Option<usize>,
 }
@@ -56,21 +55,12 @@ pub struct Recalls {
     pub(super) orders: Orders,
 }
 
-pub fn routes(control: Recalls, misp: Arc<MispGateway>) -> Router {
-    Router::new()
-        .route("/v1/withdraw", post(withdraw))
-        .route("/v1/withdrawals", get(list).with_state((control.clone(), misp)))
-        .route("/v1/withdrawals/confirm", post(confirm))
-        .route("/v1/withdrawals/allow", post(allow))
-        .with_state(control)
-}
-
-async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawAnswer> {
+pub async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawAnswer> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
 }
 
-async fn list(
+pub async fn list(
     State((control, misp)): State<(Recalls, Arc<MispGateway>)>,
     query: Asked<ListQuery>,
 ) -> Answer<WithdrawalsAnswer> {
@@ -83,16 +73,16 @@ async fn list(
     Ok(Json(answer))
 }
 
-async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawalsAnswer> {
+pub async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawalsAnswer> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.confirm(caller, request))?))
 }
 
 /// Takes a withdrawn object off the suppression list, and records who did.
-async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
+pub async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
     let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let (uid, uuid, reason) = (caller.person()?, parse_uuid(&request.object)?, reason_of(request.reason)?);
-    if !block_in_place(|| control.withdrawals.allow(&uuid)).map_err(ServiceError::from)? {
+    if !block_in_place(|| control.withdrawals.allow(&uuid))? {
         let message = format!("this hub remembers no withdrawn content of object {}", uuid.hyphenated());
         return Err(ServiceError::not_found_text(message).hint("give the UUID that the refusal names").into());
     }

@@ -7,10 +7,9 @@ pub mod timestamps;
 use std::path::Path;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
 use cresset_api::export::{ExportAnswer, ExportRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{Lifecycle, audit_bundle};
@@ -26,7 +25,7 @@ use cresset_provenance::export::{
 
 use self::counterparts::Counterparts;
 use self::readme::Readme;
-use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 
 /// The service behind these routes.
 #[derive(Clone)]
@@ -34,11 +33,7 @@ pub struct Export {
     pub(super) lifecycle: Arc<Lifecycle>,
 }
 
-pub fn routes(control: Export) -> Router {
-    Router::new().route("/v1/export", post(export)).with_state(control)
-}
-
-async fn export(State(control): State<Export>, body: Body) -> Answer<ExportAnswer> {
+pub async fn export(State(control): State<Export>, body: Body) -> Answer<ExportAnswer> {
     Ok(Json(control.export(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
@@ -51,7 +46,7 @@ impl Export {
 
     fn write(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {
         let Lifecycle { store, log, .. } = &*self.lifecycle;
-        let path = Path::new(&request.directory);
+        let path = &absolute(&request.directory)?;
         let destination = destination(path, request.archive)?;
         let period = Period { since: request.since.map(UnixSeconds), until: request.until.map(UnixSeconds) };
         if period.since.zip(period.until).is_some_and(|(since, until)| since > until) {
@@ -152,9 +147,6 @@ impl Export {
 }
 
 fn destination(path: &Path, is_archive: bool) -> Result<Destination<'_>, ServiceError> {
-    if !path.is_absolute() {
-        return Err(ServiceError::usage("the directory must be an absolute path"));
-    }
     if is_archive && path.symlink_metadata().is_ok() {
         return Err(ServiceError::usage(format!("`{}` exists already", path.display())).hint("choose another name"));
     }
