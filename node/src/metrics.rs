@@ -7,31 +7,16 @@ use std::fmt;
 use cresset_control::status::figures::Figures;
 use cresset_gateway::TargetStatus;
 use cresset_hub::sync::evidence::LogStanding;
-use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 
 /// Every one is always there, so that an alert can rely on it.
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Peer {
-    peer: String,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Reason {
-    reason: String,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Target {
-    kind: String,
-    name: String,
-}
+type Labels = Vec<(&'static str, String)>;
 
 /// The page in the OpenMetrics text format.
 pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
@@ -44,20 +29,17 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         ("store_reads", "Lookups and scans of the database since the start", figures.store.reads),
         ("json_parsed_bytes", "Bytes of JSON documents parsed since the start", figures.json_parsed_bytes),
     ] {
-        let counter = Counter::<u64>::default();
-        counter.inc_by(value);
-        registry.register(name, help, counter);
+        registry.register(name, help, ConstCounter::new(value));
     }
 
-    let sign = Gauge::<f64, std::sync::atomic::AtomicU64>::default();
-    sign.set(f64::from(u32::try_from(figures.sign_us).unwrap_or(u32::MAX)) / 1_000_000.0);
+    let sign = ConstGauge::new(f64::from(u32::try_from(figures.sign_us).unwrap_or(u32::MAX)) / 1_000_000.0);
     registry.register("checkpoint_sign_seconds", "Time that the token took for the last checkpoint", sign);
 
-    let up = Family::<Peer, Gauge>::default();
-    let mirrored = Family::<Peer, Gauge>::default();
-    let barred = Family::<Peer, Gauge>::default();
+    let up = Family::<Labels, Gauge>::default();
+    let mirrored = Family::<Labels, Gauge>::default();
+    let barred = Family::<Labels, Gauge>::default();
     for (domain, connected, leaves) in &figures.peers {
-        let peer = Peer { peer: domain.clone() };
+        let peer = vec![("peer", domain.clone())];
         up.get_or_create(&peer).set(i64::from(*connected));
         mirrored.get_or_create(&peer).set(signed(*leaves));
         barred.get_or_create(&peer).set(i64::from(figures.barred.contains(domain)));
@@ -66,18 +48,18 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     registry.register("peer_mirrored_leaves", "Leaves of the hub's log held here", mirrored);
     registry.register("peer_barred", "Whether an officer suspended the hub, or operators here blocked it", barred);
 
-    let (stale, frozen) = (Family::<Peer, Gauge>::default(), Family::<Peer, Gauge>::default());
+    let (stale, frozen) = (Family::<Labels, Gauge>::default(), Family::<Labels, Gauge>::default());
     for (domain, standing) in &figures.standings {
-        let peer = Peer { peer: domain.clone() };
+        let peer = vec![("peer", domain.clone())];
         stale.get_or_create(&peer).set(i64::from(*standing == LogStanding::Stale));
         frozen.get_or_create(&peer).set(i64::from(matches!(standing, LogStanding::Frozen(_))));
     }
     registry.register("peer_log_stale", "Whether the hub's log has had no larger head for half an hour", stale);
     registry.register("peer_log_frozen", "Whether the hub's log signed two histories", frozen);
 
-    let not_taken = Family::<Reason, Counter>::default();
+    let not_taken = Family::<Labels, Counter>::default();
     for (reason, count) in &figures.not_taken {
-        not_taken.get_or_create(&Reason { reason: (*reason).to_owned() }).inc_by(*count);
+        not_taken.get_or_create(&vec![("reason", (*reason).to_owned())]).inc_by(*count);
     }
     registry.register(
         "objects_not_taken",
@@ -85,18 +67,18 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         not_taken,
     );
 
-    let refused = Family::<Reason, Counter>::default();
+    let refused = Family::<Labels, Counter>::default();
     // A family without a series is left out of the page, and dashboards could not tell that from a fault.
-    refused.get_or_create(&Reason { reason: "envelope".to_owned() }).inc_by(0);
+    refused.get_or_create(&vec![("reason", "envelope".to_owned())]).inc_by(0);
     for (reason, count) in &figures.refused {
-        refused.get_or_create(&Reason { reason: reason.clone() }).inc_by(*count);
+        refused.get_or_create(&vec![("reason", reason.clone())]).inc_by(*count);
     }
     registry.register("refused_messages", "Messages of peers that were refused", refused);
 
-    let trouble = Family::<Reason, Gauge>::default();
+    let trouble = Family::<Labels, Gauge>::default();
     for reason in DISK_TROUBLES {
         let is_so = figures.disk_trouble == Some(reason);
-        trouble.get_or_create(&Reason { reason: reason.into() }).set(i64::from(is_so));
+        trouble.get_or_create(&vec![("reason", reason.into())]).set(i64::from(is_so));
     }
     registry.register("disk_trouble", "Whether the disk is full, holds damaged files, or refuses writes", trouble);
 
@@ -109,11 +91,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
 
 /// The gauges without labels.
 fn register_gauges(registry: &mut Registry, figures: &Figures) {
-    let mut gauge = |name: &str, help: &str, value: u64| {
-        let gauge = Gauge::<i64>::default();
-        gauge.set(signed(value));
-        registry.register(name, help, gauge);
-    };
+    let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
     let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
     let unreadable = figures.unreadable;
@@ -187,9 +165,9 @@ fn register_gauges(registry: &mut Registry, figures: &Figures) {
 }
 
 fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
-    let [failing, backlog, last_success] = std::array::from_fn(|_| Family::<Target, Gauge>::default());
+    let [failing, backlog, last_success] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for status in targets {
-        let target = Target { kind: status.kind.clone(), name: status.name.clone() };
+        let target = vec![("kind", status.kind.clone()), ("name", status.name.clone())];
         failing.get_or_create(&target).set(i64::from(status.error.is_some()));
         backlog.get_or_create(&target).set(signed(status.backlog));
         last_success.get_or_create(&target).set(signed(status.last_success.unwrap_or(0)));

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use axum::Router;
 use axum::extract::State;
@@ -14,7 +13,7 @@ use cresset_gateway::forwarding::View;
 use cresset_protocol::diagnostic::Problem;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
@@ -90,15 +89,9 @@ fn role_metrics(role: &Role) -> Result<String, fmt::Error> {
     for name in ["writer", "standby", "gateway"] {
         roles.get_or_create(&[("role", name)]).set(i64::from(name == current));
     }
-    let (cut_off, lag) = (Gauge::<i64>::default(), Gauge::<f64, AtomicU64>::default());
-    cut_off.set(i64::from(is_cut_off));
-    lag.set(lag_s);
-    let epoch = Gauge::<i64>::default();
-    if let Role::Writer(status) = role
-        && let Some(lease) = &status.lease
-    {
-        epoch.set(lease.epoch().try_into().unwrap_or(i64::MAX));
-    }
+    let (cut_off, lag) = (ConstGauge::new(i64::from(is_cut_off)), ConstGauge::<f64>::new(lag_s));
+    let lease = if let Role::Writer(status) = role { status.lease.as_ref() } else { None };
+    let epoch = ConstGauge::<i64>::new(lease.map_or(0, |lease| lease.epoch().try_into().unwrap_or(i64::MAX)));
     let mut registry = Registry::with_prefix("cresset");
     registry.register("role", "Whether this process is the writer, a standby or a gateway process", roles);
     registry.register("database_unusable", "Whether a standby or gateway process cannot use PostgreSQL", cut_off);

@@ -11,12 +11,13 @@ pub struct HoldsAnswer {
 }
 
 /// `POST /v1/holds/undo`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct UndoRequest {
-    /// Which.
+    /// Its number in `cresset publish waiting`.
     pub id: u64,
-    /// Why; recorded.
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT", default_value = "")]
     #[serde(default)]
     pub reason: String,
 }

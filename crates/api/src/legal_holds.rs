@@ -3,11 +3,27 @@
 use serde::{Deserialize, Serialize};
 
 /// `POST /v1/legal-holds`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum LegalHoldOrder {
-    Add { object: String, ground: String },
-    Release { object: String, reason: String },
+    /// Keep an object from being destroyed. Once withdrawn, it is still not served.
+    Add {
+        /// UUID of the object.
+        #[arg(id = "uuid", value_name = "UUID")]
+        object: String,
+        /// The law or order; the object's owner and your auditor see it.
+        #[arg(long, value_name = "TEXT")]
+        ground: String,
+    },
+    /// End a hold. If the object is due for destruction, it is destroyed.
+    Release {
+        /// UUID of the object.
+        #[arg(id = "uuid", value_name = "UUID")]
+        object: String,
+        /// Reason; recorded with your user id.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
 }
 
 /// The holds in force.

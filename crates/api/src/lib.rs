@@ -1,5 +1,7 @@
 //! The control API's requests, responses and states (`protocol-spec/11-control-api.md`), and a client for it.
 //!
+//! A request that a command sends as it was typed is also that command's arguments: the docs of its fields are their help.
+//!
 //! The crate is internal to the node: its Rust API may change in any release. The JSON may not.
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

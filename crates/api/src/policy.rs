@@ -100,9 +100,10 @@ pub struct AdoptRequest {
 }
 
 /// `POST /v1/policy/rollback`: goes back to what was in force before the national bundle of now.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
-    /// Why; recorded.
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
     pub reason: String,
 }

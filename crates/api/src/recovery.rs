@@ -3,10 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 /// `POST /v1/gate`: one person's word that the log may be signed although too few hubs confirm its newest head.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct GateRequest {
-    /// Why; recorded.
+    /// Why you are sure that this disk has the newest state; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
     pub reason: String,
 }
 

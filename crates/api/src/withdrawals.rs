@@ -1,36 +1,55 @@
 //! Withdrawals: ordering one, the receipts, and confirming a destruction.
 
-use cresset_hub::withdrawal::{Exclusion, HubOutcome, Undelivered};
+use clap::builder::PossibleValuesParser;
+use cresset_hub::withdrawal::{CLASSES, Exclusion, HubOutcome, Undelivered};
 use cresset_misp::ServerCopy;
 use cresset_network::Receipt;
 use serde::{Deserialize, Serialize};
 
 /// `POST /v1/withdraw`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct WithdrawRequest {
+    /// UUID of an object that this hub published.
+    #[arg(id = "uuid", value_name = "UUID")]
     pub object: String,
+    /// What holders do after they stop serving it: keep it (error), destroy it within 72 hours (personal-data, source-protection), or
+    /// have a person decide (legal-order).
+    #[arg(long, value_parser = PossibleValuesParser::new(CLASSES))]
     pub class: String,
+    /// Reason, for your auditor. It cannot be erased, so do not put personal data in it.
+    #[arg(long, value_name = "TEXT")]
     pub reason: String,
-    /// Destroy this hub's copy at once.
+    /// Also destroy this hub's copy at once.
+    #[arg(long)]
     #[serde(default)]
     pub now: bool,
 }
 
 /// `POST /v1/withdrawals/confirm`: one object, or all of one hub.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct ConfirmRequest {
+    /// UUID of the object.
+    #[arg(id = "uuid", value_name = "UUID", required_unless_present = "from", conflicts_with = "from")]
     pub object: Option<String>,
+    /// Everything that this hub has asked to be destroyed: country, domain or id.
+    #[arg(long, value_name = "HUB")]
     pub from: Option<String>,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
 }
 
 /// `POST /v1/withdrawals/allow`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct AllowRequest {
+    /// UUID of the object, as the refusal names it.
+    #[arg(id = "uuid", value_name = "UUID")]
     pub object: String,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
     pub reason: String,
 }
 

@@ -21,7 +21,19 @@ pub enum AccountCommand {
     /// List the accounts and what each may see.
     List,
     /// Create a new API key. Older keys stay valid for two weeks.
-    Key(AccountKeyArguments),
+    Key {
+        /// Account id, from `cresset account list`.
+        account: String,
+        /// Days until the key expires.
+        #[arg(long, default_value_t = 365)]
+        days: u64,
+        /// Revoke the older keys now, for example because one was lost.
+        #[arg(long)]
+        at_once: bool,
+        /// Make the new key read-only.
+        #[arg(long)]
+        read_only: bool,
+    },
     /// Give an account a role.
     Grant(AccountRoleArguments),
     /// Take a role from an account.
@@ -88,21 +100,6 @@ pub struct AccountAddArguments {
     pub(crate) days: u64,
 }
 
-#[derive(Clone, Debug, Args)]
-pub struct AccountKeyArguments {
-    /// Account id, from `cresset account list`.
-    pub(crate) account: String,
-    /// Days until the key expires.
-    #[arg(long, default_value_t = 365)]
-    pub(crate) days: u64,
-    /// Revoke the older keys now, for example because one was lost.
-    #[arg(long)]
-    pub(crate) at_once: bool,
-    /// Make the new key read-only.
-    #[arg(long)]
-    pub(crate) read_only: bool,
-}
-
 #[derive(Debug, Args)]
 pub struct AccountArguments {
     /// Account id, from `cresset account list`.
@@ -120,13 +117,10 @@ pub struct AccountRoleArguments {
 
 pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
     let order = match command {
-        AccountCommand::List => {
-            return output.finish(&client.get("/v1/accounts")?, list);
-        }
+        AccountCommand::List => return output.finish(&client.get("/v1/accounts")?, list),
         AccountCommand::Add(arguments) => add(arguments)?,
-        AccountCommand::Key(arguments) => {
-            let AccountKeyArguments { account, days, at_once, read_only } = arguments.clone();
-            AccountRequest::Key { account, days, at_once, read_only }
+        &AccountCommand::Key { ref account, days, at_once, read_only } => {
+            AccountRequest::Key { account: account.clone(), days, at_once, read_only }
         }
         AccountCommand::Grant(named) => AccountRequest::Grant { account: named.account.clone(), role: named.role },
         AccountCommand::Revoke(named) => AccountRequest::Revoke { account: named.account.clone(), role: named.role },
@@ -170,7 +164,7 @@ fn outcome(command: &AccountCommand, answer: &AccountList) -> String {
     let Some(account) = answer.accounts.first() else { return String::new() };
     let done = match command {
         AccountCommand::Add(_) => "is added",
-        AccountCommand::Key(_) => "has a new key",
+        AccountCommand::Key { .. } => "has a new key",
         AccountCommand::Grant(_) => "has the alert role",
         AccountCommand::Revoke(_) => "does not have the alert role any more",
         AccountCommand::Disable(_) => "is disabled: its calls are refused from now on",

@@ -12,6 +12,7 @@ use cresset_hub::review::quality::list_files;
 use cresset_hub::text::{clean, time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
+use crate::output::warnings;
 use crate::{CommandError, ExitCode, Outcome, Output, Table, files};
 
 const ROUTE: &str = "/v1/benign";
@@ -71,9 +72,7 @@ pub fn run(client: &Client, command: &BenignCommand, output: Output) -> Outcome 
         BenignCommand::Allow { values, terms } => (Change::Allow, values, &terms.reason, terms.expires),
         BenignCommand::Remove { values, reason } => (Change::Remove, values, reason, None),
         BenignCommand::Import { paths, terms } => return import(client, paths, terms, output),
-        BenignCommand::List => {
-            return output.finish(&client.get(ROUTE)?, in_force);
-        }
+        BenignCommand::List => return output.finish(&client.get(ROUTE)?, in_force),
     };
     let request = BenignOrder { order, values: values.clone(), reason: reason.clone(), expires_in_s };
     let answer: BenignAnswer = client.post(ROUTE, &request)?;
@@ -111,10 +110,7 @@ fn import(client: &Client, paths: &[PathBuf], terms: &TermsArguments, output: Ou
             Err(error) => return Err(error),
         }
     }
-    output.print(&answer, |answer| {
-        let warnings: Vec<String> = answer.warnings.iter().map(|text| format!("warning: {}\n", clean(text))).collect();
-        format!("Imported:\n{}{}", table(&answer.entries), warnings.concat())
-    });
+    output.print(&answer, |answer| format!("Imported:\n{}{}", table(&answer.entries), warnings(&answer.warnings)));
     Ok(code)
 }
 

@@ -42,9 +42,7 @@ pub struct About {
 
 pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outcome {
     let (about, order) = match command {
-        BlocklistCommand::Status => {
-            return output.finish(&client.get(ROUTE)?, text);
-        }
+        BlocklistCommand::Status => return output.finish(&client.get(ROUTE)?, text),
         BlocklistCommand::Accept { about, rejected: false } => (about, GrowthOrder::Accept),
         BlocklistCommand::Accept { about, rejected: true } => (about, GrowthOrder::AcceptRejected),
         BlocklistCommand::Reject(about) => (about, GrowthOrder::Reject),

@@ -7,9 +7,8 @@ use cresset_api::client::{Client, Query};
 use cresset_api::consent::ConsentAnswer;
 use cresset_hub::text::time;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
-use data_encoding::HEXLOWER;
 
-use crate::{CommandError, ExitCode, Outcome, Output, files};
+use crate::{ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct RosterConsentArguments {
@@ -38,8 +37,7 @@ pub fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) 
         });
         return Ok(ExitCode::Pending);
     };
-    let consent = HEXLOWER.decode(logged.consent.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
-    files::write(&arguments.out, &consent)?;
+    files::write_hex(&arguments.out, &logged.consent)?;
     output.finish(&answer, |answer| {
         format!(
             "This hub agrees to roster version {} without the old quorum (leaf {}).\nSend {} to the new officers; more than half of the \

@@ -7,7 +7,6 @@ use cresset_api::client::{Client, Query};
 use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
-use data_encoding::HEXLOWER;
 use serde::Deserialize;
 
 use crate::{CommandError, Outcome, Output, Table, files};
@@ -21,29 +20,23 @@ pub struct ContactsArguments {
 #[derive(Debug, Subcommand)]
 pub enum ContactsCommand {
     /// Set this hub's contacts and send them to all hubs. Replaces the previous ones.
-    State(ContactsStateArguments),
+    State {
+        /// TOML file with a `[[contact]]` for each person or desk.
+        file: PathBuf,
+    },
     /// Confirm that this hub's contacts are still correct.
     Renew,
     /// Erase this hub's contacts, here and at every other hub.
     Erase,
     /// Export all contacts, encrypted for an associate member who may read them.
-    Copy(ContactsCopyArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct ContactsStateArguments {
-    /// TOML file with a `[[contact]]` for each person or desk.
-    pub file: PathBuf,
-}
-
-#[derive(Debug, Args)]
-pub struct ContactsCopyArguments {
-    /// Name of the associate in the roster.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) to: String,
-    /// Where to write the file.
-    #[arg(long, short, value_name = "FILE")]
-    pub(crate) out: PathBuf,
+    Copy {
+        /// Name of the associate in the roster.
+        #[arg(long, value_name = "NAME")]
+        to: String,
+        /// Where to write the file.
+        #[arg(long, short, value_name = "FILE")]
+        out: PathBuf,
+    },
 }
 
 /// The file that an operator writes.
@@ -56,12 +49,12 @@ struct ContactsFile {
 pub fn run(client: &Client, arguments: &ContactsArguments, output: Output) -> Outcome {
     let answer: ContactsAnswer = match &arguments.command {
         None => client.get("/v1/contacts")?,
-        Some(ContactsCommand::State(arguments)) => {
-            client.post("/v1/contacts", &ContactsOrder::State { contacts: read(&arguments.file)? })?
+        Some(ContactsCommand::State { file }) => {
+            client.post("/v1/contacts", &ContactsOrder::State { contacts: read(file)? })?
         }
         Some(ContactsCommand::Renew) => client.post("/v1/contacts", &ContactsOrder::Renew)?,
         Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsOrder::Erase)?,
-        Some(ContactsCommand::Copy(arguments)) => return copy(client, arguments, output),
+        Some(ContactsCommand::Copy { to, out }) => return copy(client, to, out, output),
     };
     output.finish(&answer, text)
 }
@@ -73,17 +66,15 @@ fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
     Ok(file.contact)
 }
 
-fn copy(client: &Client, arguments: &ContactsCopyArguments, output: Output) -> Outcome {
-    let query = Query::default().with("to", Some(&arguments.to));
-    let answer: CopyAnswer = client.get_with("/v1/contacts/copy", query)?;
-    let file = HEXLOWER.decode(answer.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
-    files::write(&arguments.out, &file)?;
+fn copy(client: &Client, to: &str, out: &Path, output: Output) -> Outcome {
+    let answer: CopyAnswer = client.get_with("/v1/contacts/copy", Query::default().with("to", Some(to)))?;
+    files::write_hex(out, &answer.file)?;
     output.finish(&answer, |answer| {
         format!(
             "Contacts of {} hubs, encrypted to `{}`, are in {}: it opens them with `cresset-pki associate open`.\n",
             answer.hubs,
             clean(&answer.to),
-            arguments.out.display()
+            out.display()
         )
     })
 }

@@ -9,7 +9,7 @@ use cresset_cli::period;
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::output::views;
-use crate::{CommandError, Outcome, Output};
+use crate::{Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct ExportArguments {
@@ -32,10 +32,8 @@ pub struct ExportArguments {
 
 pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
     let directory = &arguments.directory;
-    // The daemon has another working directory than the person who asks.
-    let absolute = std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?;
     let request = ExportRequest {
-        directory: absolute.to_string_lossy().into_owned(),
+        directory: files::absolute(directory)?.to_string_lossy().into_owned(),
         generation: arguments.generation,
         archive: directory.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")),
         since: arguments.since.map(|time| time.0),

@@ -3,9 +3,10 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
+use data_encoding::HEXLOWER;
 
 use crate::CommandError;
 
@@ -37,6 +38,16 @@ pub fn read_kind(path: &Path, bytes_max: usize, wanted: FileKind) -> Result<Vec<
 /// Writes a file anew.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
     write_as(path, bytes, 0o644)
+}
+
+/// Writes a file that the hub has sent in hexadecimal.
+pub(crate) fn write_hex(path: &Path, hex: &str) -> Result<(), CommandError> {
+    write(path, &HEXLOWER.decode(hex.as_bytes()).map_err(|_| CommandError::BadAnswer)?)
+}
+
+/// A path for the hub, which has another working directory than the person who asks.
+pub fn absolute(path: &Path) -> Result<PathBuf, CommandError> {
+    std::path::absolute(path).map_err(|source| CommandError::file(path, source))
 }
 
 /// Writes a file with content of objects, for its owner only.

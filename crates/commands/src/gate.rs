@@ -1,6 +1,6 @@
 //! `cresset gate open`.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cresset_api::client::Client;
 use cresset_api::orders::GateAnswer;
 use cresset_api::recovery::GateRequest;
@@ -11,19 +11,11 @@ use crate::{ExitCode, Outcome, Output};
 #[derive(Debug, Subcommand)]
 pub enum GateCommand {
     /// Allow signing although too few hubs confirmed the log. Two Unix users must run this within ten minutes.
-    Open(GateOpenArguments),
+    Open(GateRequest),
 }
 
-#[derive(Debug, Args)]
-pub struct GateOpenArguments {
-    /// Why you are sure that this disk has the newest state; recorded with your user id.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
-}
-
-pub fn open(client: &Client, arguments: &GateOpenArguments, output: Output) -> Outcome {
-    let request = GateRequest { reason: arguments.reason.clone() };
-    let answer: GateAnswer = client.post("/v1/gate", &request)?;
+pub fn open(client: &Client, request: &GateRequest, output: Output) -> Outcome {
+    let answer: GateAnswer = client.post("/v1/gate", request)?;
     output.print(&answer, text);
     Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
 }

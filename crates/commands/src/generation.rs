@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_api::client::Client;
 use cresset_api::recovery::{GenerationAnswer, GenerationReason, GenerationRequest};
-use data_encoding::HEXLOWER;
 
-use crate::{CommandError, Outcome, Output, Table, files};
+use crate::{Outcome, Output, Table, files};
 
 #[derive(Debug, Args)]
 pub struct NextGenerationArguments {
@@ -22,8 +21,7 @@ pub struct NextGenerationArguments {
 pub fn next(client: &Client, arguments: &NextGenerationArguments, output: Output) -> Outcome {
     let request = GenerationRequest { reason: arguments.reason };
     let answer: GenerationAnswer = client.post("/v1/generation", &request)?;
-    let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
-    files::write(&arguments.out, &request)?;
+    files::write_hex(&arguments.out, &answer.request)?;
     output.finish(&answer, |answer| text(answer, arguments))
 }
 

@@ -23,12 +23,12 @@ pub struct ImpactArguments {
 }
 
 pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
-    output.finish(&ask(client, &arguments.hub, arguments.since)?, text)
+    output.finish(&ask(client, arguments)?, text)
 }
 
 /// What a hub was given since a moment.
-pub fn ask(client: &Client, hub: &str, since: Option<u64>) -> Result<ImpactAnswer, CommandError> {
-    let query = Query::default().with("hub", Some(hub)).with("since", since);
+pub fn ask(client: &Client, arguments: &ImpactArguments) -> Result<ImpactAnswer, CommandError> {
+    let query = Query::default().with("hub", Some(&arguments.hub)).with("since", arguments.since);
     Ok(client.get_with("/v1/impact", query)?)
 }
 

@@ -9,7 +9,7 @@ use cresset_hub::text::clean;
 use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
 
 use crate::output::views;
-use crate::{CommandError, ExitCode, Outcome, Output, Table};
+use crate::{Outcome, Output, Table, files};
 
 #[derive(Debug, Subcommand)]
 pub enum LakeCommand {
@@ -31,21 +31,19 @@ pub enum LakeCommand {
 pub fn run(client: &Client, command: &LakeCommand, output: Output) -> Outcome {
     match command {
         LakeCommand::Export { directory, account, training } => {
-            // The hub has another working directory.
-            let directory = std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?;
+            let directory = files::absolute(directory)?;
             let request = ExportRequest { directory, account: account.clone(), training: *training };
             let summary: Summary = client.post("/v1/lake/export", &request)?;
-            output.print(&summary, |summary| exported(&request, summary));
+            output.finish(&summary, |summary| exported(&request, summary))
         }
         LakeCommand::Status => {
             let list: LakeList = client.get("/v1/lake")?;
-            output.print(&list, |list| match list.lakes.is_empty() {
+            output.finish(&list, |list| match list.lakes.is_empty() {
                 true => "This hub keeps no lake. [[lake]] in its configuration names one.\n".to_owned(),
                 false => list.lakes.iter().map(status).collect::<Vec<_>>().join("\n"),
-            });
+            })
         }
     }
-    Ok(ExitCode::Ok)
 }
 
 fn exported(request: &ExportRequest, summary: &Summary) -> String {

@@ -7,9 +7,8 @@ use clap::Args;
 use cresset_api::client::{Client, ClientError};
 use cresset_api::leaving::{Hold, LeavingAnswer, LeavingRequest};
 use cresset_hub::text::clean;
-use data_encoding::HEXLOWER;
 
-use crate::{CommandError, Outcome, Output, Table, files};
+use crate::{Outcome, Output, Table, files};
 
 /// How often the daemon is asked how far it is.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
@@ -50,7 +49,7 @@ pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outco
     };
     let answer = follow(client, &request)?;
     if let (Some(closed), Some(out)) = (&answer.closed, &arguments.out) {
-        files::write(out, &HEXLOWER.decode(closed.departure.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
+        files::write_hex(out, &closed.departure)?;
     }
     output.finish(&answer, |answer| farewell(answer, arguments))
 }

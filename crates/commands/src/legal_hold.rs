@@ -11,39 +11,19 @@ const ROUTE: &str = "/v1/legal-holds";
 
 #[derive(Debug, Subcommand)]
 pub enum LegalHoldCommand {
-    /// Keep an object from being destroyed. Once withdrawn, it is still not served.
-    Add {
-        /// UUID of the object.
-        uuid: String,
-        /// The law or order; the object's owner and your auditor see it.
-        #[arg(long, value_name = "TEXT")]
-        ground: String,
-    },
-    /// End a hold. If the object is due for destruction, it is destroyed.
-    Release {
-        /// UUID of the object.
-        uuid: String,
-        /// Reason; recorded with your user id.
-        #[arg(long, value_name = "TEXT")]
-        reason: String,
-    },
+    #[command(flatten)]
+    Order(LegalHoldOrder),
     /// List the holds.
     List,
 }
 
 pub fn run(client: &Client, command: &LegalHoldCommand, output: Output) -> Outcome {
-    let post = |order: LegalHoldOrder| client.post(ROUTE, &order);
     let answer: LegalHoldsAnswer = match command {
-        LegalHoldCommand::Add { uuid, ground } => {
-            post(LegalHoldOrder::Add { object: uuid.clone(), ground: ground.clone() })?
-        }
-        LegalHoldCommand::Release { uuid, reason } => {
-            post(LegalHoldOrder::Release { object: uuid.clone(), reason: reason.clone() })?
-        }
+        LegalHoldCommand::Order(order) => client.post(ROUTE, order)?,
         LegalHoldCommand::List => client.get(ROUTE)?,
     };
     output.finish(&answer, |answer| match command {
-        LegalHoldCommand::Add { .. } => {
+        LegalHoldCommand::Order(LegalHoldOrder::Add { .. }) => {
             format!("{}\nMake a backup now: an older one does not have this hold.", text(answer))
         }
         _ => text(answer),

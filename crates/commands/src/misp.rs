@@ -10,7 +10,7 @@ use cresset_misp::connector::{
     ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
 };
 
-use crate::output::publish;
+use crate::output::{publish, warnings};
 use crate::publish::exit_code;
 use crate::{ExitCode, Outcome, Output, Table};
 
@@ -27,7 +27,12 @@ pub enum MispCommand {
     /// Show the synchronisation state and the events that need attention.
     Status(MispArguments),
     /// Withdraw an event that was deleted on the server.
-    Withdraw(MispWithdrawArguments),
+    Withdraw {
+        #[command(flatten)]
+        server: MispArguments,
+        /// UUID of the event.
+        event: String,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -36,46 +41,29 @@ pub struct MispArguments {
     pub(crate) name: String,
 }
 
-#[derive(Debug, Args)]
-pub struct MispWithdrawArguments {
-    #[command(flatten)]
-    pub(crate) server: MispArguments,
-    /// UUID of the event.
-    pub(crate) event: String,
-}
-
 pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
     let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
-    let is_well = match command {
-        MispCommand::List => {
-            let answer: ConnectorList = client.get("/v1/misp")?;
-            output.print(&answer, |answer| servers(&answer.servers));
-            true
-        }
-        MispCommand::Status(server) => {
-            let answer: ConnectorStatus = client.get(&order(server, ""))?;
-            output.print(&answer, status);
-            true
-        }
+    match command {
+        MispCommand::List => output.finish(&client.get("/v1/misp")?, |list: &ConnectorList| servers(&list.servers)),
+        MispCommand::Status(server) => output.finish(&client.get(&order(server, ""))?, status),
         MispCommand::Test(server) => {
             let answer: ConnectionTest = client.post(&order(server, "/test"), &())?;
             output.print(&answer, tested);
-            answer.error.is_none()
+            Ok(if answer.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
         MispCommand::Pull(server) | MispCommand::Push(server) => {
             let what = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
             let answer: SyncReport = client.post(&order(server, what), &())?;
             output.print(&answer, exchange);
-            answer.error.is_none()
+            Ok(if answer.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
-        MispCommand::Withdraw(MispWithdrawArguments { server, event }) => {
+        MispCommand::Withdraw { server, event } => {
             let order = order(server, &format!("/withdraw/{}", percent_encode(event)));
             let answer: PublishAnswer = client.post(&order, &())?;
             output.print(&answer, publish::text);
-            return Ok(exit_code(&answer));
+            Ok(exit_code(&answer))
         }
-    };
-    Ok(if is_well { ExitCode::Ok } else { ExitCode::Failure })
+    }
 }
 
 fn servers(servers: &[ConnectorInfo]) -> String {
@@ -115,12 +103,11 @@ fn exchange(run: &SyncReport) -> String {
 }
 
 fn tested(test: &ConnectionTest) -> String {
-    let mut text = match &test.error {
+    let text = match &test.error {
         None => format!("{} answers: {}.\n", clean(&test.server.url), clean(&test.version)),
         Some(_) => trouble(test.error.as_deref(), test.hint.as_deref()),
     };
-    test.warnings.iter().for_each(|warning| text.push_str(&format!("warning: {}\n", clean(warning))));
-    text
+    text + &warnings(&test.warnings)
 }
 
 fn trouble(error: Option<&str>, hint: Option<&str>) -> String {

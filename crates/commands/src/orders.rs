@@ -41,14 +41,10 @@ pub struct ReleaseOrderArguments {
 
 pub fn peer(client: &Client, command: &PeerCommand, output: Output) -> Outcome {
     let order = match command {
-        PeerCommand::Block(arguments) => {
-            BrakeOrder::Block { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
-        }
-        PeerCommand::Unblock(arguments) => {
-            BrakeOrder::Unblock { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
-        }
+        PeerCommand::Block(it) => BrakeOrder::Block { hub: it.hub.clone(), reason: it.reason.clone() },
+        PeerCommand::Unblock(it) => BrakeOrder::Unblock { hub: it.hub.clone(), reason: it.reason.clone() },
     };
-    send(client, &order, output)
+    output.finish(&client.post("/v1/brake", &order)?, text)
 }
 
 pub fn release(client: &Client, command: &ReleaseCommand, output: Output) -> Outcome {
@@ -56,7 +52,7 @@ pub fn release(client: &Client, command: &ReleaseCommand, output: Output) -> Out
         ReleaseCommand::Stop(arguments) => BrakeOrder::Stop { reason: arguments.reason.clone() },
         ReleaseCommand::Start(arguments) => BrakeOrder::Start { reason: arguments.reason.clone() },
     };
-    send(client, &order, output)
+    output.finish(&client.post("/v1/brake", &order)?, text)
 }
 
 pub fn orders(client: &Client, output: Output) -> Outcome {
@@ -69,10 +65,6 @@ pub fn orders(client: &Client, output: Output) -> Outcome {
         }
         table.render()
     })
-}
-
-fn send(client: &Client, order: &BrakeOrder, output: Output) -> Outcome {
-    output.finish(&client.post("/v1/brake", order)?, text)
 }
 
 fn text(answer: &BrakeAnswer) -> String {

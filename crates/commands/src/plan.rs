@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cresset_api::client::{Client, Query};
 use cresset_api::plans::PlanAnswer;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
@@ -14,45 +14,38 @@ use crate::{CommandError, Outcome, Output, files};
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
     /// Show what a plan would send, and who approved it.
-    Show(PlanShowArguments),
+    Show {
+        /// Plan file from `cresset publish --dry-run --plan-out`.
+        plan: PathBuf,
+        /// The document, to check that the plan is for it and is still valid.
+        file: Vec<PathBuf>,
+        #[command(flatten)]
+        options: FileOptions,
+    },
     /// Approve a plan. You must be a different Unix user than the publisher.
-    Approve(PlanApproveArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct PlanShowArguments {
-    /// Plan file from `cresset publish --dry-run --plan-out`.
-    pub(crate) plan: PathBuf,
-    /// The document, to check that the plan is for it and is still valid.
-    pub file: Vec<PathBuf>,
-    #[command(flatten)]
-    pub(crate) options: FileOptions,
-}
-
-#[derive(Debug, Args)]
-pub struct PlanApproveArguments {
-    /// Plan file from `cresset publish --dry-run --plan-out`.
-    pub(crate) plan: PathBuf,
-    /// The document that you reviewed.
-    #[arg(required = true)]
-    pub file: Vec<PathBuf>,
-    #[command(flatten)]
-    pub(crate) options: FileOptions,
-    /// Reason; recorded with your user id.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: Option<String>,
+    Approve {
+        /// Plan file from `cresset publish --dry-run --plan-out`.
+        plan: PathBuf,
+        /// The document that you reviewed.
+        #[arg(required = true)]
+        file: Vec<PathBuf>,
+        #[command(flatten)]
+        options: FileOptions,
+        /// Reason; recorded with your user id.
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
 }
 
 pub fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
     let answer: PlanAnswer = match command {
-        PlanCommand::Show(arguments) => {
-            let (query, body) = read(&arguments.plan, &arguments.file, &arguments.options)?;
+        PlanCommand::Show { plan, file, options } => {
+            let (query, body) = read(plan, file, options)?;
             client.upload("/v1/plans", query, body)?
         }
-        PlanCommand::Approve(arguments) => {
-            let (query, body) = read(&arguments.plan, &arguments.file, &arguments.options)?;
-            let query = query.with("reason", arguments.reason.as_ref());
-            client.upload("/v1/plans/approve", query, body)?
+        PlanCommand::Approve { plan, file, options, reason } => {
+            let (query, body) = read(plan, file, options)?;
+            client.upload("/v1/plans/approve", query.with("reason", reason.as_ref()), body)?
         }
     };
     output.finish(&answer, plans::plan)

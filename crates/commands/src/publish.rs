@@ -77,22 +77,15 @@ pub enum PublishCommand {
     /// List publishes that are on hold or were not sent.
     Waiting,
     /// Cancel a publish that is on hold.
-    Undo(UndoArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct UndoArguments {
-    /// Its number in `cresset publish waiting`.
-    pub(crate) id: u64,
-    /// Reason; recorded with your user id.
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    pub(crate) reason: String,
+    Undo(UndoRequest),
 }
 
 pub fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {
     match &arguments.command {
-        Some(PublishCommand::Waiting) => waiting(client, output),
-        Some(PublishCommand::Undo(arguments)) => undo(client, arguments, output),
+        Some(PublishCommand::Waiting) => output.finish(&client.get("/v1/holds")?, output::holds::holds),
+        Some(PublishCommand::Undo(request)) => {
+            output.finish(&client.post("/v1/holds/undo", request)?, output::holds::undone)
+        }
         None => publish(client, arguments, output),
     }
 }
@@ -289,15 +282,6 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
 fn quoted(word: &str) -> String {
     let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_./+,:=@".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
-}
-
-fn waiting(client: &Client, output: Output) -> Outcome {
-    output.finish(&client.get("/v1/holds")?, output::holds::holds)
-}
-
-fn undo(client: &Client, arguments: &UndoArguments, output: Output) -> Outcome {
-    let request = UndoRequest { id: arguments.id, reason: arguments.reason.clone() };
-    output.finish(&client.post("/v1/holds/undo", &request)?, output::holds::undone)
 }
 
 /// Something refused comes before nothing for anybody, and that before not yet signed or on hold.

@@ -7,20 +7,16 @@ use cresset_api::client::{Client, Query};
 use cresset_api::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
 use cresset_hub::text::time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
-use data_encoding::HEXLOWER;
 
 use crate::{CommandError, Outcome, Output, Table, files};
 
 #[derive(Debug, Subcommand)]
 pub enum CrlCommand {
     /// Refuse the listed certificates, unless a newer roster lists their keys again.
-    Import(CrlImportArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct CrlImportArguments {
-    /// Revocation list, PEM or DER.
-    pub file: PathBuf,
+    Import {
+        /// Revocation list, PEM or DER.
+        file: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -49,12 +45,11 @@ pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outco
     }
     let order = RenewalOrder { keys, at_once: arguments.at_once };
     let answer: RenewalAnswer = client.post("/v1/renewal", &order)?;
-    let decode = |hex: &String| HEXLOWER.decode(hex.as_bytes()).map_err(|_| CommandError::BadAnswer);
     // Before the request: keys that are asked for and cannot be recovered are worse than none.
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
-        files::write(path, &decode(supplement)?)?;
+        files::write_hex(path, supplement)?;
     }
-    files::write(&arguments.out, &decode(&answer.request)?)?;
+    files::write_hex(&arguments.out, &answer.request)?;
     output.finish(&answer, |answer| text(answer, &order, arguments))
 }
 

@@ -14,19 +14,16 @@ pub enum ReviewCommand {
     /// List the waiting items, oldest first.
     List,
     /// Show one item: why it waits, its content, and your options.
-    Show(CaseArguments),
+    Show {
+        /// Its number in `cresset review list`.
+        id: u64,
+    },
     /// Accept another hub's object unchanged.
     Release(CaseOrderArguments),
     /// Erase another hub's object, or leave your own held content unsent.
     Drop(CaseOrderArguments),
     /// Supply a missing label or role for your own object, or dismiss a false alarm, and publish the new version.
     Answer(ReviewAnswerArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct CaseArguments {
-    /// Its number in `cresset review list`.
-    pub(crate) id: u64,
 }
 
 #[derive(Debug, Args)]
@@ -67,35 +64,24 @@ pub struct ReviewAnswerArguments {
 }
 
 pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome {
-    match command {
-        ReviewCommand::List => {
-            output.print(&client.get("/v1/review")?, review::list);
-        }
-        ReviewCommand::Show(arguments) => {
-            let path = format!("/v1/review/{}", arguments.id);
-            output.print(&client.get(&path)?, review::case);
-        }
+    let (order, words) = match command {
+        ReviewCommand::List => return output.finish(&client.get("/v1/review")?, review::list),
+        ReviewCommand::Show { id } => return output.finish(&client.get(&format!("/v1/review/{id}"))?, review::case),
+        ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
         ReviewCommand::Release(arguments) => {
             let order = ReviewOrder::Release { id: arguments.id, reason: arguments.reason.clone() };
-            decide(client, &order, "It is served from now on, and its owner is told.", output)?;
+            (order, "It is served from now on, and its owner is told.")
         }
         ReviewCommand::Drop(arguments) => {
-            let order = ReviewOrder::Drop { id: arguments.id, reason: arguments.reason.clone() };
-            decide(client, &order, "It does not wait any more.", output)?;
+            (ReviewOrder::Drop { id: arguments.id, reason: arguments.reason.clone() }, "It does not wait any more.")
         }
-        ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
-    }
-    Ok(ExitCode::Ok)
+    };
+    let case: CaseSummary = client.post("/v1/review", &order)?;
+    output.finish(&case, |case| review::decided(case, words))
 }
 
 pub fn held(client: &Client, output: Output) -> Outcome {
     output.finish(&client.get("/v1/held")?, review::held)
-}
-
-fn decide(client: &Client, order: &ReviewOrder, words: &str, output: Output) -> Result<(), CommandError> {
-    let answer: CaseSummary = client.post("/v1/review", order)?;
-    output.print(&answer, |case| review::decided(case, words));
-    Ok(())
 }
 
 fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) -> Outcome {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cresset_api::client::{Client, Query};
 
 use crate::consent::RosterConsentArguments;
@@ -12,15 +12,12 @@ use crate::{Outcome, Output, files};
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {
     /// Import a newer roster, a suspension or a policy bundle, and pass it on to the other hubs.
-    Import(RosterImportArguments),
+    Import {
+        /// Roster file, or a file from `cresset-pki suspend`, `reinstate` or `policy bundle`.
+        file: PathBuf,
+    },
     /// Approve a roster when too few officers are left to sign it.
     Consent(RosterConsentArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct RosterImportArguments {
-    /// Roster file, or a file from `cresset-pki suspend`, `reinstate` or `policy bundle`.
-    pub file: PathBuf,
 }
 
 pub fn import(client: &Client, file: &Path, output: Output) -> Outcome {

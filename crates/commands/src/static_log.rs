@@ -32,9 +32,7 @@ pub struct ProveArguments {
 }
 
 pub fn export(client: &Client, arguments: &ExportTilesArguments, output: Output) -> Outcome {
-    // The daemon has another working directory than the person who asks.
-    let absolute = std::path::absolute(&arguments.directory);
-    let directory = absolute.map_err(|source| CommandError::file(&arguments.directory, source))?;
+    let directory = files::absolute(&arguments.directory)?;
     let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
     output.finish(&client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?, disk::tiles)
 }

@@ -1,13 +1,13 @@
 //! `cresset backup` and `cresset restore`.
 
 use std::fs::DirEntry;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{Client, ClientError};
 use cresset_api::disk::{BackupAnswer, BackupRequest};
 use cresset_commands::CommandError;
-use cresset_commands::exit_code::ExitCode;
+use cresset_commands::files::absolute;
 use cresset_commands::output::{Output, disk};
 use cresset_control::disk::backup::{answer, back_up, restore_warnings};
 use cresset_gateway::accounts::learn_revocations;
@@ -61,8 +61,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
         }
         made => made.map_err(ClientError::with_write_hint)?,
     };
-    output.print(&made, disk::backup);
-    Ok(ExitCode::Ok)
+    Ok(output.finish(&made, disk::backup)?)
 }
 
 /// The store of a stopped hub.
@@ -123,8 +122,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file(&copy, source))?;
     }
     let answer = BackupAnswer { warnings, ..answer(&directory, &name, &restored.manifest, 0) };
-    output.print(&answer, |answer| disk::restored(answer, fenced));
-    Ok(ExitCode::Ok)
+    Ok(output.finish(&answer, |answer| disk::restored(answer, fenced))?)
 }
 
 /// The lease of an empty PostgreSQL, if the hub is configured for that.
@@ -143,9 +141,4 @@ fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
         delete_outdated_fences(&directories)?;
     }
     Ok(lease)
-}
-
-fn absolute(directory: &Path) -> Result<std::path::PathBuf, NodeError> {
-    // The daemon has another working directory than the person who asks.
-    Ok(std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?)
 }

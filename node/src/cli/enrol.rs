@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use cresset_cli::FileKind;
-use cresset_commands::exit_code::ExitCode;
 use cresset_commands::files;
 use cresset_commands::output::Output;
 use cresset_commands::output::table::Table;
@@ -154,8 +153,7 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
         consortium: consortium.to_string(),
         recovery_key: made_recovery_key.then_some(recovery_file),
     };
-    output.print(&answer, requested);
-    Ok(ExitCode::Ok)
+    Ok(output.finish(&answer, requested)?)
 }
 
 pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> Outcome {
@@ -172,8 +170,7 @@ pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: 
         hubs: roster.active_hubs().count(),
         warnings: roster.warnings(now).iter().map(ToString::to_string).collect(),
     };
-    output.print(&answer, finished);
-    Ok(ExitCode::Ok)
+    Ok(output.finish(&answer, finished)?)
 }
 
 fn known_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {

@@ -153,8 +153,11 @@ impl From<ClientError> for NodeError {
 impl NodeError {
     /// The message and its causes on one line, for the log.
     pub(crate) fn with_causes(&self) -> String {
-        let causes = std::iter::successors(self.source(), |cause| (*cause).source());
-        causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
+        self.causes().fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
+    }
+
+    fn causes(&self) -> impl Iterator<Item = String> {
+        std::iter::successors(self.source(), |cause| (*cause).source()).map(|cause| cause.to_string())
     }
 
     /// The exit code.
@@ -172,12 +175,11 @@ impl NodeError {
                 if error.forbids_login() { ExitCode::PinRefused } else { ExitCode::Token }
             }
             Self::DataDir(DataDirError::Chain(_) | DataDirError::Damaged { .. }) => ExitCode::Integrity,
-            Self::Socket(SocketError::Taken(_)) | Self::DaemonRuns | Self::Store(StoreError::Locked { .. }) => {
-                ExitCode::Busy
-            }
-            Self::Storage(StorageError::WriterRuns) | Self::Migrate(MigrateError::Store(StoreError::Locked { .. })) => {
-                ExitCode::Busy
-            }
+            Self::Socket(SocketError::Taken(_))
+            | Self::DaemonRuns
+            | Self::Storage(StorageError::WriterRuns)
+            | Self::Store(StoreError::Locked { .. })
+            | Self::Migrate(MigrateError::Store(StoreError::Locked { .. })) => ExitCode::Busy,
             Self::Storage(
                 StorageError::NoDatabase
                 | StorageError::NoGateway
@@ -245,26 +247,17 @@ impl NodeError {
         if json {
             return cresset_cli::print_error(true, self, self.hint().as_deref(), self.exit_code() as u8);
         }
-        let mut text = String::new();
-        lines(&mut text, "error: ", &self.to_string());
-        let mut cause = self.source();
-        while let Some(error) = cause {
-            lines(&mut text, "  because ", &error.to_string());
-            cause = error.source();
-        }
-        if let Some(hint) = self.hint() {
-            lines(&mut text, "hint: ", &hint);
-        }
+        let mut text = lines("error: ", &self.to_string());
+        text.extend(self.causes().map(|cause| lines("  because ", &cause)));
+        text.extend(self.hint().map(|hint| lines("hint: ", &hint)));
         // Nobody is left to tell if stderr is closed.
         let _ = io::stderr().lock().write_all(text.as_bytes());
     }
 }
 
-fn lines(text: &mut String, prefix: &str, message: &str) {
-    text.push_str(prefix);
+fn lines(prefix: &str, message: &str) -> String {
     let cleaned: Vec<String> = message.trim_end().lines().map(clean).collect();
-    text.push_str(&cleaned.join("\n"));
-    text.push('\n');
+    format!("{prefix}{}\n", cleaned.join("\n"))
 }
 
 /// The exit code.

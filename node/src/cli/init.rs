@@ -52,8 +52,7 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Out
         data_dir: data_dir.display().to_string(),
         consortium: consortium.to_string(),
     };
-    output.print(&answer, text);
-    Ok(ExitCode::Ok)
+    Ok(output.finish(&answer, text)?)
 }
 
 /// Creates the data directory for a consortium. Refuses one that belongs to another.

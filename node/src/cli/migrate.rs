@@ -4,7 +4,6 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
-use cresset_commands::exit_code::ExitCode;
 use cresset_commands::output::{Output, bytes};
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
@@ -47,8 +46,7 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
     let lease = storage::acquire(&config.hub)?;
     let migrated = migrate(&config.hub, &lease, arguments.to)?;
     lease.release();
-    output.print(&migrated, text);
-    Ok(ExitCode::Ok)
+    Ok(output.finish(&migrated, text)?)
 }
 
 /// Moves the store, and then the hub's files.

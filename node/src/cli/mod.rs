@@ -21,6 +21,7 @@ use std::process::ExitCode as ProcessExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
+use cresset_api::withdrawals::WithdrawRequest;
 use cresset_commands::exit_code::ExitCode;
 use cresset_commands::gate::{self, GateCommand};
 use cresset_commands::output::Output;
@@ -109,7 +110,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Alert(alert::AlertCommand),
     /// Take a published object back from every hub.
-    Withdraw(withdraw::WithdrawArguments),
+    Withdraw(WithdrawRequest),
     /// List withdrawals, and what each hub has done with its copy.
     Withdrawals(withdraw::WithdrawalsArguments),
     /// Keep objects from being destroyed, on a legal ground.
@@ -272,13 +273,10 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Lake(command) => lake::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
-        Command::Openapi => {
-            output.print(&Gateways::describe(), |document| document.to_pretty_json().unwrap_or_default());
-            Ok(ExitCode::Ok)
-        }
-        Command::Roster(RosterCommand::Import(arguments)) => roster::import(&client(config)?, &arguments.file, output),
+        Command::Openapi => output.finish(&Gateways::describe(), |api| api.to_pretty_json().unwrap_or_default()),
+        Command::Roster(RosterCommand::Import { file }) => roster::import(&client(config)?, file, output),
         Command::Roster(RosterCommand::Consent(arguments)) => consent::run(&client(config)?, arguments, output),
-        Command::Crl(CrlCommand::Import(arguments)) => renew::import_list(&client(config)?, &arguments.file, output),
+        Command::Crl(CrlCommand::Import { file }) => renew::import_list(&client(config)?, file, output),
         Command::Evidence(arguments) => evidence::run(&client(config)?, arguments, output),
         Command::Gate(GateCommand::Open(arguments)) => gate::open(&client(config)?, arguments, output),
         Command::NextGeneration(arguments) => generation::next(&client(config)?, arguments, output),

@@ -83,13 +83,10 @@ impl Diagnostic for StorageError {
 impl StorageError {
     /// Whether a failover or a repair of the database can end it.
     pub(crate) const fn is_transient(&self) -> bool {
+        let (Self::Postgres(error) | Self::Files(DataDirError::Postgres(error))) = self else { return false };
         matches!(
-            self,
-            Self::Postgres(
-                PostgresError::Unavailable { .. } | PostgresError::Misconfigured { .. } | PostgresError::Lost { .. }
-            ) | Self::Files(DataDirError::Postgres(
-                PostgresError::Unavailable { .. } | PostgresError::Misconfigured { .. } | PostgresError::Lost { .. }
-            ))
+            error,
+            PostgresError::Unavailable { .. } | PostgresError::Misconfigured { .. } | PostgresError::Lost { .. }
         )
     }
 }

@@ -9,7 +9,14 @@ pub enum AlertCommand {
     /// Send an alert or a sensor report.
     Send(Box<SendArguments>),
     /// List alerts, newest first, and whom to call about those that were not acknowledged in time.
-    List(ListArguments),
+    List {
+        /// Only alerts without an all-clear.
+        #[arg(long)]
+        open: bool,
+        /// How many at most.
+        #[arg(long, value_name = "N", default_value_t = 50)]
+        limit: usize,
+    },
     /// Show an alert, and who has received and acknowledged it.
     Show {
         /// UUID of the alert.
@@ -31,7 +38,22 @@ pub enum AlertCommand {
         note: Option<String>,
     },
     /// Prepare the early warning for the CSIRTs network and EU-CyCLONe; send it with --send.
-    EarlyWarning(EarlyWarningArguments),
+    EarlyWarning {
+        /// UUID of the alert.
+        id: String,
+        /// Send it.
+        #[arg(long)]
+        send: bool,
+        /// Another title than the alert's.
+        #[arg(long, value_name = "TEXT")]
+        title: Option<String>,
+        /// Another description than the alert's.
+        #[arg(long, value_name = "TEXT")]
+        description: Option<String>,
+        /// Your assessment.
+        #[arg(long, value_name = "TEXT")]
+        note: Option<String>,
+    },
     /// Ask other hubs for information.
     Ask {
         /// UUID of the object or alert that the request is about.
@@ -144,34 +166,6 @@ pub(super) struct Details {
     /// For a sensor report: a reference to imagery; may be repeated.
     #[arg(long, value_name = "URL", requires = "sensor")]
     pub(super) imagery: Vec<String>,
-}
-
-#[derive(Debug, Args)]
-pub struct ListArguments {
-    /// Only alerts without an all-clear.
-    #[arg(long)]
-    pub(super) open: bool,
-    /// How many at most.
-    #[arg(long, value_name = "N", default_value_t = 50)]
-    pub(super) limit: usize,
-}
-
-#[derive(Debug, Args)]
-pub struct EarlyWarningArguments {
-    /// UUID of the alert.
-    pub(super) id: String,
-    /// Send it.
-    #[arg(long)]
-    pub(super) send: bool,
-    /// Another title than the alert's.
-    #[arg(long, value_name = "TEXT")]
-    pub(super) title: Option<String>,
-    /// Another description than the alert's.
-    #[arg(long, value_name = "TEXT")]
-    pub(super) description: Option<String>,
-    /// Your assessment.
-    #[arg(long, value_name = "TEXT")]
-    pub(super) note: Option<String>,
 }
 
 #[derive(Debug, Args)]

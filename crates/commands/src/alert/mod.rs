@@ -9,7 +9,7 @@ use cresset_alerts::{
 use cresset_api::client::{Client, Query, percent_encode};
 use serde_json::Value;
 
-use self::arguments::{Details, EarlyWarningArguments, MessageArguments, SendArguments, UpdateArguments};
+use self::arguments::{Details, MessageArguments, SendArguments, UpdateArguments};
 use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 pub use self::arguments::AlertCommand;
@@ -28,7 +28,9 @@ pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
         AlertCommand::Send(arguments) => {
             output.print(&client.post(ALERTS, &alert_form(arguments)?)?, |sent| text::sent("Alert", sent));
         }
-        AlertCommand::List(list) => output.print(&client.get_with(ALERTS, filter(list.open, list.limit))?, text::list),
+        AlertCommand::List { open, limit } => {
+            output.print(&client.get_with(ALERTS, filter(*open, *limit))?, text::list)
+        }
         AlertCommand::Show { id } => output.print(&client.get(&path(id, ""))?, text::detail),
         AlertCommand::Ack { id } => output.print(&client.post(&path(id, "/acknowledge"), &())?, text::acknowledged),
         AlertCommand::Update(arguments) => {
@@ -39,7 +41,7 @@ pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
             let sent = client.post(&path(id, "/clear"), &ClearForm { note: stated(note) })?;
             output.print(&sent, |sent| text::sent("All-clear for alert", sent));
         }
-        AlertCommand::EarlyWarning(EarlyWarningArguments { id, send, title, description, note }) => {
+        AlertCommand::EarlyWarning { id, send, title, description, note } => {
             let form = EarlyWarningForm { title: stated(title), description: stated(description), note: stated(note) };
             if *send {
                 output.print(&client.post(&path(id, "/early-warning"), &form)?, text::warned);

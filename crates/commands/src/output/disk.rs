@@ -4,8 +4,8 @@ use cresset_api::disk::{BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
 use cresset_api::log::TilesAnswer;
 use cresset_hub::text::clean;
 
-use super::bytes;
 use super::table::Table;
+use super::{bytes, warnings};
 
 /// A look through the store, or a repair of it.
 pub fn fsck(answer: &FsckAnswer) -> String {
@@ -76,7 +76,7 @@ pub fn backup(answer: &BackupAnswer) -> String {
         bytes(answer.new_bytes),
         clean(&answer.directory),
         clean(&answer.name),
-        warnings(answer)
+        warnings(&answer.warnings)
     )
 }
 
@@ -96,12 +96,8 @@ pub fn restored(answer: &BackupAnswer, fenced: bool) -> String {
         answer.signed_size,
         clean(&answer.directory),
         clean(&answer.name),
-        warnings(answer)
+        warnings(&answer.warnings)
     )
-}
-
-fn warnings(answer: &BackupAnswer) -> String {
-    answer.warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
 
 /// A log as static files.

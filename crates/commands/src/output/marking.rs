@@ -104,15 +104,12 @@ fn document(document: &DocumentView) -> String {
         table.row([&names.len().to_string(), &format!("{words}: {}", some_of(names))]);
     }
     out.push_str(&table.render());
-    if !document.warnings.is_empty() {
-        let mut warnings = Table::new(2);
-        document.warnings.iter().take(LINES_MAX).for_each(|warning| warnings.row(["!", warning]));
-        if document.warnings.len() > LINES_MAX {
-            warnings.row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
-        }
-        out.push_str(&warnings.render());
+    let mut warnings = Table::new(2);
+    document.warnings.iter().take(LINES_MAX).for_each(|warning| warnings.row(["!", warning]));
+    if document.warnings.len() > LINES_MAX {
+        warnings.row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
     }
-    out
+    out + &warnings.render()
 }
 
 /// Warnings that a person reads at once.

@@ -18,6 +18,7 @@ pub mod withdrawals;
 
 use std::io::{self, Write};
 
+use cresset_hub::text::clean;
 use serde::Serialize;
 
 use crate::{ExitCode, Outcome};
@@ -34,7 +35,7 @@ pub struct Output {
 
 impl Output {
     /// Prints the answer of a command that has succeeded.
-    pub(crate) fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> Outcome {
+    pub fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> Outcome {
         self.print(answer, text);
         Ok(ExitCode::Ok)
     }
@@ -51,6 +52,16 @@ impl Output {
         // A reader that has gone away (`| head`) is no fault of ours.
         let _ = io::stdout().lock().write_all(out.as_bytes());
     }
+}
+
+/// `1 rule`, `2 rules`.
+pub(crate) fn counted(count: usize, what: &str) -> String {
+    if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
+}
+
+/// A line for each warning.
+pub(crate) fn warnings(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
 
 /// A number of bytes for people.

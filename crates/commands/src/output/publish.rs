@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::holds::on_hold;
 use super::table::Table;
-use super::{bytes, quality};
+use super::{bytes, counted, quality};
 use crate::CommandError;
 use crate::output::table::ranges;
 
@@ -104,7 +104,7 @@ type Fate<'a> = (Vec<&'a UnitLabel>, Vec<(&'a UnitLabel, &'a str)>, Carrier);
 
 /// One object.
 pub fn object(object: &PublishedObject) -> String {
-    let title = format!("{}  version {}  {}", clean(&object.uuid), object.version, units(object.units));
+    let title = format!("{}  version {}  {}", clean(&object.uuid), object.version, counted(object.units, "unit"));
     if let Some(reason) = &object.refused {
         return format!("{title}  NOT PUBLISHED\n  {}\n", clean(&reason.replace('\n', "; ")));
     }
@@ -116,11 +116,9 @@ pub fn object(object: &PublishedObject) -> String {
         (None, _) => "not released: this is the plan",
     };
     let mut out = format!("{title}  {outcome}\n{}", consequences(object));
-    for warning in &object.warnings {
-        let mut table = Table::new(2);
-        table.row(["warning", warning]);
-        out.push_str(&table.render());
-    }
+    let mut warnings = Table::new(2);
+    object.warnings.iter().for_each(|warning| warnings.row(["warning", warning]));
+    out.push_str(&warnings.render());
     for (hubs, (released, held, carrier)) in blocks(&object.hubs) {
         out.push('\n');
         out.push_str(&heading(&hubs, released.len(), object.units, carrier));
@@ -132,12 +130,9 @@ pub fn object(object: &PublishedObject) -> String {
         .flat_map(|hub| hub.held.iter())
         .map(|held| (held.rule.as_str(), held.words.as_str()))
         .collect();
-    if !rules.is_empty() {
-        out.push_str("\n  Rules that held units back\n");
-        let mut table = Table::new(4);
-        rules.iter().for_each(|(rule, words)| table.row([rule, words]));
-        out.push_str(&table.render());
-    }
+    let mut table = Table::new(4);
+    rules.iter().for_each(|(rule, words)| table.row([rule, words]));
+    out.push_str(&table.section("Rules that held units back"));
     out.push_str(&questions(object));
     out.push_str(&quality::text(&object.quality));
     if object.release.is_some() {
@@ -178,23 +173,14 @@ fn consequences(object: &PublishedObject) -> String {
 
 /// What waits for somebody's word.
 fn questions(object: &PublishedObject) -> String {
-    let mut out = String::new();
-    if !object.unclear.is_empty() {
-        out.push_str("\n  Nobody gets these before somebody has answered (`cresset review list`)\n");
-        let mut table = Table::new(4);
-        for open in &object.unclear {
-            let positions: Vec<usize> = open.units.iter().map(|unit| *unit as usize).collect();
-            table.row([&ranges(&positions), &open.words]);
-        }
-        out.push_str(&table.render());
+    let (mut unclear, mut rules) = (Table::new(4), Table::new(4));
+    for open in &object.unclear {
+        let positions: Vec<usize> = open.units.iter().map(|unit| *unit as usize).collect();
+        unclear.row([&ranges(&positions), &open.words]);
     }
-    if !object.second_person.is_empty() {
-        out.push_str("\n  A second person has to approve this (`--plan-out PLAN`, `cresset plan approve PLAN FILE`)\n");
-        let mut table = Table::new(4);
-        object.second_person.iter().for_each(|rule| table.row([&rule.rule, &rule.words]));
-        out.push_str(&table.render());
-    }
-    out
+    object.second_person.iter().for_each(|rule| rules.row([&rule.rule, &rule.words]));
+    unclear.section("Nobody gets these before somebody has answered (`cresset review list`)")
+        + &rules.section("A second person has to approve this (`--plan-out PLAN`, `cresset plan approve PLAN FILE`)")
 }
 
 /// Hubs in the order of the answer, those with the same fate together.
@@ -293,10 +279,6 @@ pub fn leaf(position: &LeafPosition) -> String {
         Some(index) => format!("{} #{index}", position.origin),
         None => format!("{} (not yet in the log)", position.origin),
     }
-}
-
-fn units(count: usize) -> String {
-    if count == 1 { "1 unit".to_owned() } else { format!("{count} units") }
 }
 
 #[cfg(test)]

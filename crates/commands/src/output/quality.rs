@@ -10,36 +10,22 @@ const GUARDED_SHOWN_MAX: usize = 50;
 
 /// Each part, as far as there is something to say.
 pub(super) fn text(quality: &Quality) -> String {
-    let mut out = String::new();
-    if !quality.listed.is_empty() {
-        out.push_str("\n  Likely false positives: these values are on warning lists\n");
-        let mut table = Table::new(4);
-        for listed in &quality.listed {
-            table.row([&format!("#{}", listed.position), &listed.label, &format!("{}: {}", listed.list, listed.entry)]);
-        }
-        out.push_str(&table.render());
+    let (mut on_lists, mut benign, mut lacks) = (Table::new(4), Table::new(4), Table::new(4));
+    for listed in &quality.listed {
+        on_lists.row([&format!("#{}", listed.position), &listed.label, &format!("{}: {}", listed.list, listed.entry)]);
     }
-    if !quality.guarded.is_empty() {
-        out.push_str("\n  Benign values: shared as context, but left out of block lists and detection streams\n");
-        let mut table = Table::new(4);
-        for guarded in quality.guarded.iter().take(GUARDED_SHOWN_MAX) {
-            table.row([&format!("#{}", guarded.position), &guarded.value, &guarded.reason]);
-        }
-        out.push_str(&table.render());
-        if quality.guarded.len() > GUARDED_SHOWN_MAX {
-            out.push_str("    and more, which `--json` shows\n");
-        }
+    for guarded in quality.guarded.iter().take(GUARDED_SHOWN_MAX) {
+        benign.row([&format!("#{}", guarded.position), &guarded.value, &guarded.reason]);
     }
-    if !quality.lacks.is_empty() {
-        out.push_str("\n  Readers will miss this ([publish.quality])\n");
-        let mut table = Table::new(4);
-        for lack in &quality.lacks {
-            let units = if lack.units.is_empty() { String::new() } else { format!(" ({})", ranges(&lack.units)) };
-            table.row([&lack.what, &format!("{}{units}", lack.advice)]);
-        }
-        out.push_str(&table.render());
+    for lack in &quality.lacks {
+        let units = if lack.units.is_empty() { String::new() } else { format!(" ({})", ranges(&lack.units)) };
+        lacks.row([&lack.what, &format!("{}{units}", lack.advice)]);
     }
-    out
+    let more = if quality.guarded.len() > GUARDED_SHOWN_MAX { "    and more, which `--json` shows\n" } else { "" };
+    on_lists.section("Likely false positives: these values are on warning lists")
+        + &benign.section("Benign values: shared as context, but left out of block lists and detection streams")
+        + more
+        + &lacks.section("Readers will miss this ([publish.quality])")
 }
 
 #[cfg(test)]

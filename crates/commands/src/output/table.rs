@@ -28,6 +28,11 @@ impl Table {
         self.rows.push(cells.iter().map(|cell| clean(cell)).collect());
     }
 
+    /// The lines under a title, after an empty line; nothing if there is no row.
+    pub(crate) fn section(&self, title: &str) -> String {
+        if self.rows.is_empty() { String::new() } else { format!("\n  {title}\n{}", self.render()) }
+    }
+
     /// All lines, each ending in a newline.
     pub fn render(&self) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);

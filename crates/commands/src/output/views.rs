@@ -205,7 +205,7 @@ pub fn export(answer: &ExportAnswer) -> String {
         (false, true) => "; a name that ends in .tar gives one signed archive",
         (false, false) => "",
     };
-    let warnings: String = answer.warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect();
+    let warnings = super::warnings(&answer.warnings);
     format!("Wrote {} leaves in {} files to {directory}{signed}\n{warnings}", answer.leaves, answer.files)
 }
 

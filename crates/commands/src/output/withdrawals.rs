@@ -7,6 +7,7 @@ use cresset_api::withdrawals::{
 };
 use cresset_hub::text::{clean, time};
 
+use super::counted;
 use super::table::Table;
 
 /// What `cresset withdraw` has done.
@@ -22,7 +23,7 @@ pub fn withdrawn(answer: &WithdrawAnswer) -> String {
         "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n";
     format!(
         "{object} {verb} ({class}, {}).\n{}{}Receipts: cresset withdrawals {object}",
-        versions(answer.versions),
+        counted(answer.versions, "version"),
         table.render(),
         if answer.signed { "" } else { unsigned },
     )
@@ -68,7 +69,7 @@ pub fn one(answer: &WithdrawalsAnswer) -> String {
             "{}  {}, {}\nWithdrawn {}{by}: {}\n\n{}\nReceipts are each hub's word; its auditor can check them. They do not cover:\n{unseen}",
             own.object,
             own.class,
-            versions(own.versions),
+            counted(own.versions, "version"),
             time(own.at),
             clean(&own.reason),
             table.render(),
@@ -144,8 +145,4 @@ fn detail(copy: &CopyStatus) -> String {
         CopyState::Unsupported => "still serves it: its release ignores withdrawals".to_owned(),
         CopyState::Unreachable => "has not answered; it complies when it reconnects".to_owned(),
     }
-}
-
-fn versions(count: usize) -> String {
-    if count == 1 { "1 version".to_owned() } else { format!("{count} versions") }
 }

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use cresset_api::policy::RollbackRequest;
 use cresset_policy::Layer;
 
 use crate::documents::{FileOptions, LaneArgument};
+use crate::impact::ImpactArguments;
 
 #[derive(Debug, Subcommand)]
 pub enum PolicyCommand {
@@ -16,17 +18,20 @@ pub enum PolicyCommand {
     /// Activate national policies, replacing the current ones.
     Adopt(AdoptArguments),
     /// Show the active baseline, consortium and national policies.
-    Show(PolicyShowArguments),
+    Show {
+        /// Print the rules of this layer, as Cedar text.
+        layer: Option<LayerInForce>,
+    },
     /// Show which policies were active when, and who changed them.
     History,
     /// Return to the previous national policies.
-    Rollback(RollbackArguments),
+    Rollback(RollbackRequest),
     /// Explain which rule lets a hub receive content, or holds it back.
     Explain(PolicyExplainArguments),
     /// Show what must change for a hub to receive the held content.
     WhyNot(PolicyExplainArguments),
     /// List the objects that a hub received from you.
-    WhatGot(WhatGotArguments),
+    WhatGot(ImpactArguments),
 }
 
 #[derive(Debug, Args)]
@@ -73,12 +78,6 @@ pub struct AdoptArguments {
     pub(crate) reason: String,
 }
 
-#[derive(Debug, Args)]
-pub struct PolicyShowArguments {
-    /// Print the rules of this layer, as Cedar text.
-    pub(crate) layer: Option<LayerInForce>,
-}
-
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum LayerInForce {
     /// Shipped with the program.
@@ -97,13 +96,6 @@ impl From<LayerInForce> for Layer {
             LayerInForce::National => Self::National,
         }
     }
-}
-
-#[derive(Debug, Args)]
-pub struct RollbackArguments {
-    /// Reason; recorded with your user id.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
 }
 
 #[derive(Debug, Args)]
@@ -126,13 +118,4 @@ pub struct PolicyExplainArguments {
     /// For a file: like the same option of `publish`.
     #[arg(long, value_enum, default_value = "normal")]
     pub(crate) lane: LaneArgument,
-}
-
-#[derive(Debug, Args)]
-pub struct WhatGotArguments {
-    /// Country, domain or hub id.
-    pub(crate) hub: String,
-    /// Start date (2026-12-01) or time (2026-12-01T08:00:00Z), in UTC.
-    #[arg(long, value_name = "DATE", value_parser = crate::impact::moment)]
-    pub(crate) since: Option<u64>,
 }

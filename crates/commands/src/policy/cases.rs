@@ -11,8 +11,8 @@ use cresset_policy::{Decision, Engine, Source};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::check::{below, counted, text as mistakes};
-use crate::output::explain;
+use super::check::{below, text as mistakes};
+use crate::output::{counted, explain};
 use crate::policy::arguments::PolicyCheckArguments;
 use crate::policy::case_file;
 use crate::{ExitCode, Outcome, Output, Table};

@@ -8,6 +8,7 @@ use cresset_hub::text::clean;
 use cresset_policy::check::{Checked, Finding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, Source};
 
+use crate::output::counted;
 use crate::policy::arguments::PolicyCheckArguments;
 use crate::{CommandError, ExitCode, Outcome, Output};
 
@@ -78,8 +79,4 @@ fn finding_text(finding: &Finding) -> String {
     );
     text.push_str(&format!("hint: {}\n", clean(&finding.hint)));
     text
-}
-
-pub(super) fn counted(count: usize, what: &str) -> String {
-    if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
 }

@@ -1,13 +1,13 @@
 //! `cresset policy adopt`, `show`, `history` and `rollback`.
 
 use cresset_api::client::Client;
-use cresset_api::policy::{AdoptRequest, BundleText, PolicyAnswer, RollbackRequest};
+use cresset_api::policy::{AdoptRequest, BundleText, PolicyAnswer};
 use cresset_policy::{Layer, Source};
 use serde::Serialize;
 
 use super::check;
 use crate::output::policy;
-use crate::policy::arguments::{AdoptArguments, PolicyShowArguments, RollbackArguments};
+use crate::policy::arguments::AdoptArguments;
 use crate::{CommandError, ExitCode, Outcome, Output};
 
 pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output) -> Outcome {
@@ -21,13 +21,9 @@ pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output)
     order(client, "/v1/policy", &request, output).inspect_err(|_| check::point_out(client, &source))
 }
 
-pub(super) fn roll_back(client: &Client, arguments: &RollbackArguments, output: Output) -> Outcome {
-    order(client, "/v1/policy/rollback", &RollbackRequest { reason: arguments.reason.clone() }, output)
-}
-
-pub(super) fn show(client: &Client, arguments: &PolicyShowArguments, output: Output) -> Outcome {
+pub(super) fn show(client: &Client, layer: Option<Layer>, output: Output) -> Outcome {
     let answer: PolicyAnswer = client.get("/v1/policy")?;
-    let Some(layer) = arguments.layer.map(Layer::from) else {
+    let Some(layer) = layer else {
         return output.finish(&answer, policy::in_force);
     };
     let is_it = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer);
@@ -39,7 +35,7 @@ pub(super) fn history(client: &Client, output: Output) -> Outcome {
     output.finish(&client.get("/v1/policy/history")?, policy::history)
 }
 
-fn order(client: &Client, path: &str, request: &impl Serialize, output: Output) -> Outcome {
+pub(super) fn order(client: &Client, path: &str, request: &impl Serialize, output: Output) -> Outcome {
     let answer: PolicyAnswer = client.post(path, request)?;
     output.print(&answer, policy::in_force);
     Ok(if answer.second_word_until.is_some() { ExitCode::Pending } else { ExitCode::Ok })

@@ -6,13 +6,12 @@ use cresset_api::client::Client;
 use cresset_api::impact::ImpactAnswer;
 use cresset_hub::text::time;
 
-use super::check::counted;
-use crate::policy::arguments::WhatGotArguments;
-use crate::{Outcome, Output, Table, impact};
+use crate::impact::{self, ImpactArguments};
+use crate::output::counted;
+use crate::{Outcome, Output, Table};
 
-pub(super) fn run(client: &Client, arguments: &WhatGotArguments, output: Output) -> Outcome {
-    let answer = impact::ask(client, &arguments.hub, arguments.since)?;
-    output.finish(&answer, text)
+pub(super) fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
+    output.finish(&impact::ask(client, arguments)?, text)
 }
 
 /// Every release, the newest first: an older one may have held what a newer one does not.
