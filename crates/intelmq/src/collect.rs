@@ -23,6 +23,8 @@ use crate::page::{Page, Pager, Position};
 
 const LIMIT_DEFAULT: usize = 10_000;
 const LIMIT_MAX: usize = 100_000;
+/// Objects with indicators that are not valid yet, for one consumer.
+const DEFERRED_MAX: usize = 5_000;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -102,31 +104,45 @@ fn read_page(
         return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
     }
     let span = options.last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?;
-    let since = span.map_or(0, |span| context.hub.now().0.saturating_sub(span));
+    let now = context.hub.now().0;
+    let since = span.map_or(0, |span| now.saturating_sub(span));
     let min_score =
         options.min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
     let detector = Detector::new(reader, &context.sightings)?.with_min_score(min_score.unwrap_or(0));
-    let pager = Pager { context, reader, detector, since };
+    let pager = Pager { context, reader, detector, since, now };
     let page_at = |cursor: &str, limit| match cursor.parse() {
         Ok(position) => pager.page(&position, limit),
         Err(()) => Ok(None),
     };
-    let before = consumer.map(Consumer::progress).transpose()?.flatten().filter(|_| options.cursor.is_none());
+    let stored = consumer.map(Consumer::progress).transpose()?.flatten();
+    let deferred = stored.as_ref().map(|stored| stored.deferred.1.clone()).unwrap_or_default();
+    let mut due = pager.due(&deferred, limit)?;
+    let room = if due.more { 0 } else { limit.saturating_sub(due.events) };
+    let before = stored.filter(|_| options.cursor.is_none());
     let start = Position::default().to_string();
     let mut cursor = options.cursor.as_ref().or(before.as_ref().map(|before| &before.next)).unwrap_or(&start);
-    let mut page = page_at(cursor, limit)?;
+    let mut page = page_at(cursor, room)?;
     if page.is_none() && before.is_some() {
         // Nobody is there to read an error, and duplicates are better than a gap.
         tracing::warn!("the cursor of an IntelMQ consumer is no longer valid: it starts again");
         cursor = &start;
-        page = page_at(cursor, limit)?;
+        page = page_at(cursor, room)?;
     }
     let invalid = || HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.");
     let mut page = page.ok_or_else(invalid)?;
-    let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string() };
-    if let Some((cursor, events)) = before.as_ref().map(|before| &before.previous).filter(|_| options.overlap) {
+    page.text.insert_str(0, &due.text);
+    page.more |= due.more;
+    due.deferred.append(&mut page.deferred);
+    if due.deferred.len() > DEFERRED_MAX {
+        tracing::warn!(
+            "an IntelMQ consumer waits for over {DEFERRED_MAX} objects: it misses those that become valid last"
+        );
+    }
+    let deferred = (deferred, due.deferred.into_iter().take(DEFERRED_MAX).collect());
+    let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string(), deferred };
+    if let Some(Progress { previous: (cursor, events), deferred, .. }) = before.as_ref().filter(|_| options.overlap) {
         let again = if *events > 0 { page_at(cursor, *events)? } else { None };
-        page.text.insert_str(0, &again.unwrap_or_default().text);
+        page.text.insert_str(0, &(pager.due(&deferred.0, limit)?.text + &again.unwrap_or_default().text));
     }
     Ok((page, progress))
 }

@@ -1,10 +1,14 @@
 //! Positions that the hub remembers, because IntelMQ's HTTP collector asks for the same URL every time.
 
+use std::collections::BTreeSet;
+
 use cresset_gateway::HttpError;
 use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_hub::access::AccountId;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
+
+use crate::page::Deferred;
 
 const NAME_BYTES_MAX: usize = 64;
 const PER_ACCOUNT_MAX: usize = 32;
@@ -16,6 +20,9 @@ pub(crate) struct Progress {
     pub(crate) previous: (String, usize),
     /// The cursor after that page.
     pub(crate) next: String,
+    /// What was deferred before that page, and after it.
+    #[serde(default)]
+    pub(crate) deferred: (BTreeSet<Deferred>, BTreeSet<Deferred>),
 }
 
 /// A named position of one account.

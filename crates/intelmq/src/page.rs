@@ -1,14 +1,16 @@
 //! A page of the events that an account may export, in the order in which the hub stored their objects.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::str::FromStr;
 
 use cresset_gateway::{GatewayContext, HttpError};
-use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::detection::{Decision, Detector, Exclusion};
+use cresset_interop::indicator::Indicator;
 use cresset_interop::intelmq::export_identified;
 use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
 
 /// A page ends with the event that takes it beyond this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
@@ -47,6 +49,24 @@ impl FromStr for Position {
     }
 }
 
+/// The first unsent indicator of an object, among those that were not valid yet when the stream passed it. It sorts by its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Deferred {
+    start: u64,
+    indicator: [u8; 16],
+    object: [u8; 16],
+}
+
+impl Deferred {
+    fn of(indicator: &Indicator, object: ObjectUuid) -> Self {
+        Self { start: indicator.first_seen.unwrap_or(0), indicator: indicator.uuid.0, object: object.0 }
+    }
+}
+
+fn is_early(decision: &Decision) -> bool {
+    matches!(decision.exclusion, Some(Exclusion::NotYetValid(_)))
+}
+
 /// Events in lines.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
@@ -56,6 +76,7 @@ pub(crate) struct Page {
     pub(crate) skipped: usize,
     pub(crate) next: Position,
     pub(crate) more: bool,
+    pub(crate) deferred: BTreeSet<Deferred>,
 }
 
 /// Makes the pages of one request.
@@ -65,6 +86,8 @@ pub(crate) struct Pager<'a> {
     pub(crate) detector: Detector<'a>,
     /// Nothing that was stored or last seen before this time.
     pub(crate) since: u64,
+    /// Not later than the detector's time.
+    pub(crate) now: u64,
 }
 
 impl Pager<'_> {
@@ -72,8 +95,6 @@ impl Pager<'_> {
     fn leaves_out(&self, decision: &Decision) -> bool {
         match decision.exclusion {
             Some(Exclusion::NotForDetection) => false,
-            // The cursor does not come back for it, so it is sent early, with its start as `time.source`.
-            Some(Exclusion::NotYetValid(_)) => false,
             Some(_) => true,
             None => decision.assessment.recent < self.since,
         }
@@ -103,13 +124,13 @@ impl Pager<'_> {
         let Some(authorised) = self.reader.open(handle)? else { return Ok(true) };
         let version = format!("{}.{}", handle.object.uuid.hyphenated(), handle.object.version.0);
         let before = page.next.within.take().filter(|(begun, _)| *begun == version).map_or(0, |(_, sent)| sent);
-        let hub = self.context.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());
         let (mut total, mut sent) = (0, before);
-        let decided = self.detector.decide(&authorised)?.into_iter();
-        let unfit: HashSet<ObjectUuid> =
-            decided.filter(|(_, decision)| self.leaves_out(decision)).map(|(indicator, _)| indicator.uuid).collect();
-        let formats = self.context.access.formats();
-        let exported = export_identified(formats, authorised.view(), hub.as_deref(), |indicator, event| {
+        let decided = self.detector.decide(&authorised)?;
+        let early = decided.iter().filter(|(_, decision)| is_early(decision));
+        page.deferred.extend(early.map(|(indicator, _)| Deferred::of(indicator, handle.object.uuid)).min());
+        let unfit = decided.into_iter().filter(|(_, decision)| self.leaves_out(decision));
+        let unfit: HashSet<ObjectUuid> = unfit.map(|(indicator, _)| indicator.uuid).collect();
+        let skipped = self.export(&authorised, |indicator, event| {
             // Events that are left out have a position too, so that a cursor stays right when a decision changes.
             total += 1;
             if total <= before || page.is_full(limit) {
@@ -119,22 +140,63 @@ impl Pager<'_> {
             if indicator.is_some_and(|uuid| unfit.contains(&uuid)) {
                 page.skipped += 1;
             } else {
-                page.text.extend([event.as_str(), "\n"]);
-                page.events += 1;
+                page.push(&event);
             }
         });
-        match exported {
-            Ok(skipped) if before == 0 => page.skipped += skipped,
-            Ok(_) => {}
-            // One object must not stop the stream.
-            Err(error) => tracing::warn!(object = version, %error, "an object cannot be served as IntelMQ events"),
-        }
+        page.skipped += if before == 0 { skipped } else { 0 };
         page.next.within = (sent < total).then_some((version, sent));
         Ok(sent >= total)
+    }
+
+    /// Up to `limit` deferred events that have become valid, with what stays deferred. Each is judged in its object's current version.
+    pub(crate) fn due(&self, deferred: &BTreeSet<Deferred>, limit: usize) -> Result<Page, HttpError> {
+        let mut page = Page::default();
+        for &first in deferred {
+            if first.start > self.now || page.is_full(limit) {
+                page.deferred.insert(first);
+                continue;
+            }
+            let object = ObjectUuid(first.object);
+            let Some(authorised) = self.reader.get(&object)? else { continue };
+            let decided = self.detector.decide(&authorised)?.into_iter();
+            let wanted =
+                decided.filter(|(it, decision)| it.to_detect && (is_early(decision) || !self.leaves_out(decision)));
+            let unsent: BTreeSet<Deferred> =
+                wanted.map(|(it, _)| Deferred::of(&it, object)).filter(|it| *it >= first).collect();
+            let due = unsent.iter().take_while(|it| it.start <= self.now).take(limit - page.events);
+            let due: Vec<ObjectUuid> = due.map(|it| ObjectUuid(it.indicator)).collect();
+            page.deferred.extend(unsent.into_iter().nth(due.len()));
+            let due: HashSet<ObjectUuid> = due.into_iter().collect();
+            self.export(&authorised, |indicator, event| {
+                if indicator.is_some_and(|uuid| due.contains(&uuid)) {
+                    page.push(&event);
+                }
+            });
+        }
+        page.more = page.deferred.first().is_some_and(|first| first.start <= self.now);
+        Ok(page)
+    }
+
+    /// Gives the events of an object, and returns how many indicators have none.
+    fn export(&self, authorised: &AuthorisedView, emit: impl FnMut(Option<ObjectUuid>, String)) -> usize {
+        let handle = authorised.handle();
+        let hub = self.context.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());
+        let exported = export_identified(self.context.access.formats(), authorised.view(), hub.as_deref(), emit);
+        // One object must not stop the stream.
+        exported.unwrap_or_else(|error| {
+            let object = handle.object.uuid.hyphenated();
+            tracing::warn!(%object, %error, "an object cannot be served as IntelMQ events");
+            0
+        })
     }
 }
 
 impl Page {
+    fn push(&mut self, event: &str) {
+        self.text.extend([event, "\n"]);
+        self.events += 1;
+    }
+
     fn is_full(&self, limit: usize) -> bool {
         self.events >= limit || self.text.len() >= PAGE_BYTES_MAX
     }

@@ -325,12 +325,59 @@ async fn only_indicators_that_are_fit_for_detection_are_served() {
     assert_eq!(hub.post("", events).await.json()["accepted"], 6);
     assert_eq!(hub.release().await, 1);
     let all = hub.get("").await;
-    assert_eq!((ports(&all), all.header("x-skipped-elements-count")), (vec![2, 4, 5, 6], "2"));
+    assert_eq!((ports(&all), all.header("x-skipped-elements-count")), (vec![2, 4, 5], "3"));
     for query in ["?last=1d", "?min_score=30"] {
-        assert_eq!(ports(&hub.get(query).await), [4, 6], "{query}");
+        assert_eq!(ports(&hub.get(query).await), [4], "{query}");
     }
-    for port in [2, 4, 5, 6] {
+    for port in [2, 4, 5] {
         assert_eq!(ports(&hub.get("?consumer=slow&limit=1").await), [port]);
     }
     assert_eq!(hub.get("?min_score=101").await.status, StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
+    let hub = Hub::start().await;
+    let now = hub.test.context.hub.now().0;
+    let starting = |(port, start): (u64, u64)| {
+        let mut event = scanner(port);
+        event["source.ip"] = format!("203.0.113.{port}").into();
+        event["time.source"] = cresset_hub::text::time(start).into();
+        event
+    };
+    let starts = [(1, now), (2, now + 600), (3, now + 600), (4, now + 1_200), (5, now + 1_800)];
+    hub.post("", Value::from_iter(starts.map(starting))).await;
+    assert_eq!(hub.release().await, 1);
+    for query in ["", "?consumer=a", "?consumer=b&overlap=true"] {
+        assert_eq!(ports(&hub.get(query).await), [1], "{query}");
+    }
+    assert_eq!(hub.get("?consumer=a").await.text(), "");
+
+    hub.test.hub.pass(600);
+    let hub = hub.restart().await;
+    let (first, second) = (hub.get("?consumer=a&limit=1").await, hub.get("?consumer=a&limit=1").await);
+    assert_eq!((first.header("x-more"), second.header("x-more")), ("true", "false"));
+    let mut served = [ports(&first), ports(&second)];
+    served.sort_unstable();
+    assert_eq!(served, [[2], [3]]);
+    assert_eq!(hub.get("?consumer=a").await.text(), "");
+    for expected in [&[1, 2, 3][..], &[2, 3], &[]] {
+        assert_eq!(ports(&hub.get("?consumer=b&overlap=true").await), expected);
+    }
+
+    hub.test.hub.pass(600);
+    let fourth = hub.get("?consumer=a").await;
+    assert_eq!(ports(&fourth), [4]);
+    let uuid =
+        ObjectUuid::parse_hyphenated(events(&fourth.text())[0]["extra.cresset_object"].as_str().unwrap()).unwrap();
+    let order = Order { uuid, class: Class::PersonalData, reason: "a mistake".into(), by: "an operator".into() };
+    tokio::task::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
+    hub.test.hub.pass(600);
+    assert_eq!(hub.get("?consumer=a").await.text(), "");
+}
+
+#[test]
+fn the_progress_that_an_earlier_release_stored_is_read() {
+    let progress: consumers::Progress = serde_json::from_str(r#"{"previous":["start",2],"next":"ab"}"#).unwrap();
+    assert_eq!((progress.next.as_str(), progress.deferred.1.len()), ("ab", 0));
 }
