@@ -8,8 +8,14 @@ use cresset_gateway::{GatewayContext, router};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::{EraseRequest, FindRequest, Rest};
 use cresset_hub::withdrawal::{Class, Order};
-use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::Format;
+use cresset_interop::intake::Context;
+use cresset_interop::intelmq::{INTELMQ_MEDIA_TYPE, IntelMqFormat};
+use cresset_interop::misp::MispFormat;
+use cresset_interop::stix::StixFormat;
+use cresset_policy::Obligation;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::PathStep;
 use futures::StreamExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -380,4 +386,51 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
 fn the_progress_that_an_earlier_release_stored_is_read() {
     let progress: consumers::Progress = serde_json::from_str(r#"{"previous":["start",2],"next":"ab"}"#).unwrap();
     assert_eq!((progress.next.as_str(), progress.deferred.1.len()), ("ab", 0));
+}
+
+#[test]
+fn no_obligation_drops_the_end_of_validity() {
+    const END: &str = "2030-01-01T00:00:00.000Z";
+    let dropping = |format: &dyn Format, document: &[u8]| {
+        let (object, mut ends, mut duties) = (format.parse(document).unwrap(), 0, Vec::new());
+        for unit in object.units.iter() {
+            for field in &unit.attributes {
+                if matches!(field.path.last(), Some(PathStep::Key(key)) if key.as_str().ends_with("valid_until")) {
+                    ends += 1;
+                    duties.extend(
+                        Obligation::ALL.into_iter().filter(|duty| duty.drops_in(format.schema(), &unit, field)),
+                    );
+                }
+            }
+        }
+        assert!(ends > 0, "{}", format.name());
+        duties
+    };
+    let batch = |end: &str| {
+        let mut event = scanner(1);
+        event["extra.valid_until"] = end.into();
+        IntelMqFormat
+            .normalise(event.to_string().into_bytes(), &Context { secret: &[7; 32], groups: &[] })
+            .unwrap()
+            .document
+    };
+    let event = json!({ "Event": {
+        "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "Beacons",
+        "Attribute": [{ "type": "domain", "category": "Network activity", "value": "a.example", "valid_until": END }],
+    }});
+    let start = "2020-01-01T00:00:00.000Z";
+    let bundle = json!({ "type": "bundle", "id": "bundle--5f1c7a20-3b6e-4c1d-9a52-7d0e8b4c0000", "objects": [{
+        "type": "indicator", "spec_version": "2.1", "id": "indicator--5f1c7a20-3b6e-4c1d-9a52-7d0e8b4c0001",
+        "created": start, "modified": start, "valid_from": start, "valid_until": END,
+        "pattern_type": "stix", "pattern": "[domain-name:value = 'a.example']",
+    }]});
+    let bundle =
+        StixFormat.normalise(bundle.to_string().into_bytes(), &Context { secret: &[7; 32], groups: &[] }).unwrap();
+    let none: [Obligation; 0] = [];
+    assert_eq!(dropping(&IntelMqFormat, &batch(END)), none);
+    assert_eq!(dropping(&MispFormat, event.to_string().as_bytes()), none);
+    assert_eq!(dropping(&StixFormat, &bundle.document), none);
+    // Anything else in the field could name the source or a person.
+    let by_text = dropping(&IntelMqFormat, &batch("ask Example CERT"));
+    assert!(by_text.contains(&Obligation::StripAttribution) && by_text.contains(&Obligation::DropFreeText));
 }

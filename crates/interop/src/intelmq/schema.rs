@@ -6,7 +6,7 @@ use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole,
 
 use super::batch::EVENTS;
 use super::harmonization::{FieldType, Source, TAGS, TYPE};
-use crate::fields::text;
+use crate::fields::{seconds, text};
 pub use crate::format::INTELMQ_MEDIA_TYPE;
 
 /// Types of the unit with the fields of an event that stay in the country: with the address of a target, and without.
@@ -21,6 +21,8 @@ impl Schema for IntelMqSchema {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         match (event_key(field), field.path.first()) {
             (Some(key), _) if is_subject(unit, key) => FieldRoles::VALUE,
+            // No obligation drops the end of validity, or the indicator would never expire at the recipient.
+            (Some("extra.valid_until"), _) if is_time(field) => FieldRoles::PLAIN | FieldRoles::PROSE,
             (Some(key), _) => of_event_field(key),
             (None, Some(PathStep::Key(key))) => of_batch_field(key),
             _ => FieldRoles::NONE,
@@ -65,6 +67,11 @@ fn event_key(field: &Attribute) -> Option<&str> {
         [PathStep::Key(list), _, PathStep::Key(key), ..] if list == EVENTS => Some(key),
         _ => None,
     }
+}
+
+/// Whether a field of an event holds one time and nothing else.
+fn is_time(field: &Attribute) -> bool {
+    field.path.len() == 3 && text(field).is_some_and(|text| seconds(&text).is_some())
 }
 
 /// The type of a field that holds the hash of a file.
