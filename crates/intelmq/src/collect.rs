@@ -50,7 +50,7 @@ pub(crate) struct Options {
 /// IntelMQ events, one per line, oldest first.
 ///
 /// Detection indicators of other formats come as events of type `blacklist` or `malware`. A new version of an object is sent whole.
-/// Indicators that are benign, expired, or reported as false positives are left out.
+/// Indicators that are benign, not valid now, or false positives are left out. A `consumer` gets one when it becomes valid.
 #[utoipa::path(
     get,
     path = "/intelmq/events",
@@ -134,9 +134,7 @@ fn read_page(
     page.more |= due.more;
     due.deferred.append(&mut page.deferred);
     if due.deferred.len() > DEFERRED_MAX {
-        tracing::warn!(
-            "an IntelMQ consumer waits for over {DEFERRED_MAX} objects: it misses those that become valid last"
-        );
+        tracing::warn!("an IntelMQ consumer waits for over {DEFERRED_MAX} objects: it misses those that start last");
     }
     let deferred = (deferred, due.deferred.into_iter().take(DEFERRED_MAX).collect());
     let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string(), deferred };

@@ -10,7 +10,6 @@ use cresset_hub::detection::{Decision, Detector, Exclusion};
 use cresset_interop::indicator::Indicator;
 use cresset_interop::intelmq::export_identified;
 use cresset_protocol::ids::ObjectUuid;
-use serde::{Deserialize, Serialize};
 
 /// A page ends with the event that takes it beyond this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
@@ -49,18 +48,11 @@ impl FromStr for Position {
     }
 }
 
-/// The first unsent indicator of an object, among those that were not valid yet when the stream passed it. It sorts by its start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Deferred {
-    start: u64,
-    indicator: [u8; 16],
-    object: [u8; 16],
-}
+/// An object's first unsent indicator that was not valid yet when the stream passed it: its start, its UUID and the object's.
+pub(crate) type Deferred = (u64, [u8; 16], [u8; 16]);
 
-impl Deferred {
-    fn of(indicator: &Indicator, object: ObjectUuid) -> Self {
-        Self { start: indicator.first_seen.unwrap_or(0), indicator: indicator.uuid.0, object: object.0 }
-    }
+fn deferral(indicator: &Indicator, object: [u8; 16]) -> Deferred {
+    (indicator.first_seen.unwrap_or(0), indicator.uuid.0, object)
 }
 
 fn is_early(decision: &Decision) -> bool {
@@ -127,7 +119,7 @@ impl Pager<'_> {
         let (mut total, mut sent) = (0, before);
         let decided = self.detector.decide(&authorised)?;
         let early = decided.iter().filter(|(_, decision)| is_early(decision));
-        page.deferred.extend(early.map(|(indicator, _)| Deferred::of(indicator, handle.object.uuid)).min());
+        page.deferred.extend(early.map(|(indicator, _)| deferral(indicator, handle.object.uuid.0)).min());
         let unfit = decided.into_iter().filter(|(_, decision)| self.leaves_out(decision));
         let unfit: HashSet<ObjectUuid> = unfit.map(|(indicator, _)| indicator.uuid).collect();
         let skipped = self.export(&authorised, |indicator, event| {
@@ -151,29 +143,26 @@ impl Pager<'_> {
     /// Up to `limit` deferred events that have become valid, with what stays deferred. Each is judged in its object's current version.
     pub(crate) fn due(&self, deferred: &BTreeSet<Deferred>, limit: usize) -> Result<Page, HttpError> {
         let mut page = Page::default();
-        for &first in deferred {
-            if first.start > self.now || page.is_full(limit) {
+        for &(start, indicator, object) in deferred {
+            let first = (start, indicator, object);
+            if start > self.now || page.is_full(limit) {
                 page.deferred.insert(first);
                 continue;
             }
-            let object = ObjectUuid(first.object);
-            let Some(authorised) = self.reader.get(&object)? else { continue };
-            let decided = self.detector.decide(&authorised)?.into_iter();
-            let wanted =
-                decided.filter(|(it, decision)| it.to_detect && (is_early(decision) || !self.leaves_out(decision)));
-            let unsent: BTreeSet<Deferred> =
-                wanted.map(|(it, _)| Deferred::of(&it, object)).filter(|it| *it >= first).collect();
-            let due = unsent.iter().take_while(|it| it.start <= self.now).take(limit - page.events);
-            let due: Vec<ObjectUuid> = due.map(|it| ObjectUuid(it.indicator)).collect();
+            let Some(authorised) = self.reader.get(&ObjectUuid(object))? else { continue };
+            let mut fit = self.detector.decide(&authorised)?;
+            fit.retain(|(it, decision)| it.to_detect && (is_early(decision) || !self.leaves_out(decision)));
+            let unsent = BTreeSet::from_iter(fit.iter().map(|(it, _)| deferral(it, object)).filter(|it| *it >= first));
+            let due = unsent.iter().take_while(|(start, ..)| *start <= self.now).take(limit - page.events);
+            let due: HashSet<ObjectUuid> = due.map(|(_, indicator, _)| ObjectUuid(*indicator)).collect();
             page.deferred.extend(unsent.into_iter().nth(due.len()));
-            let due: HashSet<ObjectUuid> = due.into_iter().collect();
             self.export(&authorised, |indicator, event| {
                 if indicator.is_some_and(|uuid| due.contains(&uuid)) {
                     page.push(&event);
                 }
             });
         }
-        page.more = page.deferred.first().is_some_and(|first| first.start <= self.now);
+        page.more = page.deferred.first().is_some_and(|(start, ..)| *start <= self.now);
         Ok(page)
     }
 
