@@ -179,6 +179,19 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_health_page_names_the_setting_if_pap_empties_the_block_lists() {
+    let bench = Bench::start().await;
+    let operator = bench.person(&[Publishes]).await;
+    assert!(!operator.get("/health").await.text().contains("[national.default_pap]"));
+    let mut without_pap: serde_json::Value = serde_json::from_str(&event(1, "green", &[""])).unwrap();
+    without_pap["Event"]["Attribute"][0]["to_ids"] = json!(true);
+    without_pap["Event"]["Attribute"][0]["value"] = json!("passive.example");
+    bench.publish(without_pap.to_string(), 0).await;
+    let page = operator.get("/health").await.text();
+    assert!(page.contains("reach no block list") && page.contains("[national.default_pap]"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
     let bench = Bench::start().await;
     bench.require_second_person().await;

@@ -66,11 +66,11 @@ def fetch(hub: Hub, route: str) -> str:
         return str(response.read().decode())
 
 
-def publish_values(hub: Hub, folder: Path, values: list[tuple[str, str]]) -> str:
+def publish_values(hub: Hub, folder: Path, values: list[tuple[str, str]], *, has_pap: bool = True) -> str:
     """Publishes one event. Returns a further value in it, whose listing shows that the event counts."""
     control = f"{uuid.uuid4().hex}.example"
     attributes = [{"type": kind, "value": value, "to_ids": True} for kind, value in [*values, ("domain", control)]]
-    tags = [{"name": "tlp:clear"}, {"name": "PAP:CLEAR"}]
+    tags = [{"name": "tlp:clear"}, *([{"name": "PAP:CLEAR"}] if has_pap else [])]
     event = {"uuid": str(uuid.uuid4()), "info": "A list", "distribution": "3", "Tag": tags, "Attribute": attributes}
     path = folder / "event.json"
     path.write_text(json.dumps({"Event": event}))
@@ -145,11 +145,13 @@ def main() -> None:
     with hubs(f"{ACCOUNT} --kind organisation") as (hub, other, folder):
         check("\n# The list is empty.\n" in (rules := fetch(hub, "suricata")), rules)
         programs_load(folder, fetch(hub, "rpz"), rules)
+        controls = [publish_values(hub, folder, [], has_pap=False)]
+        eventually("doctor to name the setting", lambda: "[national.default_pap]" in json.dumps(hub.run("doctor", codes=None)))
         hub.act("stop")
         hub.act("configure", '[national.default_pap]\n"*" = "green"\n')
         hub.act("start")
         eventually("the log to open", lambda: hub.run("status")["gate"] == "open")
-        controls = [publish_values(hub, folder, AWKWARD)]
+        controls.append(publish_values(hub, folder, AWKWARD))
         other.act("stop")
 
         files = real_files()

@@ -136,7 +136,9 @@ fn a_refused_pin_is_never_tried_again() {
     let Some(module) = softtoken() else { return };
     let config = module.token("hub");
     let attempt = || Pkcs11KeyStore::open(&config, pin("wrong pin")).map(drop);
-    assert!(matches!(attempt(), Err(KeyStoreError::PinRefused)));
+    let refused = attempt().unwrap_err();
+    assert!(matches!(refused, KeyStoreError::PinRefused));
+    assert_eq!(refused.to_string(), "the token refused the PIN; it is probably mistyped");
     // The right PIN still works, so one attempt was all that was made of the ten.
     module.open(&config).generate_p384(&name("tls")).unwrap();
 
