@@ -14,7 +14,7 @@ use x509_cert::der::Decode;
 use super::RenewalError;
 use super::connection_keys::identity;
 use crate::lifecycle::Lifecycle;
-use crate::lifecycle::renewal::issuing_service::Desk;
+use crate::lifecycle::renewal::issuing_service::IssuerClient;
 use crate::membership::revocation;
 use crate::text::{span, time};
 
@@ -48,15 +48,15 @@ impl Life {
 }
 
 /// Watches the certificate files, the roster and the clock.
-pub async fn run(lifecycle: Arc<Lifecycle>, desk: Option<String>) {
+pub async fn run(lifecycle: Arc<Lifecycle>, issuer: Option<String>) {
     let mut changes = lifecycle.membership.changes();
     let mut shown = Shown::default();
-    let mut desk = desk.map(Desk::new);
+    let mut issuer = issuer.map(IssuerClient::new);
     loop {
         changes.borrow_and_update();
         tokio::task::block_in_place(|| shown.follow(&lifecycle));
-        if let Some(desk) = &mut desk {
-            desk.visit(&lifecycle).await;
+        if let Some(issuer) = &mut issuer {
+            issuer.poll(&lifecycle).await;
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },

@@ -37,8 +37,8 @@ const LIST_PERIOD: Duration = Duration::from_secs(86_400);
 /// All certificates up to the root, and the CBOR around them.
 const CERTIFICATES_BYTES_MAX: usize = CERTIFICATE_CHAIN_MAX * (CERTIFICATE_BYTES_MAX + 8);
 
-/// The issuing service and when to call it next.
-pub(super) struct Desk {
+/// A client of the issuing service, with the times of its next calls.
+pub(super) struct IssuerClient {
     address: String,
     certificate: Backoff,
     list: Backoff,
@@ -69,13 +69,13 @@ impl Backoff {
     }
 }
 
-impl Desk {
+impl IssuerClient {
     pub(super) fn new(address: String) -> Self {
         Self { address, certificate: Backoff::now(), list: Backoff::now() }
     }
 
     /// Makes the calls that are due.
-    pub(super) async fn visit(&mut self, lifecycle: &Lifecycle) {
+    pub(super) async fn poll(&mut self, lifecycle: &Lifecycle) {
         if self.certificate.is_due() {
             match self.renew(lifecycle).await {
                 Ok(()) => self.certificate.done(Duration::ZERO),
