@@ -125,7 +125,7 @@ impl Handle {
         let mut state = self.0.state.lock();
         match &outcome {
             Ok(progress) => state.timer.step_ended(trigger, *progress, Instant::now()),
-            Err(failure) => state.timer.step_failed(failure.retry_after, Instant::now()),
+            Err(failure) => state.timer.step_failed(trigger, failure.retry_after, Instant::now()),
         }
         if !matches!(outcome, Ok(Progress::Postponed(_))) {
             state.record(outcome.as_ref().err(), (self.0.clock)().0);

@@ -108,11 +108,12 @@ impl Timer {
         }
     }
 
-    pub(super) fn step_failed(&mut self, retry_after: Option<Duration>, now: Instant) {
+    pub(super) fn step_failed(&mut self, trigger: Trigger, retry_after: Option<Duration>, now: Instant) {
         let retry_max = self.schedule.retry_max;
         let pauses = ExponentialBuilder::default().with_min_delay(RETRY_MIN).with_max_delay(retry_max);
         let backoff = self.backoff.get_or_insert_with(|| pauses.without_max_times().build());
-        self.due = now + backoff.next().unwrap_or(retry_max);
+        let retry = now + backoff.next().unwrap_or(retry_max);
+        self.due = if trigger == Trigger::Wake { self.due.min(retry) } else { retry };
         self.hold(retry_after, now);
     }
 

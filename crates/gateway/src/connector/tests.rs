@@ -21,7 +21,7 @@ fn pauses(timer: &mut Timer, now: &mut Instant, count: usize) -> Vec<u64> {
     let mut pauses = Vec::new();
     for _ in 0..count {
         assert_eq!(timer.take(*now), Some(Trigger::Schedule));
-        timer.step_failed(None, *now);
+        timer.step_failed(Trigger::Schedule, None, *now);
         pauses.push((timer.next() - *now).as_secs());
         *now = timer.next();
     }
@@ -46,10 +46,10 @@ fn a_wake_up_ends_a_back_off_but_not_retry_after() {
     let mut now = Instant::now();
     let mut timer = Timer::new(Schedule::every(3_600), now);
     pauses(&mut timer, &mut now, 6);
-    timer.step_failed(None, now);
+    timer.step_failed(Trigger::Schedule, None, now);
     timer.wake();
     assert_eq!((timer.take(now), timer.take(now + seconds(1))), (None, Some(Trigger::Wake)));
-    timer.step_failed(Some(seconds(7_200)), now);
+    timer.step_failed(Trigger::Wake, Some(seconds(7_200)), now);
     timer.wake();
     assert_eq!(timer.next(), now + seconds(7_200));
     timer.command_succeeded(now);
@@ -69,6 +69,17 @@ fn wake_ups_do_not_postpone_the_schedule() {
     timer.step_ended(Trigger::Wake, Progress::Postponed(Duration::MAX), later);
     timer.step_ended(Trigger::Wake, Progress::Idle, later);
     assert_eq!((timer.take(later), timer.take(now + seconds(60))), (None, Some(Trigger::Schedule)));
+}
+
+#[test]
+fn failing_wake_ups_do_not_postpone_the_schedule() {
+    let now = Instant::now();
+    let mut timer = Timer::new(Schedule::every(3_600), now);
+    timer.step_ended(Trigger::Schedule, Progress::Idle, now);
+    timer.step_failed(Trigger::Wake, None, now);
+    timer.step_failed(Trigger::Wake, None, now);
+    timer.wake();
+    assert_eq!(timer.take(now + seconds(1)), Some(Trigger::Schedule));
 }
 
 #[test]
