@@ -119,7 +119,7 @@ impl Remote {
     }
 
     fn with_schemes(address: &str, egress: &Egress, schemes: &[&str]) -> Result<Self, OutboundError> {
-        let unusable = || OutboundError::Address(address.to_owned());
+        let unusable = || OutboundError::Address(redacted(address));
         let base = Url::parse(address).map_err(|_| unusable())?;
         let has_user = !base.username().is_empty() || base.password().is_some();
         if !schemes.contains(&base.scheme()) || has_user || base.query().is_some() || base.fragment().is_some() {
@@ -172,7 +172,7 @@ impl Remote {
     pub async fn send(&self, request: RequestBuilder, bytes_max: usize) -> Result<Response, OutboundError> {
         let response = self.send_allowing_redirect(request, bytes_max).await?;
         match response.redirect() {
-            Some(target) => Err(OutboundError::Redirect(target.chars().take(QUOTE_CHARS_MAX).collect())),
+            Some(target) => Err(OutboundError::Redirect(redacted(target).chars().take(QUOTE_CHARS_MAX).collect())),
             None => Ok(response),
         }
     }
@@ -222,7 +222,16 @@ pub fn is_loopback(host: &str) -> bool {
 /// The operator configures the proxy, so it may be at any address and use plain HTTP.
 fn proxy(address: &str) -> Result<Url, OutboundError> {
     let url = Url::parse(address).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
-    url.ok_or_else(|| OutboundError::Proxy(address.to_owned()))
+    url.ok_or_else(|| OutboundError::Proxy(redacted(address)))
+}
+
+/// A URL, valid or not, without its login and query. Errors reach the log and the status, and those parts hold passwords and tokens.
+fn redacted(url: &str) -> String {
+    let scheme = url.split_once("://").filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+    let (scheme, rest) = url.split_at(scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len()));
+    let (login, query) = (rest.rfind('@'), rest.find('?'));
+    let shown = rest.get(login.unwrap_or(0)..query.unwrap_or(rest.len())).unwrap_or_default();
+    [scheme, login.map_or("", |_| "..."), shown, query.map_or("", |_| "?...")].concat()
 }
 
 /// Why there is no response.

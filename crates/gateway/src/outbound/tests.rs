@@ -166,6 +166,24 @@ async fn redirects_are_not_followed_and_keys_stay_where_they_belong() {
 }
 
 #[tokio::test]
+async fn errors_quote_no_password_or_token_of_a_url() {
+    let moved = || async { (Status::FOUND, [("location", "/login?token=secret&next=https://misp.example")]) };
+    let server = TestServer::start(Router::new().route("/x", get(moved)));
+    let proxied = Egress { proxy: Some("socks5://hub:secret@proxy.example".into()), ..server.egress() };
+    let errors = [
+        (Remote::new("https://hub:secret@misp.example/a", &server.egress()).map(drop), "`https://...@misp.example/a`"),
+        (Remote::new("https://misp.example/?key=secret", &server.egress()).map(drop), "`https://misp.example/?...`"),
+        (Remote::new("https://hub:secret?secret@misp.example", &server.egress()).map(drop), "`https://"),
+        (Remote::new(&server.url(), &proxied).map(drop), "`socks5://...@proxy.example`"),
+        (call(&server.url(), &server.egress(), "x").await.map(drop), "`/login?...`"),
+    ];
+    for (outcome, expected) in errors {
+        let message = outcome.unwrap_err().to_string();
+        assert!(message.contains(expected) && !message.contains("secret"), "{message}");
+    }
+}
+
+#[tokio::test]
 async fn responses_are_limited_in_size() {
     let zeros = |length: usize| {
         let mut packed = GzEncoder::new(Vec::new(), Compression::best());
