@@ -60,6 +60,8 @@ async fn process_waiting(connector: &Connector, source: &Source, state: &mut Syn
     if connector.config.kind == Kind::Feed {
         let incomplete = state.with(&[Outcome::Gone, Outcome::Unreadable]).into_iter();
         due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
+        // Events that always fail end the stage, so they must come last.
+        due.sort_by_key(|(_, entry)| entry.failures);
     }
     let mut failures = FailureCounter::default();
     for (event, waiting) in due {

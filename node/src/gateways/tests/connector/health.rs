@@ -42,6 +42,16 @@ async fn a_file_that_reaches_a_feed_after_its_manifest_is_not_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn files_that_always_fail_hold_up_no_late_file() {
+    let bench = Bench::open(Kind::Feed).await;
+    bench.content().list.push((uuid(1), 1_790_000_000, AT_HOME));
+    (2..=4).for_each(|number| bench.list(number, 1_790_000_000, DOWN));
+    assert_eq!(bench.connector.sync(Direction::Pull).await.outcomes.get("gone"), Some(&1));
+    bench.list(1, 1_790_000_000, &green(1));
+    assert_eq!(bench.connector.sync(Direction::Pull).await.outcomes.get("published"), Some(&1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_line_of_a_manifest_fails_alone() {
     let bench = Bench::open(Kind::Feed).await;
     let manifest = json!({ uuid(1): { "timestamp": "1790000000" }, uuid(2): null, "generator": "a script" });
