@@ -27,6 +27,8 @@ pub struct RuleSet {
     reserved: BTreeSet<String>,
     /// Rule names and ids.
     taken: BTreeSet<String>,
+    /// By a name's first alternative, the next attempt to try. Starting over would make many clashes cost quadratic time.
+    attempts: BTreeMap<String, u32>,
     imported: BTreeSet<String>,
     /// Digests of the files so far.
     files: BTreeSet<[u8; 32]>,
@@ -36,8 +38,8 @@ impl RuleSet {
     /// An empty set. Without `with_externals` it leaves out YARA rules that need a variable or module which a plain scanner lacks.
     pub fn new(kind: FileKind, with_externals: bool) -> Self {
         let reserved = yara::reserved_names().filter(|_| kind == FileKind::Yara).map(str::to_owned).collect();
-        let (defined, taken, imported, files) = Default::default();
-        Self { kind, with_externals, defined, reserved, taken, imported, files }
+        let (defined, taken, attempts, imported, files) = Default::default();
+        Self { kind, with_externals, defined, reserved, taken, attempts, imported, files }
     }
 
     /// Includes the YARA rules that need no external variables and modules but these.
@@ -74,10 +76,17 @@ impl RuleSet {
         format!("{marker} Left out: {subject} {}.\n", reason.replace(|c: char| !(' '..='~').contains(&c), "?"))
     }
 
-    /// Takes a name, or the first free one of its alternatives.
-    fn take(&mut self, name: &str, alternative: impl Fn(u32) -> String) -> String {
-        let mut candidates = std::iter::once(name.to_owned()).chain((0..).map(alternative));
-        candidates.find(|it| !self.reserved.contains(it) && self.taken.insert(it.clone())).unwrap_or_default()
+    /// Takes a name, or the first free one of its alternatives from attempt `first` on.
+    fn take(&mut self, name: &str, first: u32, alternative: impl Fn(u32) -> String) -> String {
+        let mut claim = |it: &str| !self.reserved.contains(it) && self.taken.insert(it.to_owned());
+        if claim(name) {
+            return name.to_owned();
+        }
+        let next = self.attempts.entry(alternative(0)).or_default();
+        let mut candidates = (first.max(*next)..).map(|attempt| (attempt, alternative(attempt)));
+        let (attempt, given) = candidates.find(|(_, it)| claim(it.as_str())).unwrap_or_default();
+        *next = attempt + 1;
+        given
     }
 
     fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::Item]) -> String {
@@ -88,7 +97,7 @@ impl RuleSet {
             let mut own = Vec::new();
             for name in &item.names {
                 let earlier = renamed.get(name.text.as_str()).map_or(0, |(_, count)| *count);
-                let given = self.take(&name.text, |attempt| sigma_name(&name.text, uuid, earlier + attempt));
+                let given = self.take(&name.text, earlier, |attempt| sigma_name(&name.text, uuid, attempt));
                 own.extend((given != name.text).then(|| (name.range.clone(), given.clone())));
                 renamed.entry(name.text.as_str()).or_insert((given, 0)).1 += 1;
             }
@@ -150,7 +159,7 @@ impl RuleSet {
             let name = item.part.name.as_str();
             let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
             match is_rule(item) && item.part.fault.is_none() {
-                true => self.take(name, |attempt| with_suffix(stem, uuid, attempt)),
+                true => self.take(name, 0, |attempt| with_suffix(stem, uuid, attempt)),
                 false => String::new(),
             }
         };

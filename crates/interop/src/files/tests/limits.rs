@@ -109,3 +109,16 @@ fn invalid_rules_cost_no_more_than_their_size() {
         assert!(complaints(&text).contains(&format!("{} further invalid rules", rules - 20)));
     });
 }
+
+#[test]
+fn clashing_names_cost_no_more_than_their_number() {
+    // Names that differ only where the suffix goes have the same alternatives.
+    let stem = "n".repeat(120);
+    assert_linear("clashing rule names", 6_400, |rules| {
+        let rule = |number: usize| format!("rule {stem}{number} {{ condition: true }}\n");
+        let (text, mut set): (String, _) = ((0..rules).map(rule).collect(), RuleSet::new(FileKind::Yara, false));
+        set.add(ObjectUuid([1; 16]), "AT", &received(FileKind::Yara, "text", &text));
+        let second = set.add(ObjectUuid([2; 16]), "AT", &received(FileKind::Yara, "text", &(text + "\n")));
+        assert!(second.contains(&format!("_{:08x} {{", 0x0202_0202 + rules - 1)) && !second.contains("Left out"));
+    });
+}
