@@ -250,6 +250,9 @@ fn push_comments(out: &mut String, lines: &str) {
 fn sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     match uuid::Uuid::try_parse(name) {
         Ok(_) => derived_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
+        Err(_) if sigma::resembles_id(&with_suffix(name, uuid, 0)) => {
+            with_suffix(&format!("{name}_rule"), uuid, attempt)
+        }
         Err(_) => with_suffix(name, uuid, attempt),
     }
 }

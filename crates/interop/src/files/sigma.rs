@@ -5,7 +5,7 @@ mod detection;
 mod lint;
 mod regex;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::part::{
@@ -28,6 +28,8 @@ pub(super) struct Item {
     pub(super) names: Vec<Name>,
     /// The ids and names of the rules that it refers to.
     pub(super) references: Vec<Name>,
+    /// Whether the first of `names` is its `id`.
+    has_id: bool,
     is_filter: bool,
 }
 
@@ -129,6 +131,7 @@ impl File<'_> {
         lint::document(&root)?;
         let names = ["id", "name"].into_iter().filter_map(|key| root.get(key));
         item.names = names.map(|node| name(self.text, node)).collect::<Result<_, _>>()?;
+        item.has_id = root.get("id").is_some();
         let action = root.get("action").map(|action| (action.at, action.text().unwrap_or_default().to_owned()));
         match action.as_ref().map(|(at, action)| (*at, action.as_str())) {
             Some((_, action @ ("global" | "reset"))) => {
@@ -254,7 +257,12 @@ fn refer(text: &str, item: &mut Item, root: &Node) -> Result<(), Fault> {
     }
     let aliases = section.get("aliases").filter(|_| !item.is_filter).into_iter().flat_map(Node::members);
     let aliased = aliases.flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule);
-    item.references = rules.iter().chain(aliased).map(|node| name(text, node)).collect::<Result<_, _>>()?;
+    let named: Vec<&Node> = rules.iter().chain(aliased).collect();
+    item.references = named.iter().map(|node| name(text, node)).collect::<Result<_, _>>()?;
+    // pySigma takes a number for a position, and applies such a filter to the rules of every file.
+    if let Some(node) = named.iter().find(|node| !node.is_string()) {
+        item.part.external = Some(External::Unloadable(invalid(node.at, "the name of the rule needs quotes")));
+    }
     // A condition such as `a and not b`.
     if let Some(node) = section.get("condition").filter(|node| !item.is_filter && node.is_string()) {
         let mut at = node.at;
@@ -284,6 +292,13 @@ fn name(text: &str, node: &Node) -> Result<Name, Fault> {
     Ok(Name { text: compared, range: start..start + written.len() })
 }
 
+/// Whether Python may parse a name as a UUID, which pySigma then looks up among the ids of all files.
+pub(super) fn resembles_id(name: &str) -> bool {
+    let digits = name.replace("urn:", "").replace("uuid:", "").replace(['{', '}', '-'], "");
+    let is_digit = |c: char| c.is_ascii_hexdigit() || c.is_numeric() || c.is_whitespace() || "+_xX".contains(c);
+    digits.chars().count() == 32 && digits.chars().all(is_digit)
+}
+
 /// A correlation needs its rules in its own file, because other hubs need not have the rest. A filter may name others.
 fn resolve(items: &mut [Item]) {
     // `None` for a name that several rules have.
@@ -296,6 +311,8 @@ fn resolve(items: &mut [Item]) {
             *known = known.filter(|known| *known == position);
         }
     }
+    let with_id = items.iter().filter(|item| item.has_id && item.part.kind == PartKind::Content);
+    let ids: BTreeSet<String> = with_id.filter_map(|item| item.names.first()).map(|id| id.text.clone()).collect();
     let mut filters = BTreeMap::<usize, usize>::new();
     for (position, Item { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
         for Name { text, range } in references.iter() {
@@ -306,6 +323,10 @@ fn resolve(items: &mut [Item]) {
                 }
                 Some(Some(needed)) if *needed != position => {
                     part.needs.push(*needed);
+                    if resembles_id(text) && !ids.contains(text) {
+                        let cause = format!("pySigma takes the name `{}` for an id", printable(text));
+                        part.external = Some(External::Unloadable(Fault::new(range.start, cause, "rename that rule")));
+                    }
                     let count = filters.entry(*needed).or_default();
                     *count += usize::from(*is_filter);
                     if *is_filter && *count > FILTERS_MAX {

@@ -90,6 +90,25 @@ fn a_filter_of_other_files_is_shared_but_not_served() {
 }
 
 #[test]
+fn no_name_lets_a_filter_reach_the_rules_of_other_files() {
+    let file = |name: &str, reference: &str| {
+        let filter = format!("filter: {{rules: [{reference}], s: a, condition: not s}}");
+        let rule = RULE.replace("name: t", &format!("name: {name}"));
+        format!("{rule}---\ntitle: F\nlogsource: {{product: p}}\n{filter}\n")
+    };
+    let id = "'uuid:0b7e4f0c-58d1-4c0e-9a55-0d6f6c1f2a01'";
+    for text in [file("'0'", "0"), file(id, id)] {
+        let set = set(FileKind::Sigma, false, &[&text]);
+        assert!(set.contains("title: T") && set.contains("# Left out: F does not load: "), "{set}");
+    }
+    // With the usual suffix, this name would have the form of an id.
+    let name = "a".repeat(23);
+    let text = file(&name, &name);
+    let set = set(FileKind::Sigma, false, &[&text, &text.replace("{a: b}", "{a: c}")]);
+    assert!(set.contains(&format!("rules: [{name}_rule_02020202]")), "{set}");
+}
+
+#[test]
 fn an_aggregation_of_sigma_1_is_shared_but_not_served() {
     let text = RULE.replace("condition: s", "condition: s | count() > 5");
     assert_eq!(shared(FileKind::Sigma, &text), text);
