@@ -117,6 +117,10 @@ impl File<'_> {
             }
             Ok(()) => {}
         }
+        if let Some((at, _)) = lines(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
+            let fault = Fault::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
+            item.part.external = Some(External::Unloadable(fault));
+        }
         if !is_parsed {
             item.part.name = value_of(source, "title").unwrap_or_default().to_owned();
             item.part.add_value(source.split_once("detection:").map_or(source, |(_, detection)| detection));
@@ -160,6 +164,9 @@ impl File<'_> {
                 }
             }
         }
+        // pySigma takes the result for a detection rule, whatever else it has.
+        let is_plain = root.get("correlation").or(root.get("filter")).is_none();
+        lint::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
         check(&mut item.part, &root)?;
         root.get("title").and_then(Node::text).unwrap_or_default().clone_into(&mut item.part.name);
         if detection::has_aggregation(&root) {

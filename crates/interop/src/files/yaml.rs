@@ -324,6 +324,7 @@ impl<'t> Reader<'t> {
             check_value(&value)?;
             let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);
             match name.ok_or_else(|| invalid(key.at, "a key must be a name"))? {
+                "<<" if !key.is(Type::Merge) => members.push((key, value)),
                 "<<" if value.items().iter().all(|map| matches!(map.value, Value::Map(_))) => {
                     merged.extend(value.items().iter().rev().flat_map(Node::members).cloned());
                 }
