@@ -25,8 +25,11 @@ pub fn random_secret<const N: usize>() -> Result<Zeroizing<[u8; N]>, RandomnessE
 
 /// Copies a secret into memory that is wiped; none if it has another length.
 pub(crate) fn copy_secret<const N: usize>(bytes: &[u8]) -> Option<Zeroizing<[u8; N]>> {
+    if bytes.len() != N {
+        return None;
+    }
     let mut secret = Zeroizing::new([0; N]);
-    (bytes.len() == N).then(|| secret.copy_from_slice(bytes))?;
+    secret.copy_from_slice(bytes);
     Some(secret)
 }
 

@@ -143,7 +143,7 @@ impl Sweep {
 
     /// The next objects that are stored or that the target has; none between passes. Follow with [`Self::advance`] once they are delivered.
     pub(crate) fn page(&mut self, access: &Access, ledger: &Ledger) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        if self.is_wanted && self.running.is_none() && self.not_before <= Some(Instant::now()) {
+        if self.is_wanted && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
             (self.is_wanted, self.running) = (false, Some((*ALL_OBJECTS.start(), Instant::now())));
         }
         let mut page = BTreeSet::new();

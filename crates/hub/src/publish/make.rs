@@ -65,7 +65,6 @@ impl Made {
 /// store has any record of its UUID.
 pub(super) fn make(
     service: &Publisher,
-
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     planned: &Planned,
@@ -103,7 +102,6 @@ pub(super) fn make(
 /// Adds the leaves of a notice. The own hub keeps no copy of it: here the real version counts.
 pub(super) fn add_notice(
     service: &Publisher,
-
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     notice: &Notice,
@@ -122,7 +120,6 @@ pub(super) fn add_notice(
 
 fn leaves_of(
     service: &Publisher,
-
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     planned: &Planned,

@@ -48,6 +48,10 @@ impl Target for Directory {
         Ok(())
     }
 
+    fn check_unversioned(&self) -> Result<(), LakeError> {
+        Ok(())
+    }
+
     fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
         let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
         while let Some(folder) = folders.pop() {

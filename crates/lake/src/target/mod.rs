@@ -26,7 +26,5 @@ pub(crate) trait Target {
     fn list(&self, folder: &str) -> Result<Vec<String>, LakeError>;
 
     /// Fails if the target keeps files that were replaced or deleted.
-    fn check_unversioned(&self) -> Result<(), LakeError> {
-        Ok(())
-    }
+    fn check_unversioned(&self) -> Result<(), LakeError>;
 }

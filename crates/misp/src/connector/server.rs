@@ -422,8 +422,10 @@ impl ErrorBody<'_> {
 
 /// Asks for status 304 if the response would have the `known` entity tag.
 pub(super) fn unless_known(request: reqwest::RequestBuilder, known: Option<&str>) -> reqwest::RequestBuilder {
-    let etag = known.and_then(|etag| HeaderValue::from_str(etag).ok());
-    etag.into_iter().fold(request, |request, etag| request.header(IF_NONE_MATCH, etag))
+    match known.and_then(|etag| HeaderValue::from_str(etag).ok()) {
+        Some(etag) => request.header(IF_NONE_MATCH, etag),
+        None => request,
+    }
 }
 
 /// The body of a response; `None` for status 404.

@@ -109,13 +109,15 @@ impl EventReader<'_> {
             return Ok(EventContext::default());
         };
         let (mut context, mut seen) = (EventContext::default(), BTreeSet::new());
-        for portion in with_own.then(|| event.readable()).into_iter().flatten() {
-            let mut portion = portion.into_owned();
-            portion.leave_out_own_notes();
-            let clusters = portion.custom_clusters(&|_| true).into_iter();
-            context.clusters.extend(clusters.filter(|cluster| seen.insert((ElementKind::Cluster, cluster.uuid))));
-            let own = portion.annotations().into_iter();
-            context.annotations.extend(own.filter(|one| seen.insert((one.own.kind, one.own.uuid))));
+        if with_own {
+            for portion in event.readable() {
+                let mut portion = portion.into_owned();
+                portion.leave_out_own_notes();
+                let clusters = portion.custom_clusters(&|_| true).into_iter();
+                context.clusters.extend(clusters.filter(|cluster| seen.insert((ElementKind::Cluster, cluster.uuid))));
+                let own = portion.annotations().into_iter();
+                context.annotations.extend(own.filter(|one| seen.insert((one.own.kind, one.own.uuid))));
+            }
         }
         context.annotations.extend(self.annotations_of_others(Listing::Published, &event)?);
         Ok(context)

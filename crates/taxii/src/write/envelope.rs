@@ -55,8 +55,9 @@ impl<'e> Admission<'e> {
     /// Takes out the objects that have a cause of failure.
     pub(super) fn refuse<C: AsRef<str>>(&mut self, cause: impl Fn(&Posted<'e>) -> Option<C>) {
         self.objects.retain(|object| {
-            let failure = cause(object).map(|cause| object.detail.clone().saying(cause.as_ref()));
-            failure.map(|failure| self.failures.push(failure)).is_none()
+            let Some(cause) = cause(object) else { return true };
+            self.failures.push(object.detail.clone().saying(cause.as_ref()));
+            false
         });
     }
 }
