@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::part::{
-    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_text, header_end, spread_faults, too_many,
+    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_text, header_end, spread_faults, too_many, users,
 };
 use super::yaml::{self, Budget, Node, Value};
 use crate::intake::IntakeError;
@@ -28,6 +28,8 @@ pub(super) struct Item {
     pub(super) names: Vec<Name>,
     /// The ids and names of the rules that it refers to.
     pub(super) references: Vec<Name>,
+    /// Those of `names` that a template replaces.
+    overridden: Vec<String>,
     /// Whether the first of `names` is its `id`.
     has_id: bool,
     is_filter: bool,
@@ -82,6 +84,7 @@ pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     let mut items = file.items;
     items.last_mut().into_iter().for_each(|last| last.part.range.end = text.len());
     resolve(&mut items);
+    mark_cycles(&mut items);
     spread_faults(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
     Ok(items)
 }
@@ -160,6 +163,9 @@ impl File<'_> {
             None => {
                 item.part.needs.extend(self.template.as_ref().map(|(needed, _)| *needed));
                 if let Some((_, Some(template))) = &self.template {
+                    let is_set = |key: &str| template.members().iter().any(|(it, _)| it.text() == Some(key));
+                    let own = ["id", "name"].into_iter().filter(|key| root.get(key).is_some()).zip(&item.names);
+                    item.overridden = own.filter(|(key, _)| is_set(key)).map(|(_, name)| name.text.clone()).collect();
                     root.update(self.budget.copy(template, at)?)?;
                 }
             }
@@ -320,6 +326,10 @@ fn resolve(items: &mut [Item]) {
     }
     let with_id = items.iter().filter(|item| item.has_id && item.part.kind == PartKind::Content);
     let ids: BTreeSet<String> = with_id.filter_map(|item| item.names.first()).map(|id| id.text.clone()).collect();
+    // A template's id or name replaces that of its rules, and takes it from any other rule in a set.
+    let templates = items.iter().filter(|item| item.part.kind == PartKind::Template);
+    let mut overridden: BTreeSet<String> = templates.flat_map(|item| &item.names).map(|it| it.text.clone()).collect();
+    overridden.extend(items.iter().flat_map(|item| &item.overridden).cloned());
     let mut filters = BTreeMap::<usize, usize>::new();
     for (position, Item { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
         for Name { text, range } in references.iter() {
@@ -333,6 +343,11 @@ fn resolve(items: &mut [Item]) {
                     if resembles_id(text) && !ids.contains(text) {
                         let cause = format!("pySigma takes the name `{}` for an id", printable(text));
                         part.external = Some(External::Unloadable(Fault::new(range.start, cause, "rename that rule")));
+                    }
+                    if overridden.contains(text) {
+                        let cause = format!("an `action: global` template overrides `{}`", printable(text));
+                        let hint = "remove `id` and `name` from the template";
+                        part.external = Some(External::Unloadable(Fault::new(range.start, cause, hint)));
                     }
                     let count = filters.entry(*needed).or_default();
                     *count += usize::from(*is_filter);
@@ -353,5 +368,24 @@ fn resolve(items: &mut [Item]) {
                 }
             }
         }
+    }
+}
+
+/// pySigma loads correlations that refer to each other, and then fails to convert the set.
+fn mark_cycles(items: &mut [Item]) {
+    let users = users(items.iter().map(|item| &item.part));
+    // A topological sort: what still waits at its end is in a cycle, or needs one.
+    let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
+    let mut ready: Vec<usize> = (0..).zip(&waiting).filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();
+    while let Some(position) = ready.pop() {
+        for user in users.get(position).into_iter().flatten() {
+            let Some(count) = waiting.get_mut(*user) else { continue };
+            *count -= 1;
+            ready.extend((*count == 0).then_some(*user));
+        }
+    }
+    for (item, _) in items.iter_mut().zip(waiting).filter(|(_, count)| *count > 0) {
+        let fault = Fault::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
+        item.part.external = Some(External::Unloadable(fault));
     }
 }

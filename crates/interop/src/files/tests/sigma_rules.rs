@@ -120,3 +120,39 @@ fn a_set_renames_the_rules_in_a_correlations_condition() {
     let text = with_correlation("type: temporal, condition: t or not t");
     assert!(set(FileKind::Sigma, false, &[RULE, &text]).contains("condition: t_02020202 or not t_02020202}"));
 }
+
+fn correlation(name: &str, rules: &str) -> String {
+    format!("---\ntitle: {name}\nname: {name}\ncorrelation: {{timespan: 5m, type: temporal, rules: [{rules}]}}\n")
+}
+
+#[test]
+fn correlations_in_a_cycle_are_shared_but_not_served() {
+    let correlations = [("a", "t, b"), ("b", "a"), ("user", "b"), ("outer", "inner, t, t"), ("inner", "t")];
+    let text = format!("{RULE}{}", correlations.map(|(name, rules)| correlation(name, rules)).concat());
+    assert_eq!(shared(FileKind::Sigma, &text), text);
+    let set = set(FileKind::Sigma, false, &[&text]);
+    for name in ["a", "b", "user"] {
+        assert!(set.contains(&format!("# Left out: {name} does not load: its references lead to a cycle")), "{set}");
+    }
+    assert!(["T", "outer", "inner"].iter().all(|title| set.contains(&format!("title: {title}\n"))), "{set}");
+}
+
+#[test]
+fn a_correlation_is_not_served_if_a_template_overrides_the_name_of_its_rule() {
+    let (id, other_id) = ("0b7e4f0c-58d1-4c0e-9a55-0d6f6c1f2a01", "id: 0b7e4f0c-58d1-4c0e-9a55-0d6f6c1f2a02");
+    let cases = [
+        ("name: other", "t", false),
+        ("name: null", "t", false),
+        ("name: t\n---\naction: reset", "t", false),
+        (other_id, id, false),
+        (other_id, "t", true),
+        ("name: other", id, true),
+    ];
+    for (template, reference, is_served) in cases {
+        let text = format!("action: global\n{template}\n---\n{RULE}id: {id}\n{}", correlation("c", reference));
+        let set = set(FileKind::Sigma, false, &[&text]);
+        assert!(set.contains("title: T\n"), "{set}");
+        assert_eq!(set.contains("title: c\n"), is_served, "{set}");
+        assert_eq!(set.contains("# Left out: c does not load: an `action: global` template"), !is_served, "{set}");
+    }
+}
