@@ -26,12 +26,12 @@ use error::FetchError;
 use listing::Listed;
 use publish::Batch;
 pub(crate) use report::Report;
-use source::Source;
+use source::{METADATA_BYTES_MAX, Source};
 
 /// Files that are downloaded at a time.
 const DOWNLOADS_MAX: usize = 2;
-/// A run stops when the server has failed for so many files in a row.
-const OUTAGES_MAX: usize = 8;
+/// While files are unavailable, the metadata tells whether the provider is down. It is fetched at the first, then once for so many.
+const OUTAGES_PER_CHECK: usize = 8;
 /// Pause while the hub cannot publish, as just after its start.
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -67,7 +67,7 @@ impl Fetcher {
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }
 
-    /// One run. After an outage of the server it takes what it can and then fails, so that the rest is tried again soon.
+    /// One run. It fails only if the provider itself is down or asks for a pause, and then keeps what it has taken.
     pub(crate) async fn fetch(&self) -> Result<Report, FetchError> {
         let source = Source::open(&self.config).await?;
         let (mut report, mut new) = (Report::new(&self.config.name), Vec::new());
@@ -83,16 +83,14 @@ impl Fetcher {
             outages = if document.as_ref().is_err_and(FetchError::is_outage) { outages + 1 } else { 0 };
             match document {
                 Ok(document) => self.accept(file, document, &mut batch, &mut report).await?,
-                Err(error) if error.is_throttled() || outages >= OUTAGES_MAX => {
-                    outcome = Err(error);
-                    break;
-                }
-                Err(error) => {
-                    report.fail(&file.url, &error.to_string());
-                    if error.is_outage() {
-                        outcome = Err(error);
-                    }
-                }
+                Err(error) if error.is_throttled() => outcome = Err(error),
+                Err(error) => report.fail(&file.url, &error.to_string()),
+            }
+            if outcome.is_ok() && outages % OUTAGES_PER_CHECK == 1 {
+                outcome = source.get(&source.url, METADATA_BYTES_MAX).await.map(drop);
+            }
+            if outcome.is_err() {
+                break;
             }
         }
         self.publish(batch, &mut report).await?;

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, Method};
 use cresset_gateway::connector::retry_after;
-use cresset_gateway::outbound::{Egress, Remote};
+use cresset_gateway::outbound::{Egress, OutboundError, Remote};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use parking_lot::Mutex;
@@ -20,13 +20,15 @@ use crate::config::SourceConfig;
 use crate::openpgp::{self, Certificate};
 
 /// Largest metadata or key file, and largest hash or signature file.
-const METADATA_BYTES_MAX: usize = 1 << 20;
+pub(super) const METADATA_BYTES_MAX: usize = 1 << 20;
 const SIGNATURE_BYTES_MAX: usize = 64 << 10;
 /// Servers that one provider may refer to, and keys that it may have.
 const SERVERS_MAX: usize = 16;
 const KEYS_MAX: usize = 16;
 /// Redirects for one file.
 const REDIRECTS_MAX: usize = 5;
+/// Requests in a row that another server may leave unanswered. Its other files then fail at once, without a timeout each.
+const MISSES_MAX: usize = 8;
 
 #[derive(Deserialize)]
 struct Metadata {
@@ -47,6 +49,7 @@ pub(super) struct Source<'a> {
     config: &'a SourceConfig,
     authorization: Option<HeaderValue>,
     servers: Mutex<HashMap<(Origin, bool), Remote>>,
+    misses: Mutex<HashMap<Origin, usize>>,
     certificates: Vec<Certificate>,
     /// The URL of its metadata.
     pub(super) url: Url,
@@ -65,9 +68,9 @@ impl<'a> Source<'a> {
             value.set_sensitive(true);
             Ok::<_, FetchError>(value)
         });
-        let (authorization, servers) = (authorization.transpose()?, Mutex::default());
+        let (authorization, servers, misses) = (authorization.transpose()?, Mutex::default(), Mutex::default());
         let mut source =
-            Self { config, authorization, servers, certificates: Vec::new(), url, distributions: Vec::new() };
+            Self { config, authorization, servers, misses, certificates: Vec::new(), url, distributions: Vec::new() };
         let metadata: Metadata = source.json(&source.url, METADATA_BYTES_MAX).await?;
         source.distributions = metadata.distributions;
         let mut cause = "its metadata lists none".to_owned();
@@ -148,13 +151,20 @@ impl<'a> Source<'a> {
             if target.scheme() != "https" {
                 return Err(Invalid(format!("{url} leads to an address without HTTPS")));
             }
+            let misses = self.misses.lock().get(&target.origin()).copied().unwrap_or_default();
+            if misses >= MISSES_MAX && target.origin() != home {
+                return Err(Invalid(format!("{} does not answer", target.origin().ascii_serialization())));
+            }
             let server = self.server(target.origin(), is_from_home)?;
             let path = target.path().trim_start_matches('/');
             let mut request = server.request_with_query(Method::GET, path, target.query());
             if let Some(key) = self.authorization.as_ref().filter(|_| target.origin() == home) {
                 request = request.header(AUTHORIZATION, key);
             }
-            let response = server.send_allowing_redirect(request, bytes_max).await?;
+            let response = server.send_allowing_redirect(request, bytes_max).await;
+            let is_unanswered = matches!(response, Err(OutboundError::Connection(_) | OutboundError::Timeout));
+            self.misses.lock().insert(target.origin(), if is_unanswered { misses + 1 } else { 0 });
+            let response = response?;
             match (response.status.as_u16(), response.redirect()) {
                 (200, _) => return Ok(response.body),
                 (_, Some(location)) if !location.is_empty() => {

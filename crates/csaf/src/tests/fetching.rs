@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use cresset_gateway::Gateway;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::connector::{Connector, Trigger};
+use cresset_gateway::connector::{Connector, Progress, Trigger};
 use cresset_gateway::fixture::TestGateway;
 use cresset_gateway::outbound::fixture::TestServer;
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -61,11 +61,12 @@ async fn a_run_resumes_after_an_outage_and_a_restart_and_takes_revisions() {
     let (hub, vendor) = (provider(false).await, Vendor::start());
     vendor.offer("a", &advisory("a", "WHITE"));
     vendor.offer("b", &advisory("b", "WHITE"));
-    vendor.put("b.json", "busy".to_owned());
+    vendor.put("b.json", "shut down".to_owned());
     assert!(Fetcher::new(&hub.context, source(&vendor.server)).fetch().await.is_err());
     assert_eq!(index(&hub, "white").await, "a ");
 
     let hub = mounted(hub.restart().await, false);
+    vendor.list_key("key.asc");
     vendor.offer("b", &advisory("b", "WHITE"));
     vendor.requests.lock().clear();
     assert_eq!(counts(&hub, source(&vendor.server)).await, (1, 1, 0));
@@ -141,8 +142,29 @@ async fn one_unavailable_file_stops_no_other_and_a_rate_limit_is_passed_on() {
     assert_eq!(fetcher.step(Trigger::Schedule).await.unwrap_err().retry_after, Some(Duration::from_secs(600)));
     assert_eq!(index(&hub, "white").await, "");
     vendor.put("a.json", "busy".to_owned());
-    assert!(fetcher.step(Trigger::Schedule).await.unwrap_err().problem.message.contains("503"));
+    assert!(problem(&hub, source(&vendor.server)).await.contains("status 503"));
     assert_eq!(index(&hub, "white").await, "b ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_unavailable_files_in_a_row_stop_no_other_and_cause_no_early_run() {
+    let (hub, vendor, mut mirror) = (provider(false).await, Vendor::start(), Vendor::start());
+    let elsewhere = format!("see {}/a.json", mirror.server.url());
+    mirror.server.stop().await;
+    // Files of the same time are fetched in the order of their names.
+    for (prefix, content) in [("busy", "busy"), ("dead", elsewhere.as_str())] {
+        for name in (0..20).map(|number| format!("{prefix}{number}")) {
+            vendor.offer(&name, &advisory(&name, "WHITE"));
+            vendor.put(&format!("{name}.json"), content.to_owned());
+        }
+    }
+    vendor.offer("last", &advisory("last", "WHITE"));
+    let mut fetcher = Fetcher::new(&hub.context, source(&vendor.server));
+    assert_eq!(fetcher.step(Trigger::Schedule).await, Ok(Progress::Idle));
+    assert_eq!((fetcher.handle.status().backlog, index(&hub, "white").await), (40, "last ".to_owned()));
+
+    vendor.offer("dead19", &advisory("dead19", "WHITE"));
+    assert_eq!(counts(&hub, source(&vendor.server)).await, (1, 1, 39));
 }
 
 #[tokio::test(flavor = "multi_thread")]

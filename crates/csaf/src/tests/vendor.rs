@@ -17,7 +17,7 @@ use crate::SourceConfig;
 use crate::openpgp::SigningKey;
 
 /// A provider with a directory of files. A file that says `busy` is answered with 503, `slow down` with 429, and `see URL` with a
-/// redirect.
+/// redirect. One that says `shut down` is answered with 503, and from then on so is the metadata.
 pub(super) struct Vendor {
     pub(super) server: TestServer,
     pub(super) files: Arc<Mutex<BTreeMap<String, String>>>,
@@ -42,6 +42,10 @@ impl Vendor {
             std::future::ready(match file.as_deref() {
                 None => StatusCode::NOT_FOUND.into_response(),
                 Some("busy") => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+                Some("shut down") => {
+                    served.lock().insert("provider-metadata.json".to_owned(), "busy".to_owned());
+                    StatusCode::SERVICE_UNAVAILABLE.into_response()
+                }
                 Some("slow down") => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "600")]).into_response(),
                 Some(text) => match text.strip_prefix("see ") {
                     Some(target) => Redirect::temporary(target).into_response(),
