@@ -110,19 +110,14 @@ async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> 
         };
         let new = index.events.iter().filter(is_local).filter(|event| is_new(event, state));
         let new = new.map(|event| (event.uuid, waiting(event.saved, state.get(&event.uuid)))).collect();
-        let left_out = state.record(new)?;
+        state.left_out = state.record(new)?;
         if connector.config.kind == Kind::Server {
             missing::record(state, &index.events)?;
             sightings::record_listed(state, &index.events)?;
         }
-        if left_out > 0 {
-            tracing::warn!(
-                server = connector.config.name,
-                left_out,
-                "the server has more events than this hub follows"
-            );
-        }
-        state.set_mark(IndexMark { etag: index.etag, basis, ..state.mark().clone() })?;
+        // With the tag stored, the events that found no room would not be listed again.
+        let etag = index.etag.filter(|_| state.left_out == 0);
+        state.set_mark(IndexMark { etag, basis, ..state.mark().clone() })?;
     }
     Ok(())
 }

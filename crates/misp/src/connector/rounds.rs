@@ -95,7 +95,7 @@ impl Connector {
         server.version().await.map(drop)
     }
 
-    /// Reports the events that wait for another attempt. They fail alone, so no run ends with their error.
+    /// Reports the events that wait for another attempt or for room. They fail alone, so no run ends with their error.
     pub(super) fn report_backlog(&self, state: &SyncState) {
         let (mut waiting, mut failed) = (0, 0);
         for (_, entry) in state.entries() {
@@ -109,8 +109,12 @@ impl Connector {
             format!("{failed} {events} could not be transferred"),
             format!("`cresset misp status {name}` says why"),
         );
-        self.handle.set_backlog(waiting);
-        self.handle.set_problem((failed > 0).then_some(problem));
+        let overflow = Problem::hinted(
+            format!("no room for {} of the listed events: a connector follows about 500,000", state.left_out),
+            "list fewer events there, and fetch the others with a second connector",
+        );
+        self.handle.set_backlog(waiting + state.left_out as u64);
+        self.handle.set_problem(if state.left_out > 0 { Some(overflow) } else { (failed > 0).then_some(problem) });
     }
 }
 

@@ -155,6 +155,8 @@ pub struct SyncState {
     pub(super) backlog: Option<Backlog>,
     /// Whether the last pull got through the index.
     pub(super) is_listed: bool,
+    /// Events of the last index that there was no room for.
+    pub(super) left_out: usize,
 }
 
 impl SyncState {
@@ -194,6 +196,7 @@ impl SyncState {
             sightings: 0,
             backlog: None,
             is_listed: false,
+            left_out: 0,
         };
         // Earlier releases stored the details with the rest.
         state.save(&in_the_clear)?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cresset_gateway::Gateway;
+use cresset_misp::connector::{Entry as SyncEntry, Outcome, SyncState};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -104,4 +105,29 @@ async fn events_that_cannot_be_pulled_hold_up_no_push() {
     running.await.unwrap();
     assert_eq!(bench.content().taken[0]["Event"]["uuid"], uuid(1));
     assert!(misp.targets()[0].error.as_ref().unwrap().message.contains("500"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_without_room_shows_in_the_health_and_is_listed_again() {
+    let bench = Bench::open(Kind::Server).await;
+    // The last byte of a UUID chooses its shard of the state, which holds 2,000 events.
+    let known: Vec<String> = (0..2_000).map(|number| format!("{number:08x}-0d3c-4a3d-9f5e-000000001001")).collect();
+    let storage = open_gateways(&bench.alone, bench.folder.path(), bench.config.clone()).context.storage.clone();
+    let entry = SyncEntry::new(1_790_000_000, Outcome::Unchanged, "");
+    let entries = known.iter().map(|event| (ObjectUuid::parse_hyphenated(event).unwrap(), entry.clone())).collect();
+    SyncState::open(SyncState::location(&storage, "national"), "national").unwrap().record(entries).unwrap();
+    bench.content().list.extend(known.into_iter().map(|event| (event, 1_790_000_000, AT_HOME)));
+    (1..=2).for_each(|number| bench.list(number, 1_790_000_000, &green(number)));
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "published".to_owned())].into());
+
+    // After a restart, only a new listing can tell that an event is missing.
+    let restarted = bench.reopen(bench.config.clone());
+    assert_eq!(restarted.sync(Direction::Pull).await.error, None);
+    for health in [bench.connector.health(), restarted.health()] {
+        assert_eq!((health.backlog, health.failing_since), (1, None));
+        assert!(health.error.unwrap().message.starts_with("no room for 1 of the listed events"));
+    }
+    bench.content().list.retain(|(event, _, _)| *event != uuid(1));
+    assert_eq!(restarted.sync(Direction::Pull).await.error, None);
+    assert_eq!(restarted.health().error, None);
 }
