@@ -1,6 +1,7 @@
 //! The console's pages with a whole node behind them: who may do what, and that hidden objects leave no trace.
 
 mod browser;
+mod connections;
 mod provider;
 mod roles;
 

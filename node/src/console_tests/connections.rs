@@ -1,0 +1,69 @@
+//! What the console shows while a connector fails.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::{StatusCode, Uri};
+use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
+use cresset_gateway::Gateway;
+use cresset_gateway::outbound::fixture::TestServer;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use super::browser::{Bench, Browser};
+
+/// A CSAF provider without advisories, which answers 503 until it is up.
+fn provider(is_up: Arc<AtomicBool>) -> TestServer {
+    TestServer::start(Router::new().fallback(move |uri: Uri| {
+        let status = if is_up.load(Ordering::SeqCst) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        let body = if uri.path().ends_with(".json") { r#"{"distributions":[{"directory_url":"."}]}"# } else { "" };
+        std::future::ready((status, body))
+    }))
+}
+
+/// The page of connections, once it shows this state.
+async fn page_with(browser: &Browser, state: &str) -> String {
+    let (label, mut page) = (format!(">{state}</span>"), String::new());
+    for _ in 0..1_200 {
+        page = browser.get("/connections").await.text();
+        if page.contains(&label) {
+            return page;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("no connection is {state}: {page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
+    let (bench, is_up) = (Bench::start().await, Arc::new(AtomicBool::new(false)));
+    let (server, person) = (provider(is_up.clone()), bench.person(&[]).await);
+    let settings = json!({
+        "name": "vendor", "url": server.url(), "networks": ["127.0.0.0/8"], "ca": server.egress().ca, "allow_unsigned": true,
+    });
+    let mut source: SourceConfig = serde_json::from_value(settings).unwrap();
+    source.every = 1;
+    let gateway: Arc<dyn Gateway> = Arc::new(CsafGateway::new(&bench.context, ProviderConfig::default(), vec![source]));
+    bench.hub.node.control.status.targets.register(&gateway);
+    page_with(&person, "Not used yet").await;
+
+    let stop = CancellationToken::new();
+    let running = tokio::spawn(gateway.clone().run(stop.clone()));
+    let pages = [page_with(&person, "Failing").await, person.get("/health").await.text()];
+    assert!(pages[0].contains("vendor<small>CSAF, pull</small>"), "{}", pages[0]);
+    for page in pages {
+        assert!(
+            page.contains("answers with status 503") && page.contains("the hub retries and loses nothing"),
+            "{page}"
+        );
+    }
+
+    is_up.store(true, Ordering::SeqCst);
+    for page in [page_with(&person, "Working").await, person.get("/health").await.text()] {
+        assert!(!page.contains("status 503"), "{page}");
+    }
+    stop.cancel();
+    running.await.unwrap();
+}
