@@ -4,11 +4,11 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::State;
+use axum::http::Uri;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
@@ -16,14 +16,19 @@ use cresset_hub::access::{AuthorisedView, Memo, Query, Reader};
 use cresset_hub::publish::submit::options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
 use cresset_policy::Surface;
+use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::IntoParams;
 
-/// Largest rule set.
+/// Room for the files of a rule set.
 const SET_BYTES_MAX: usize = 64 << 20;
+/// Files without room that a set names.
+const NAMED_MAX: usize = 1_000;
+/// In place of a country, and longer than any.
+const FORMER_MEMBER: &str = "a former member";
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -39,8 +44,8 @@ pub(crate) struct Parameters {
 }
 
 /// A rule file as a grant shows it, once for each label that `tlp` can cut it at, the strictest last. It is cached, so that a file
-/// is opened and checked once and not for each download.
-struct Checked(Vec<CheckedFile>);
+/// is opened and checked once and not for each download. With each is the room that it needs in a set.
+struct Checked(Vec<(usize, CheckedFile)>);
 
 impl Checked {
     fn of(kind: FileKind, authorised: &AuthorisedView) -> Self {
@@ -48,7 +53,8 @@ impl Checked {
         let up_to = |ceiling: Tlp| {
             let units: Units =
                 all.iter().filter(|unit| unit.marking.tlp <= ceiling).map(|it| it.into_owned()).collect();
-            CheckedFile::new(kind, &units)
+            let file = CheckedFile::new(kind, &units);
+            (RuleSet::bytes_max(kind, FORMER_MEMBER, &file), file)
         };
         let labels: BTreeSet<Tlp> = all.markings().map(|marking| marking.tlp).collect();
         Self(labels.into_iter().map(up_to).collect())
@@ -57,7 +63,7 @@ impl Checked {
 
 impl Memo for Checked {
     fn bytes(&self) -> usize {
-        self.0.iter().map(|file| size_of::<CheckedFile>() + file.bytes()).sum()
+        self.0.iter().map(|(_, file)| size_of::<(usize, CheckedFile)>() + file.bytes()).sum()
     }
 }
 
@@ -110,25 +116,53 @@ fn write(
     let mut handles = reader.scan(&query).collect::<Result<Vec<_>, _>>()?;
     // Oldest first, so that a new file does not take the name of a rule that is in use.
     handles.sort_by_key(|handle| handle.stored);
+    // The files are not kept between the two passes: together they may be far larger than a set.
+    let mut sizes = Vec::new();
+    for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
+        let Some(checked) = reader.derive(handle, |view| Some(Checked::of(kind, &view)))? else { continue };
+        let Some((bytes, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
+        sizes.push((handle.origin, file.digest(), *bytes));
+    }
+    let (fitting, mut named) = (fitting(sizes, SET_BYTES_MAX), 0);
     let (membership, mut text, mut strictest) = (context.publisher.membership.snapshot(), String::new(), Tlp::Clear);
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
         let Some(checked) = reader.derive(handle, |view| Some(Checked::of(kind, &view)))? else { continue };
-        let Some(file) = checked.0.iter().rfind(|file| file.tlp() <= ceiling) else { continue };
+        let Some((_, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
         // Each read of TLP:RED is logged, also that of a cached file.
         if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
             continue;
         }
-        let origin = membership.roster.hub(&handle.origin).map_or("a former member", |hub| hub.country.as_str());
-        let added = set.add_checked(handle.object.uuid, origin, file);
-        if text.len() + added.len() > SET_BYTES_MAX {
-            let message =
-                "The rule set has more than 64 MiB: narrow it with `tlp`, or fetch single files from /feeds/files.";
-            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
-        }
+        let origin = membership.roster.hub(&handle.origin).map_or(FORMER_MEMBER, |hub| hub.country.as_str());
+        let added = if fitting.contains(&file.digest()) {
+            set.add_checked(handle.object.uuid, origin, file)
+        } else if named < NAMED_MAX {
+            named += 1;
+            set.note(&format!("object {} from {origin}", handle.object.uuid.hyphenated()), "does not fit into 64 MiB")
+        } else {
+            continue;
+        };
         if !added.is_empty() {
             strictest = strictest.max(file.tlp());
         }
         text.push_str(&added);
     }
     Ok((text, strictest))
+}
+
+/// The digests of the files that get room, given the origin, digest and size of each. Origins get equal shares, which they fill with
+/// their smallest files first, so that no hub crowds out another.
+fn fitting(mut files: Vec<(HubId, [u8; 32], usize)>, mut room: usize) -> BTreeSet<[u8; 32]> {
+    files.sort_by_key(|(_, _, bytes)| *bytes);
+    let (mut totals, mut order, mut kept) = (BTreeMap::<HubId, usize>::new(), BTreeSet::new(), BTreeSet::new());
+    for (origin, digest, bytes) in files {
+        let total = totals.entry(origin).or_default();
+        *total += bytes;
+        order.insert((*total, digest, bytes));
+    }
+    for (_, digest, bytes) in order {
+        if bytes <= room && kept.insert(digest) {
+            room -= bytes;
+        }
+    }
+    kept
 }

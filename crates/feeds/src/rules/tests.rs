@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_hub::publish::request::PublishQuery;
@@ -96,4 +97,35 @@ async fn a_set_has_only_rules_that_load_with_what_the_reader_defines() {
         assert!(set.contains("// Left out: typo does not load: ") && !set.contains("rule typo"), "{set}");
         assert_eq!(set.contains("rule named"), has_named, "{query}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_file_whose_wildcards_exceed_the_limit_is_left_out_and_named() {
+    let hub = start().await;
+    let key = hub.account(AccountKind::Constituent, &[]);
+    // 560,000 references to names of 120 bytes.
+    let condition = ["any of (r*)"; 20].join(" or ");
+    let used = (0..700).map(|number| format!("rule r{number:_<119} {{ condition: true }}\n"));
+    let users = (0..40).map(|number| format!("rule user{number} {{ condition: {condition} }}\n"));
+    let large = publish(&hub, used.chain(users).collect::<String>().as_bytes(), None, "green").await;
+    publish(&hub, b"rule later { condition: true }", None, "green").await;
+    let reply = hub.get(&key, "/feeds/rules/yara").await;
+    assert!(reply.status == StatusCode::OK && reply.body.len() < 1_000, "{}, {} bytes", reply.status, reply.body.len());
+    let set = reply.text();
+    assert!(set.contains(&format!("// Left out: object {large} from ")) && set.contains("rule later"), "{set}");
+}
+
+#[test]
+fn the_largest_origin_loses_its_largest_files() {
+    let kept = |files: &[(u8, u8, usize)]| {
+        let files = files.iter().map(|(origin, file, bytes)| (HubId([*origin; 16]), [*file; 32], *bytes));
+        fitting(files.collect(), 100).iter().map(|digest| digest[0]).collect::<Vec<u8>>()
+    };
+    assert_eq!(kept(&[(1, 1, 90), (2, 2, 10)]), [1, 2]);
+    assert_eq!(kept(&[(1, 1, 80), (1, 2, 10), (2, 3, 30)]), [2, 3]);
+    // Many small files do not displace the larger one of another hub.
+    assert_eq!(kept(&[(1, 1, 25), (1, 2, 25), (1, 3, 25), (1, 4, 25), (2, 5, 45)]), [1, 2, 5]);
+    // Equal files need room once, and one stays as long as any of its origins has room.
+    assert_eq!(kept(&[(1, 1, 60), (2, 1, 60), (3, 2, 40)]), [1, 2]);
+    assert_eq!(kept(&[(1, 1, 35), (1, 2, 35), (1, 3, 40), (2, 3, 40)]), [1, 3]);
 }

@@ -52,6 +52,11 @@ impl CheckedFile {
         self.tlp
     }
 
+    /// Equal for files with the same text, of which a set has one.
+    pub const fn digest(&self) -> [u8; 32] {
+        self.digest
+    }
+
     /// About the heap memory that it takes.
     pub fn bytes(&self) -> usize {
         let of_part = |part: &Part, entries: usize| {

@@ -16,6 +16,8 @@ use crate::labelling::printable;
 
 /// The length of a name's suffix.
 const SUFFIX_BYTES: usize = 9;
+/// The most that a name, or the comment about a rule, is longer in one set than in another.
+const GROWTH_BYTES_MAX: usize = 16;
 
 /// A rule set that is written one object at a time.
 pub struct RuleSet {
@@ -70,8 +72,23 @@ impl RuleSet {
         }
     }
 
-    /// The comment that stands in for a rule. It has no character that could end it.
-    fn note(&self, subject: &str, reason: &str) -> String {
+    /// The most that a file adds to any set, whichever names are taken there and whatever its reader defines.
+    pub fn bytes_max(kind: FileKind, origin: &str, file: &CheckedFile) -> usize {
+        let mut set = Self::new(kind, false);
+        let names: usize = match &file.rules {
+            Ok(Rules::Sigma(items)) => items.iter().map(|item| 1 + item.names.len() + item.references.len()).sum(),
+            Ok(Rules::Yara(items)) => {
+                set = set.with_defined(items.iter().flat_map(|item| &item.externals).map(String::as_str));
+                let used: usize = items.iter().flat_map(|item| &item.references).map(|(_, rules)| rules.len()).sum();
+                used + items.iter().map(|item| 1 + item.part.needs.len()).sum::<usize>()
+            }
+            Ok(Rules::None) | Err(_) => 0,
+        };
+        set.add_checked(ObjectUuid([0; 16]), origin, file).len() + GROWTH_BYTES_MAX * names
+    }
+
+    /// The comment that stands in for a rule or file. `subject` must be printable; what could end the comment is replaced in `reason`.
+    pub fn note(&self, subject: &str, reason: &str) -> String {
         let marker = if self.kind == FileKind::Sigma { "#" } else { "//" };
         format!("{marker} Left out: {subject} {}.\n", reason.replace(|c: char| !(' '..='~').contains(&c), "?"))
     }

@@ -165,3 +165,22 @@ fn a_sigma_set_renames_ids_and_names_with_their_references() {
     let needs: Vec<_> = sigma::items(&set).unwrap().into_iter().map(|item| item.part.needs).collect();
     assert_eq!(needs, [vec![], vec![], vec![0, 1], vec![], vec![], vec![3, 4]]);
 }
+
+#[test]
+fn no_file_adds_more_to_a_set_than_its_bound() {
+    let yara =
+        "global rule g { condition: true }\nrule a1 { condition: true }\nrule a2 { condition: filename == \"a\" }
+rule b { condition: any of (a*) or all of (a*) }\n";
+    let sigma = "title: T\nname: t\nlogsource: {product: p}\ndetection: {s: a, condition: s}\n---\ntitle: C
+correlation: {timespan: 5m, type: temporal, condition: t or not t}\n";
+    for (kind, text) in [(FileKind::Yara, yara), (FileKind::Sigma, sigma)] {
+        let file = CheckedFile::new(kind, &object(text).units);
+        for with_externals in [false, true] {
+            // An earlier file takes every name.
+            let mut set = RuleSet::new(kind, with_externals);
+            set.add(ObjectUuid([1; 16]), "AT", &object(&text.replace("true", "false").replace("5m", "6m")).units);
+            let added = set.add_checked(ObjectUuid([2; 16]), "AT", &file);
+            assert!(added.contains("_02020202") && added.len() <= RuleSet::bytes_max(kind, "AT", &file), "{added}");
+        }
+    }
+}
