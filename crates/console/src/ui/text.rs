@@ -141,9 +141,12 @@ pub fn label(name: impl Display) -> String {
     sentence(name.to_string().replace(['-', '_'], " "))
 }
 
-/// With a capital first letter.
+/// With a capital first letter, unless it begins with a URL.
 pub fn sentence(text: impl Display) -> String {
     let text = text.to_string();
+    if text.starts_with("https://") {
+        return text;
+    }
     let mut rest = text.chars();
     rest.next().into_iter().flat_map(char::to_uppercase).chain(rest).collect()
 }
