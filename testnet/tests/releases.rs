@@ -10,14 +10,15 @@ fn folder() -> PathBuf {
 }
 
 /// A release from before a feature has no transcript of it.
-fn check(transcript: &str) {
+fn check(transcript: &str, flags: &[&str]) {
     let folders = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path());
     let has_transcript = |path: &PathBuf| path.join(transcript).with_extension("transcript").exists();
     let releases: Vec<PathBuf> = folders.filter(|path| !path.ends_with("recipe")).filter(has_transcript).collect();
     assert!(!releases.is_empty());
     for release in releases {
         let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-testnet"));
-        let output = command.args(["release", "check", "--only", transcript]).arg(&release).output().unwrap();
+        let output =
+            command.args(["release", "check", "--only", transcript]).args(flags).arg(&release).output().unwrap();
         assert!(output.status.success(), "{}:\n{}", release.display(), String::from_utf8_lossy(&output.stderr));
         // It names what was checked, or skipped for want of PostgreSQL.
         print!("{}", String::from_utf8_lossy(&output.stdout));
@@ -29,7 +30,7 @@ macro_rules! transcripts {
         $(
             #[test]
             fn $test() {
-                check($name);
+                check($name, &[]);
             }
         )*
 
@@ -53,4 +54,14 @@ transcripts! {
     cursors_connectors_and_the_lake_continue: "positions",
     the_https_api_and_the_console_keep_their_answers: "gateways",
     the_postgresql_dump_opens_whole: "postgres",
+}
+
+#[test]
+fn the_data_directory_opens_whole_after_kills_during_its_migration() {
+    check("data", &["--killed"]);
+}
+
+#[test]
+fn the_postgresql_dump_opens_whole_after_kills_during_its_migration() {
+    check("postgres", &["--killed"]);
 }

@@ -53,6 +53,9 @@ pub(crate) enum ReleaseCommand {
         /// Check only the transcript with this name.
         #[arg(long, value_name = "NAME")]
         only: Option<String>,
+        /// Kill the hub again and again while it migrates. For `data` and `postgres`.
+        #[arg(long, requires = "only")]
+        killed: bool,
     },
 }
 
@@ -62,7 +65,9 @@ pub(crate) fn run(command: &ReleaseCommand, scratch: &Path) -> Result<()> {
         ReleaseCommand::Freeze { release, programs } => {
             freeze(&Programs::in_directory(programs)?, &std::path::absolute(release)?, scratch)
         }
-        ReleaseCommand::Check { release, only } => check(&std::path::absolute(release)?, only.as_deref(), scratch),
+        ReleaseCommand::Check { release, only, killed } => {
+            check(&std::path::absolute(release)?, only.as_deref(), *killed, scratch)
+        }
     }
 }
 
@@ -86,7 +91,7 @@ fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
     for (name, calls) in transcripts(&recipe)? {
         let file = release.join(&name).with_extension(TRANSCRIPT);
         if !file.exists() {
-            let recorded = replay(&calls, programs, release, &scratch.join(&name))?;
+            let recorded = replay(&calls, programs, release, &scratch.join(&name), false)?;
             recorded.check_pins().with_context(|| name.clone())?;
             std::fs::write(&file, recorded.to_string())?;
             println!("{name}: recorded {} facts of {} calls", recorded.fact_count(), recorded.steps.len());
@@ -95,7 +100,7 @@ fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
     Ok(())
 }
 
-fn check(release: &Path, only: Option<&str>, scratch: &Path) -> Result<()> {
+fn check(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let corrections = std::fs::read_to_string(release.join(CORRECTIONS)).unwrap_or_default();
     let corrections: BTreeSet<&str> = corrections.lines().collect();
@@ -107,7 +112,7 @@ fn check(release: &Path, only: Option<&str>, scratch: &Path) -> Result<()> {
             crate::skip::skip(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
             continue;
         }
-        let mut missing = recorded.missing_from(&replay(&recorded, &programs, release, &scratch.join(&name))?);
+        let mut missing = recorded.missing_from(&replay(&recorded, &programs, release, &scratch.join(&name), killed)?);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
         ensure!(
             missing.is_empty(),
@@ -122,10 +127,22 @@ fn check(release: &Path, only: Option<&str>, scratch: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs a transcript's calls on a fresh copy of the release's files.
-fn replay(calls: &Transcript, programs: &Programs, release: &Path, directory: &Path) -> Result<Transcript> {
+/// Runs a transcript's calls on a fresh copy of the release's files. With `kill`, its migration is interrupted first.
+fn replay(
+    calls: &Transcript,
+    programs: &Programs,
+    release: &Path,
+    directory: &Path,
+    mut kill: bool,
+) -> Result<Transcript> {
     let mut workspace = Workspace::unpack(programs, release, directory)?;
-    calls.record(|line, recorded| observe(&mut workspace, line, recorded).with_context(|| format!("`{line}`")))
+    calls.record(|line, recorded| {
+        // These calls put the store in place.
+        if !line.starts_with("postgres ") && !line.starts_with("remove ") && std::mem::take(&mut kill) {
+            println!("killed the hub {} times", workspace.interrupt_migration()?);
+        }
+        observe(&mut workspace, line, recorded).with_context(|| format!("`{line}`"))
+    })
 }
 
 fn observe(workspace: &mut Workspace, line: &str, recorded: &Facts) -> Result<Facts> {

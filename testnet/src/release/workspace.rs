@@ -1,6 +1,7 @@
 //! An unpacked release: its files in a scratch directory, a clock set to the time of freezing, and its hub.
 
 use std::collections::BTreeMap;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -30,6 +31,8 @@ pub(super) const ROOT_PLACEHOLDER: &str = "@ROOT@";
 /// Officers of the archived consortium.
 pub(super) const OFFICERS: usize = 3;
 const START_DEADLINE: Duration = Duration::from_secs(60);
+const FIRST_KILL: Duration = Duration::from_millis(20);
+const KILLS_WHILE_SERVING: usize = 2;
 
 /// What calls need to know about the files.
 #[derive(Debug, Serialize, Deserialize)]
@@ -160,6 +163,24 @@ impl Workspace {
         }
         self.daemon = Some(daemon);
         Ok(())
+    }
+
+    /// Starts and kills the hub, each time a little later, until it has also been killed while it serves and indexes. Returns how often.
+    pub(super) fn interrupt_migration(&self) -> Result<usize> {
+        let hub = Hub::new(&self.programs, &self.site);
+        let (mut lifetime, mut kills, mut while_serving) = (FIRST_KILL, 0, 0);
+        while while_serving < KILLS_WHILE_SERVING {
+            let mut command = hub.prepare(self.programs.daemon_command("cresset", Lifetime::Story), &["run"]);
+            let mut daemon = Daemon::start(&mut command, &self.site.log())?;
+            std::thread::sleep(lifetime);
+            if daemon.ended()?.is_some() || lifetime > START_DEADLINE {
+                bail!("{}", explain(&self.site, "does not start after a kill"));
+            }
+            while_serving += usize::from(UnixStream::connect(self.site.socket()).is_ok());
+            daemon.kill()?;
+            (lifetime, kills) = (lifetime.mul_f64(1.25), kills + 1);
+        }
+        Ok(kills)
     }
 
     pub(super) fn stop(&mut self) -> Result<()> {
