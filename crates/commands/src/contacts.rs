@@ -21,7 +21,7 @@ pub struct ContactsArguments {
 pub enum ContactsCommand {
     /// Set this hub's contacts and send them to all hubs. Replaces the previous ones.
     State {
-        /// TOML file with a `[[contact]]` for each person or desk.
+        /// TOML file with a `[[contact]]` for each person or team.
         file: PathBuf,
     },
     /// Confirm that this hub's contacts are still correct.

@@ -39,7 +39,7 @@ pub async fn order(State(control): State<Contacts>, body: Body) -> Answer<Contac
         serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid request about contacts"))?;
     let contacts = match order {
         ContactsOrder::State { contacts } if contacts.is_empty() => {
-            return Err(ServiceError::usage("there is no contact in it")
+            return Err(ServiceError::usage("the contact list is empty")
                 .hint("`cresset contacts erase` destroys them")
                 .into());
         }
