@@ -130,9 +130,10 @@ async fn a_request_opens_only_the_events_that_it_returns() {
         (&format!("/events/view/{event_id}"), Value::Null, 1),
         (&format!("/attributes/view/{attribute_id}"), Value::Null, 1),
         (&format!("/attributes/view/{}", attribute_uuid(10)), Value::Null, 1),
-        ("/sightings/add", json!({ "values": [host(12)] }), 1),
         ("/eventReports/index", Value::Null, 0),
         ("/shadow_attributes/index/all:1", Value::Null, 0),
+        // Last, because forwarding the sighting opens its event in the background.
+        ("/sightings/add", json!({ "values": [host(12)] }), 1),
     ];
     settled_counters(&bench.alone.node.services.catalog).await;
     for (target, body, opened) in requests {
@@ -147,6 +148,9 @@ async fn a_request_opens_only_the_events_that_it_returns() {
             opened > 0 || after.rows_read - before.rows_read < EVENTS as u64,
             "{target} {body}: {before:?} {after:?}"
         );
+    }
+    while !bench.alone.node.services.catalog.store.sightings.sightings_due(1).unwrap().is_empty() {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 
     // A server that pulls gets its whole list from summaries, and the same as from opened events.
