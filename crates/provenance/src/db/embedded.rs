@@ -13,6 +13,9 @@ use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, prefix_end};
 
+/// No key of a family with a prefix filter is longer.
+const FILTERED_KEY_BYTES_MAX: usize = 64;
+
 pub(super) struct Rocks {
     inner: DB,
     path: PathBuf,
@@ -58,12 +61,20 @@ impl Rocks {
     pub(super) fn scan_back(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> DBIterator<'_> {
         let mut read = up_to_the_end_of(prefix);
         read.set_iterate_lower_bound(prefix);
-        let mode = from.map_or(IteratorMode::End, |from| IteratorMode::From(from, Direction::Reverse));
+        // A seek within the prefix can use its filter, and a seek to the end cannot.
+        let is_filtered = cf.filtered_prefix_bytes().is_some_and(|bytes| prefix.len() >= bytes);
+        let last = is_filtered.then(|| [prefix, &[u8::MAX; FILTERED_KEY_BYTES_MAX]].concat());
+        read.set_prefix_same_as_start(is_filtered);
+        let mode =
+            from.or(last.as_deref()).map_or(IteratorMode::End, |from| IteratorMode::From(from, Direction::Reverse));
         self.inner.iterator_cf_opt(self.family(cf), read, mode)
     }
 
-    pub(super) fn keys(&self, cf: Cf) -> DBRawIterator<'_> {
-        self.inner.raw_iterator_cf(self.family(cf))
+    /// With `within_prefix`, each seek uses the family's prefix filter and ends with that prefix.
+    pub(super) fn keys(&self, cf: Cf, within_prefix: bool) -> DBRawIterator<'_> {
+        let mut read = ReadOptions::default();
+        read.set_prefix_same_as_start(within_prefix);
+        self.inner.raw_iterator_cf_opt(self.family(cf), read)
     }
 
     /// RocksDB has to find room for what it holds in memory: without it a write would neither succeed nor fail, but wait.

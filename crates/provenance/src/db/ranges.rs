@@ -38,8 +38,12 @@ impl Db {
             Backend::Embedded(rocks) => rocks,
             Backend::Postgres(databases) => return Ok(databases.main.ranges(cf.name(), ranges, limit)?),
         };
+        let is_prefix =
+            |(from, end): &KeyRange| cf.filtered_prefix_bytes() == Some(from.len()) && *end == range_end(from);
+        let are_prefixes = ranges.iter().all(is_prefix);
         // No key lies between `passed` and the cursor.
-        let (mut cursor, mut passed, mut found) = (rocks.keys(cf), None::<&Vec<u8>>, Vec::with_capacity(ranges.len()));
+        let (mut cursor, mut passed) = (rocks.keys(cf, are_prefixes), None::<&Vec<u8>>);
+        let mut found = Vec::with_capacity(ranges.len());
         for (from, end) in ranges {
             // Most terms of a long query have no rows, and need no seek.
             if passed.is_none_or(|passed| passed > from) || cursor.key().is_some_and(|key| key < from.as_slice()) {
@@ -53,21 +57,16 @@ impl Db {
                 cursor.next();
             }
             cursor.status().map_err(|e| self.read_fault(&e))?;
-            passed = Some(end.max(from));
+            passed = (!are_prefixes).then_some(end.max(from));
             found.push(rows);
         }
         Ok(found)
     }
 
-    /// The first `limit` rows with each prefix; in one round trip to PostgreSQL.
+    /// [`Self::ranges`] for the keys with each prefix.
     pub(crate) fn scan_each(&self, cf: Cf, prefixes: &[impl AsRef<[u8]>], limit: usize) -> Result<Vec<Vec<Row>>> {
-        let prefixes = prefixes.iter().map(AsRef::as_ref);
-        match &self.backend {
-            Backend::Embedded(_) => prefixes.map(|prefix| self.scan(cf, prefix, None).take(limit).collect()).collect(),
-            Backend::Postgres(_) => {
-                self.ranges(cf, &Vec::from_iter(prefixes.map(|it| (it.to_vec(), range_end(it)))), limit)
-            }
-        }
+        let ranges = prefixes.iter().map(|prefix| (prefix.as_ref().to_vec(), range_end(prefix.as_ref())));
+        self.ranges(cf, &Vec::from_iter(ranges), limit)
     }
 
     /// Rows whose key starts with `prefix`, from `from` (inclusive, itself with the prefix) on, in key order.
