@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::object::marking::Marking;
 use cresset_provenance::{Prefetch, StoreError};
 
 use super::handle::ObjectHandle;
@@ -95,7 +98,10 @@ impl Access {
     /// `None` if the object is absent or withdrawn.
     pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };
-        let (classes, now) = (self.catalog.summary(&record)?.map(|summary| summary.classes), self.log.now());
+        // The record has the strictest marking. Without an embargo in it, the summary need not be decrypted.
+        let (strictest, now) = (codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX), self.log.now());
+        let is_free = strictest.is_ok_and(|marking| marking.not_before <= Some(now));
+        let classes = if is_free { None } else { self.catalog.summary(&record)?.map(|summary| summary.classes) };
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
         let embargo_ends = embargoes.filter(|end| *end > now).min();
         Ok(Some(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends }))
