@@ -4,12 +4,14 @@
 //! are read as the author set them, so that step is undone here: else it would count twice, and the event would reach no other hub.
 
 use super::deleted::DELETABLE;
+use super::revision::mentions;
 use super::values::event_of;
 use crate::json::{Value, parse_large};
 
 /// Whether a document bears the mark of MISP's push: `"locked": 1`. Exports and API responses have a boolean there.
 pub fn has_push_mark(document: &[u8]) -> bool {
-    parse_large(document).is_ok_and(|parsed| event_of(&parsed).get("locked").is_some_and(|locked| locked.raw == "1"))
+    let is_locked = |parsed: Value<'_>| event_of(&parsed).get("locked").is_some_and(|locked| locked.raw == "1");
+    mentions(document, "\"locked\"") && parse_large(document).is_ok_and(is_locked)
 }
 
 /// Restores the distribution that a pushed event, its attributes, objects and reports have on the server that pushes. Invalid JSON is left
