@@ -40,6 +40,8 @@ pub(crate) struct Programs {
     pub(crate) softtoken: Option<PathBuf>,
     /// The clock that daemons go by, if not the machine's.
     pub(crate) clock: Option<ShiftedClock>,
+    /// Whether a daemon writes its allocator's totals to its log when it ends.
+    pub(crate) reports_allocations: bool,
 }
 
 impl Programs {
@@ -85,7 +87,7 @@ impl Programs {
                 );
             }
         }
-        Ok(Self { directory, softtoken: None, clock: None })
+        Ok(Self { directory, softtoken: None, clock: None, reports_allocations: false })
     }
 
     /// A command for one of the programs.
@@ -103,6 +105,7 @@ impl Programs {
             Lifetime::Detached => self.command(program),
         };
         command.envs(service_environment());
+        command.envs(self.reports_allocations.then_some(("MALLOC_CONF", "stats_print:true,stats_print_opts:gdablxeh")));
         command.envs(self.clock.iter().flat_map(ShiftedClock::environment));
         command
     }

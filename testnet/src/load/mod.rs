@@ -176,6 +176,8 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
                 .contains(part)
             })
         {
+            let mut programs = programs.clone();
+            programs.reports_allocations = true;
             let mut network = start(&story, &programs, &topology)?;
             writes(&story, &runtime, &mut network, directory, options, &mut figures)?;
             network.stop_all()?;

@@ -142,6 +142,9 @@ fn transfer(measured: &Transfer) -> Vec<Row> {
             alone(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
             alone("    rows written", measured.rows_written[side], "", "per event"),
             alone("    lookups and scans", measured.reads[side], "", "per event"),
+        ]);
+        rows.extend(measured.allocations[side].map(|count| alone("    allocations", count, "", "per event")));
+        rows.extend([
             bytes("    bytes written", measured.bytes_written),
             bytes("    JSON parsed", measured.parsed_bytes),
             bytes(&format!("  disk, {hub}"), measured.disk_bytes),

@@ -46,6 +46,8 @@ pub(crate) struct Transfer {
     pub(crate) reads: [f64; 2],
     /// Bytes of JSON parsed for each event.
     pub(crate) parsed_bytes: [f64; 2],
+    /// Allocations for each event, RocksDB's and those of the hub's start included. Absent if the allocator reports none.
+    pub(crate) allocations: [Option<f64>; 2],
 }
 
 /// The hubs must not have received anything since their start.
@@ -90,7 +92,15 @@ pub(super) fn measure(
         bytes_written,
         reads,
         parsed_bytes,
+        allocations: pair.map(|n| Some(most_allocations(&network.hub(n).site.log())? as f64 / count as f64)),
     })
+}
+
+/// The allocations of the busiest run in a hub's log: the column `nrequests` of jemalloc's totals.
+fn most_allocations(log: &Path) -> Option<u64> {
+    let log = std::fs::read_to_string(log).ok()?;
+    let totals = log.lines().filter_map(|line| line.strip_prefix("total:"));
+    totals.filter_map(|columns| columns.split_whitespace().nth(5)?.parse().ok()).max()
 }
 
 fn counters(network: &Network<'_>, hubs: [usize; 2]) -> Result<[[f64; 2]; 4]> {
