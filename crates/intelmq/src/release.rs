@@ -116,7 +116,8 @@ impl Releaser {
         let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
         let order =
             PublishOrder { addressing, media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
-        let request = Request { native, terms: Terms::Order(order), publisher: None, hold_s: None, keep_at_home: true };
+        let (native, terms) = (native.into(), Terms::Order(order));
+        let request = Request { native, terms, publisher: None, hold_s: None, keep_at_home: true };
         let (organisation, media_type) = (account.organisation.uuid, INTELMQ_MEDIA_TYPE);
         block_in_place(|| publisher.claim(&Claim { organisation, object: batch.uuid, media_type, version: None }))?;
         publisher.release(request).await?;

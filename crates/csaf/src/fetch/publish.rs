@@ -1,7 +1,6 @@
 //! Publishes verified advisories, many under one signature of the log.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_hub::catalog::ownership::source_organisation;
@@ -179,7 +178,7 @@ impl Fetcher {
         let order = PublishOrder { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
         let (native, order) =
             self.publisher.take_in(documents, Options { label, distribution: None }, None, order).await?;
-        let (native, terms) = (Arc::new(native), Terms::Order(order));
+        let (native, terms) = (native.into(), Terms::Order(order));
         self.publisher.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
     }
 

@@ -3,6 +3,7 @@
 mod again;
 pub mod approvals;
 mod destroy_by;
+mod document;
 pub mod embargo;
 mod error;
 pub mod file;
@@ -59,6 +60,7 @@ use crate::suppression::{Suppressed, Suppressions};
 
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
+pub use document::Document;
 pub use error::PublishError;
 pub use gateways::KnownVersion;
 pub use obstacle::Obstacle;

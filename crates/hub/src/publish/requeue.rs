@@ -1,7 +1,6 @@
 //! Puts what is left of a waiting document in the place of the original.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use cresset_policy::plan::file::PlanFile;
 use cresset_provenance::queues::{Queue, QueueNumber};
@@ -28,7 +27,7 @@ pub(crate) fn hold(
     let (native, amendments) = intake::take_in(service, format, document, Options::of_plan(plan), held.publisher)?;
     let terms = Terms::Order(PublishOrder { media_type, destroy_by, amendments, ..order });
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
-    let request = Request { native: Arc::new(native), terms, publisher: held.publisher, hold_s, keep_at_home: false };
+    let request = Request { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
     submit::release(service, &request).map(drop)
 }
 

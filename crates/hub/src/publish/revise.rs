@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
 
 use cresset_crypto::random_bytes;
 use cresset_interop::Format;
@@ -151,7 +150,7 @@ impl Floors {
 impl Revised {
     /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
-        let (native, terms) = (Arc::new(self.document), Terms::Order(self.order));
+        let (native, terms) = (self.document.into(), Terms::Order(self.order));
         let request = Request { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
         let published = submit::release(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;

@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{DiskTrouble, StoreError};
 use data_encoding::BASE64;
 
-use super::{Publisher, destroy_by, related, returning};
+use super::{Document, Publisher, destroy_by, related, returning};
 use crate::error::ServiceError;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
@@ -40,7 +40,7 @@ pub enum Terms {
 /// A document to be released.
 pub struct Request {
     /// The normalised document.
-    pub native: Arc<Vec<u8>>,
+    pub native: Document,
     /// To whom it goes.
     pub terms: Terms,
     /// The Unix user who publishes, if known.
@@ -101,7 +101,7 @@ impl Publisher {
         match terms {
             Terms::Order(order) if query.dry_run => self.plan_only(native, order, user, query.plan_out).await,
             terms => {
-                let (native, hold_s) = (Arc::new(native), query.hold_s);
+                let (native, hold_s) = (native.into(), query.hold_s);
                 self.release(Request { native, terms, publisher: user, hold_s, keep_at_home: false }).await
             }
         }
@@ -109,7 +109,7 @@ impl Publisher {
 
     /// Publishes a gateway's document unchanged. There is no Unix user, so nothing can be approved. What no other hub
     /// may get is stored at this one.
-    pub async fn publish_handed_in(self: &Arc<Self>, native: Arc<Vec<u8>>) -> Result<PublishAnswer, ServiceError> {
+    pub async fn publish_handed_in(self: &Arc<Self>, native: Document) -> Result<PublishAnswer, ServiceError> {
         let terms = Terms::Order(PublishOrder::default());
         self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
     }
@@ -271,8 +271,8 @@ impl Draft {
     fn of(service: &Publisher, request: &Request) -> Result<Self, ServiceError> {
         let membership = service.membership.snapshot();
         let (mut plans, order) = match &request.terms {
-            Terms::Order(order) => (publish::plan(service, &request.native, order)?, order.clone()),
-            Terms::Plan(approved) => publish::plan_again(service, &request.native, approved)?,
+            Terms::Order(order) => (publish::plan(service, &request.native.bytes(), order)?, order.clone()),
+            Terms::Plan(approved) => publish::plan_again(service, &request.native.bytes(), approved)?,
         };
         returning::screen_release(service, &mut plans, request.publisher)?;
         Ok(Self { membership, plans, order })
@@ -284,7 +284,7 @@ pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishA
     service.log.leaving.check()?;
     service.disk_takes_writes()?;
     if related::applies_to(request.format(service)) {
-        related::note_self_marked(&service.store, &request.native)?;
+        related::note_self_marked(&service.store, &request.native.bytes())?;
     }
     let is_urgent = matches!(&request.terms, Terms::Order(order) if order.urgent);
     parallel::with_urgency(is_urgent, || carry_out(service, request, Draft::of(service, request)?))
@@ -333,7 +333,7 @@ fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Resu
             approvers: BTreeSet::new(),
         },
     };
-    let (number, held) = hold::put(service, &request.native, plan, window_s)?;
+    let (number, held) = hold::put(service, &request.native.bytes(), plan, window_s)?;
     Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
 }
 
@@ -344,9 +344,14 @@ fn at_once(
     order: &PublishOrder,
 ) -> Result<PublishAnswer, ServiceError> {
     // Store the review cases first, so that a crash loses none.
-    let settled =
-        review::note(&service.review, &request.native, &publish::decided(service, &plans), order, request.publisher)
-            .map_err(publish::PublishError::from)?;
+    let settled = review::note(
+        &service.review,
+        &request.native.bytes(),
+        &publish::decided(service, &plans),
+        order,
+        request.publisher,
+    )
+    .map_err(publish::PublishError::from)?;
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         // An earlier version that is still on hold must find the stricter one in the store when its time comes.
         let holds = hold::list(service).map_err(ServiceError::internal)?;
@@ -357,6 +362,7 @@ fn at_once(
             publish::embargo::keep(service, planned);
         }
     }
+    request.native.compress();
     let alone = plans.len() == 1;
     let (mut objects, mut refused) = (Vec::new(), BTreeSet::new());
     for outcome in publish::execute(service, plans, order) {

@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
 use cresset_hub::access::Action;
 use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Document;
 use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -99,7 +100,7 @@ async fn keep(api: Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Re
 
 async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<Saved> {
     // Shared, not moved: if the event is put on hold, its organisation still has to see it.
-    let document = Arc::new(std::mem::take(&mut pending.document));
+    let document = Document::from(std::mem::take(&mut pending.document));
     let (shared, claimed) = (api.clone(), contribution(api, caller, &pending, Status::Published));
     let claim = move || {
         cancel_hold(&shared, &pending)?;
@@ -119,7 +120,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     let contribution = contribution(api, caller, &pending, state.clone());
     let (contributions, event) = (api.contributions.clone(), pending.event);
     let is_on_hold = state == Status::OnHold;
-    let remember = move || contributions.record_release(contribution, is_on_hold, document);
+    let remember = move || contributions.record_release(contribution, is_on_hold, &document);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(remember).await {
         // It is published already, so the request must not fail.
         tracing::error!(event = %event.hyphenated(), %error, "nobody will be able to change a published event");

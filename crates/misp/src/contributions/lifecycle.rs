@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::DocumentQueue;
-use cresset_hub::publish::Publisher;
 use cresset_hub::publish::hold::{HeldPublish, HoldError};
+use cresset_hub::publish::{Document, Publisher};
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::misp::server::PackedEvent;
@@ -109,12 +109,12 @@ impl Contributions {
         &self,
         contribution: Contribution,
         is_on_hold: bool,
-        document: Arc<Vec<u8>>,
+        document: &Document,
     ) -> Result<Entry> {
         match is_on_hold {
-            true => {
-                self.queue.save(Contribution { state: Status::OnHold, ..contribution }, Arc::unwrap_or_clone(document))
-            }
+            true => self
+                .queue
+                .save(Contribution { state: Status::OnHold, ..contribution }, Arc::unwrap_or_clone(document.bytes())),
             false => self.queue.close(contribution),
         }
     }

@@ -126,7 +126,7 @@ impl Contributions {
             )));
         }
         // If it is put on hold, its author still has to see it.
-        let copy = Arc::new(native.clone());
+        let copy = native.clone().into();
         let before = self.claim(&contribution)?;
         let report = self.publisher.publish(operator, [plan, native].concat(), query).await;
         let is_on_hold = report.as_ref().is_ok_and(|report| report.hold.is_some());
@@ -137,7 +137,7 @@ impl Contributions {
             return Ok((report?, None));
         }
         let (this, released) = (self.clone(), Contribution { since: self.hub.now(), ..contribution });
-        let record = move || this.record_release(released, is_on_hold, copy);
+        let record = move || this.record_release(released, is_on_hold, &copy);
         tokio::task::spawn_blocking(record).await.map_err(|_| ServiceError::internal("publishing stopped"))??;
         Ok((report?, Some(event)))
     }

@@ -185,7 +185,7 @@ impl Writer {
         self.claim(owner.organisation, draft)?;
         if release != Release::AfterReview {
             let request = Request {
-                native: draft.native.clone(),
+                native: draft.native.clone().into(),
                 terms: Terms::Order(draft.order.clone()),
                 publisher: None,
                 hold_s: (release == Release::AtOnce).then_some(0),

@@ -339,8 +339,13 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
     }
     let native = Arc::new(native);
     let release = |order: PublishOrder, hold_s| {
-        let request =
-            Request { native: native.clone(), terms: Terms::Order(order), publisher: None, hold_s, keep_at_home: true };
+        let request = Request {
+            native: native.clone().into(),
+            terms: Terms::Order(order),
+            publisher: None,
+            hold_s,
+            keep_at_home: true,
+        };
         submit::release(service, &request)
     };
     let recall_whole = |cause: &dyn std::fmt::Display| {

@@ -1,7 +1,5 @@
 //! One answer settles a held document of every format.
 
-use std::sync::Arc;
-
 use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
@@ -33,7 +31,7 @@ async fn publish_and_answer(
     let parsed = read_with_warnings(publisher, of_case, &native).unwrap();
     let answered = review::answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();
     answered.remembered.iter().for_each(|(_, answers)| answers.save(&queue.store, &uuid).unwrap());
-    let (native, terms) = (Arc::new(answered.corrected.native), Terms::Order(case.order));
+    let (native, terms) = (answered.corrected.native.into(), Terms::Order(case.order));
     let request = Request { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
     let published =
         publisher.release(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);

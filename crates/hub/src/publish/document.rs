@@ -1,0 +1,62 @@
+//! The document of a request. A large one is compressed while its objects are published, because only a second attempt reads it again.
+
+use std::sync::Arc;
+
+use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
+use parking_lot::Mutex;
+
+/// Smaller documents are not worth compressing.
+const COMPRESSED_BYTES_MIN: usize = 16 << 20;
+
+/// A normalised document. Clones share its memory.
+#[derive(Clone)]
+pub struct Document(Arc<Mutex<Form>>);
+
+enum Form {
+    Plain(Arc<Vec<u8>>),
+    Compressed(Vec<u8>),
+}
+
+impl Document {
+    /// Its bytes. Drop them soon: while they are held, compressing frees nothing.
+    pub fn bytes(&self) -> Arc<Vec<u8>> {
+        match &*self.0.lock() {
+            Form::Plain(bytes) => bytes.clone(),
+            Form::Compressed(bytes) => Arc::new(decompress_size_prepended(bytes).expect("it was compressed here")),
+        }
+    }
+
+    /// Frees most of the memory of a large document.
+    pub(super) fn compress(&self) {
+        let mut form = self.0.lock();
+        if let Form::Plain(bytes) = &*form
+            && bytes.len() >= COMPRESSED_BYTES_MIN
+            && Arc::strong_count(bytes) == 1
+        {
+            let mut compressed = compress_prepend_size(bytes);
+            compressed.shrink_to_fit();
+            *form = Form::Compressed(compressed);
+        }
+    }
+}
+
+impl<B: Into<Arc<Vec<u8>>>> From<B> for Document {
+    fn from(bytes: B) -> Self {
+        Self(Arc::new(Mutex::new(Form::Plain(bytes.into()))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clone_reads_the_same_bytes_after_a_large_document_was_compressed() {
+        let bytes = || b"0123456789abcdef".repeat(COMPRESSED_BYTES_MIN / 16);
+        let document = Document::from(bytes());
+        let clone = document.clone();
+        document.compress();
+        assert!(matches!(&*clone.0.lock(), Form::Compressed(compressed) if compressed.len() < 1 << 20));
+        assert!(*clone.bytes() == bytes());
+    }
+}
