@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Deref;
+use std::sync::LazyLock;
 
 use cresset_interop::json::marks;
 use cresset_interop::misp::server::{DELETED, has_file};
@@ -17,7 +19,7 @@ use super::{ConnectorError, Result};
 const CONTENT_FIELDS: [&str; 6] = ["type", "value", "comment", "info", "name", "content"];
 /// Servers format these differently, so only their presence is compared.
 const TIMES: [&str; 2] = ["first_seen", "last_seen"];
-/// Elements and tags of one event. Three bytes of JSON make one, which takes 160 in memory.
+/// Elements and tags of one event. Three bytes of JSON make one, which takes 48 in memory.
 const MEMBERS_MAX: usize = 1 << 20;
 
 /// An event, or an element of one.
@@ -32,10 +34,17 @@ pub(super) struct RemoteCopy {
     pub(super) is_emptied: bool,
     /// Whether it is an attribute with a file.
     pub(super) has_file: bool,
-    /// The server's numbers for the open proposals on it.
-    pub(super) proposals: Vec<u64>,
     /// Hash of its content.
     pub(super) content_hash: u64,
+    /// Absent if all are empty, as they are for most of the attributes of a large event.
+    lists: Option<Box<Lists>>,
+}
+
+/// What an event or element contains.
+#[derive(Debug, Default)]
+pub(super) struct Lists {
+    /// The server's numbers for the open proposals on it.
+    pub(super) proposals: Vec<u64>,
     /// Names of its tags, without local ones.
     pub(super) tags: Vec<String>,
     attributes: Vec<RemoteCopy>,
@@ -44,6 +53,22 @@ pub(super) struct RemoteCopy {
     pub(super) references: Vec<RemoteCopy>,
     /// Notes, opinions and relationships, which MISP does not delete on a push.
     pub(super) notes: Vec<RemoteCopy>,
+}
+
+impl Lists {
+    fn is_empty(&self) -> bool {
+        let elements = [&self.attributes, &self.objects, &self.reports, &self.references, &self.notes];
+        self.proposals.is_empty() && self.tags.is_empty() && elements.into_iter().all(Vec::is_empty)
+    }
+}
+
+impl Deref for RemoteCopy {
+    type Target = Lists;
+
+    fn deref(&self) -> &Lists {
+        static EMPTY: LazyLock<Lists> = LazyLock::new(Lists::default);
+        self.lists.as_deref().unwrap_or(&EMPTY)
+    }
 }
 
 impl RemoteCopy {
@@ -214,20 +239,23 @@ impl From<Stated> for RemoteCopy {
             stated.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
         let open = stated.proposals.iter().filter(|proposal| !proposal.deleted.is_true());
         let emptied = [&stated.value, &stated.comment, &stated.name];
-        Self {
-            uuid: ObjectUuid::parse_hyphenated(&stated.uuid.0).ok(),
-            saved: stated.timestamp.0.parse().unwrap_or_default(),
-            is_deleted,
-            is_emptied: is_deleted && emptied.into_iter().any(|word| word.0 == DELETED),
-            has_file: has_file(&stated.r#type.0),
+        let lists = Lists {
             proposals: open.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
-            content_hash,
             tags: tags.collect(),
             attributes: distinct(stated.attributes),
             objects: distinct(stated.objects),
             reports: distinct(stated.reports),
             references: distinct(stated.references),
             notes: [stated.notes, stated.opinions, stated.relationships].into_iter().flatten().collect(),
+        };
+        Self {
+            uuid: ObjectUuid::parse_hyphenated(&stated.uuid.0).ok(),
+            saved: stated.timestamp.0.parse().unwrap_or_default(),
+            is_deleted,
+            is_emptied: is_deleted && emptied.into_iter().any(|word| word.0 == DELETED),
+            has_file: has_file(&stated.r#type.0),
+            content_hash,
+            lists: (!lists.is_empty()).then(|| Box::new(lists)),
         }
     }
 }
