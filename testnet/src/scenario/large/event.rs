@@ -41,6 +41,8 @@ impl Event {
 
     pub(super) fn document(self) -> String {
         let (_, mut event) = fixture::small(self.name());
+        // A title that names a stricter label would hold the whole event for review.
+        event["Event"]["info"] = json!("Large event (fictional)");
         event["Event"]["Attribute"] = json!([]);
         let attributes: Vec<String> = (0..ATTRIBUTES).map(|n| self.attribute(n).to_string()).collect();
         event.to_string().replacen(r#""Attribute":[]"#, &format!(r#""Attribute":[{}]"#, attributes.join(",")), 1)
