@@ -1,35 +1,14 @@
-//! SHA-256 and HMAC-SHA-256. Hashing is the largest cost of an object, and nearly all inputs are one to three blocks.
-//!
-//! With SHA instructions, `sha2` hashes those in less time than aws-lc takes to set up and wipe its state. Without them, aws-lc's assembly
-//! is more than twice as fast as portable code.
+//! SHA-256 and HMAC-SHA-256, by aws-lc. Hashing is the largest cost of an object, and on processors without SHA instructions
+//! its assembly is more than twice as fast as portable code.
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
-use sha2::{Digest, Sha256};
-
-use ::hmac::{Hmac, Mac};
 
 /// Inputs up to this size are joined on the stack, because an incremental hash allocates its state.
 const JOINED_BYTES_MAX: usize = 128;
 
 /// SHA-256 of the concatenation of `parts`.
 pub fn sha256(parts: &[&[u8]]) -> [u8; 32] {
-    if has_sha_instructions() {
-        let mut hasher = Sha256::new();
-        parts.iter().for_each(|part| hasher.update(part));
-        return hasher.finalize().into();
-    }
-    sha256_by_aws_lc(parts)
-}
-
-fn has_sha_instructions() -> bool {
-    #[cfg(target_arch = "x86_64")]
-    return std::arch::is_x86_feature_detected!("sha");
-    #[cfg(not(target_arch = "x86_64"))]
-    false
-}
-
-fn sha256_by_aws_lc(parts: &[&[u8]]) -> [u8; 32] {
     if let [whole] = parts {
         return to_array(digest(&SHA256, whole));
     }
@@ -70,40 +49,18 @@ impl std::fmt::Debug for Hasher {
 }
 
 /// An HMAC-SHA-256 key. Its two padded blocks are hashed once, however many messages follow.
-pub struct HmacKey(Keyed);
-
-enum Keyed {
-    Sha2(Hmac<Sha256>),
-    AwsLc(Box<hmac::Key>),
-}
+pub(crate) struct HmacKey(hmac::Key);
 
 impl HmacKey {
-    /// Takes a key of any length.
-    pub fn new(key: &[u8]) -> Self {
-        let keyed = has_sha_instructions().then(|| Hmac::new_from_slice(key).ok()).flatten();
-        Self(keyed.map_or_else(|| Keyed::AwsLc(Box::new(hmac::Key::new(HMAC_SHA256, key))), Keyed::Sha2))
+    pub(crate) fn new(key: &[u8]) -> Self {
+        Self(hmac::Key::new(HMAC_SHA256, key))
     }
 
     /// The MAC of the concatenation of `parts`.
-    pub fn mac(&self, parts: &[&[u8]]) -> [u8; 32] {
-        match &self.0 {
-            Keyed::Sha2(keyed) => {
-                let mut mac = keyed.clone();
-                parts.iter().for_each(|part| mac.update(part));
-                mac.finalize().into_bytes().into()
-            }
-            Keyed::AwsLc(key) => {
-                let mut context = hmac::Context::with_key(key);
-                parts.iter().for_each(|part| context.update(part));
-                to_array(context.sign())
-            }
-        }
-    }
-}
-
-impl std::fmt::Debug for HmacKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("HmacKey(..)")
+    pub(crate) fn mac(&self, parts: &[&[u8]]) -> [u8; 32] {
+        let mut context = hmac::Context::with_key(&self.0);
+        parts.iter().for_each(|part| context.update(part));
+        to_array(context.sign())
     }
 }
 
@@ -113,24 +70,21 @@ fn to_array(output: impl AsRef<[u8]>) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use ::hmac::{Hmac, Mac};
+    use sha2::{Digest, Sha256};
+
+    use super::{HmacKey, JOINED_BYTES_MAX, sha256};
 
     #[test]
-    fn both_implementations_agree_wherever_the_input_is_cut() {
+    fn an_independent_implementation_agrees_wherever_the_input_is_cut() {
         for len in 0..2 * JOINED_BYTES_MAX {
             let input: Vec<u8> = (0..len).map(|at| at as u8).collect();
             let (front, back) = input.split_at(len / 3);
             let expected: [u8; 32] = Sha256::digest(&input).into();
             assert_eq!([sha256(&[input.as_slice()]), sha256(&[front, back])], [expected; 2], "{len}");
-            assert_eq!(
-                [sha256_by_aws_lc(&[input.as_slice()]), sha256_by_aws_lc(&[front, back])],
-                [expected; 2],
-                "{len}"
-            );
             let mac = Hmac::<Sha256>::new_from_slice(back).unwrap().chain_update(&input);
             let expected: [u8; 32] = mac.finalize().into_bytes().into();
-            let by_aws_lc = HmacKey(Keyed::AwsLc(Box::new(hmac::Key::new(HMAC_SHA256, back))));
-            assert_eq!([HmacKey::new(back), by_aws_lc].map(|key| key.mac(&[front, back])), [expected; 2], "{len}");
+            assert_eq!(HmacKey::new(back).mac(&[front, back]), expected, "{len}");
         }
     }
 }

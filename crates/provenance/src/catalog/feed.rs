@@ -2,7 +2,7 @@
 //!
 //! A row holds a run of entries, under the number of the last.
 
-use aws_lc_rs::constant_time;
+use aws_lc_rs::{constant_time, hmac};
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::HEXLOWER;
 
@@ -252,7 +252,7 @@ impl Catalog {
     }
 
     fn cursor_mac<const N: usize>(&self, parts: &[&[u8]]) -> Result<[u8; N]> {
-        let mac = self.keys.data_keys()?.derived.cursor.mac(parts);
-        mac.first_chunk().copied().ok_or(StoreError::Inconsistent { what: "cursor" })
+        let mac = hmac::sign(&self.keys.data_keys()?.derived.cursor, &parts.concat());
+        mac.as_ref().first_chunk().copied().ok_or(StoreError::Inconsistent { what: "cursor" })
     }
 }

@@ -1,6 +1,6 @@
 //! Index terms: one byte that names their kind, and seven bytes of keyed hash.
 
-use cresset_protocol::hash::HmacKey;
+use aws_lc_rs::hmac;
 
 use crate::catalog::Catalog;
 use crate::error::Result;
@@ -41,7 +41,7 @@ impl Term {
 
 /// Makes terms under the index key, which is derived from the key-encryption key.
 #[derive(Clone, Copy, Debug)]
-pub struct TermHasher<'a>(&'a HmacKey);
+pub struct TermHasher<'a>(&'a hmac::Key);
 
 impl TermHasher<'_> {
     /// The term for a value. `kind` (below 250) keeps unrelated values apart, and is stored in the clear.
@@ -54,8 +54,10 @@ impl TermHasher<'_> {
     pub fn nested(&self, kind: u8, levels: &[(&[u8], usize)]) -> Term {
         let (mut key, mut filled) = (u64::from(kind.saturating_add(FIRST_CALLER_KIND)), 0);
         for (value, width) in levels {
-            let mac = self.0.mac(&[&[kind, filled], value]);
-            for byte in mac.iter().take((*width).min(TERM_HASH_BYTES - usize::from(filled))) {
+            let mut mac = hmac::Context::with_key(self.0);
+            mac.update(&[kind, filled]);
+            mac.update(value);
+            for byte in mac.sign().as_ref().iter().take((*width).min(TERM_HASH_BYTES - usize::from(filled))) {
                 (key, filled) = (key << 8 | u64::from(*byte), filled + 1);
             }
         }

@@ -1,7 +1,7 @@
 //! Keys that are derived from the key-encryption key, and small secrets that share the data key of a payload.
 
+use aws_lc_rs::hmac;
 use cresset_protocol::domain::AT_REST;
-use cresset_protocol::hash::HmacKey;
 use zeroize::Zeroizing;
 
 use super::{Context, DataKey, DataKeyId, DataKeys, damaged, slot_context};
@@ -10,15 +10,16 @@ use crate::error::Result;
 /// They need no file, so backups and a change of token cover them with the key-encryption key.
 pub(crate) struct DerivedKeys {
     /// Hashes index terms.
-    pub(crate) index: HmacKey,
+    pub(crate) index: hmac::Key,
     /// Encrypts cursors of the change feed.
-    pub(crate) cursor: HmacKey,
+    pub(crate) cursor: hmac::Key,
 }
 
 impl DerivedKeys {
     pub(super) fn new(kek: &[u8]) -> Self {
-        let kek = HmacKey::new(kek);
-        let derive = |label: &[u8]| HmacKey::new(&kek.mac(&[&AT_REST.message(&[label])]));
+        let kek = hmac::Key::new(hmac::HMAC_SHA256, kek);
+        let derive =
+            |label: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&kek, &AT_REST.message(&[label])).as_ref());
         Self { index: derive(b"index key"), cursor: derive(b"cursor key") }
     }
 }
