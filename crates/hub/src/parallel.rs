@@ -32,15 +32,6 @@ pub(crate) fn with_urgency<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Runs long work that nobody waits for, on a thread of its own at the pools' priority. `None` if that fails to start or panics.
-pub(crate) fn in_background<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
-    let work = || {
-        lower_priority();
-        work()
-    };
-    std::thread::scope(|scope| std::thread::Builder::new().spawn_scoped(scope, work).ok()?.join().ok())
-}
-
 /// Threads that start with the first batch. Where the system gives none, the caller does the work.
 pub(crate) struct Pool(LazyLock<Option<ThreadPool>>);
 

@@ -8,8 +8,6 @@ use cresset_provenance::unreadable::Unreadable;
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::oneshot;
 
-use crate::parallel;
-
 /// What the operator can do.
 pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset restore` a backup from before the loss; without \
                                  one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
@@ -53,8 +51,7 @@ async fn check(store: &Arc<Store>) -> Result<Unreadable, StoreError> {
     // Dropped with this task, so that a stopping node does not wait for the check.
     let running = Arc::new(());
     let (store, task) = (store.clone(), Arc::downgrade(&running));
-    let check = move || parallel::in_background(|| store.find_unreadable(|| task.strong_count() > 0));
-    let checked = tokio::task::spawn_blocking(check).await.ok().flatten();
+    let checked = tokio::task::spawn_blocking(move || store.find_unreadable(|| task.strong_count() > 0)).await;
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
 }
 
