@@ -32,7 +32,8 @@ const REFUSALS: [(&str, &str); 5] = [
     ("with another content", "refused: another file has its id and version"),
 ];
 /// The rules of the baseline that may keep units of a file at the publisher.
-const HOLDS: [(&str, &str); 3] = [
+const HOLDS: [(&str, &str); 4] = [
+    ("outside-group", "units held: an unknown custom property stays at the hub"),
     ("unknown-role-review", "units held: a person must say whose address they hold"),
     ("victim-stays-national", "units held: they name a victim"),
     ("unknown-label", "units held: their marking definition is missing or unknown"),
