@@ -68,7 +68,7 @@ def main() -> dict[str, int]:
     earlier = collect(other)
     assert any(event.get("source.fqdn") == plan["value"] for event in earlier), "a MISP attribute is missing"
 
-    attack = {"classification.type": "brute-force", "destination.ip": "198.51.100.22", "extra.attempts": 7}
+    attack = {"classification.type": "brute-force", "destination.ip": "198.51.100.22", "extra.attempts": 3, "extra.confidence": 7}
     victim = {"classification.type": "infected-system", "malware.name": "examplebot"}
     flat: list[Event] = [
         attack | {"source.ip": "203.0.113.1"},
@@ -87,7 +87,8 @@ def main() -> dict[str, int]:
         events += [event for event in collect(other) if event.get("feed.name") == "Example sensors"]
     assert sorted(event["source.ip"] for event in events) == expected, events
     assert not any("destination.ip" in event for event in events), "the target of an attack left the country"
-    assert sum(event.get("extra.attempts", 0) for event in events) == 14, events
+    assert not any("extra.attempts" in event for event in events), "an unknown extra field left the country"
+    assert sum(event.get("extra.confidence", 0) for event in events) == 14, events
     assert collect(other) == [], "events came twice"
     return {"collected": len(events), "converted": len(earlier)}
 

@@ -58,6 +58,11 @@ def clients(sender: Hub, receiver: Hub) -> None:
 
     examples = CORPUS / "stix/cti-documentation/examples/example_json"
     for file in [*sorted(examples.glob("*.json")), CORPUS / "stix21/examples/examples/threat-reports/apt1.json"]:
+        if file.name in ("using-granular-markings.json", "using-marking-definitions.json"):
+            # Their objects are TLP:RED or AMBER, or only such objects name them, so the label does not apply.
+            [plan] = sender.run("publish", file, "--label", "green", "--hold", "0", codes=(4,))["objects"]
+            assert plan["hubs"] and not any(hub["released"] for hub in plan["hubs"]), plan
+            continue
         [uuid] = publish(sender, file, "--label", "green", "--hold", "0")
         check(f"labelled {file.name}", document(receiver, uuid, "--as", "stix"))
 
