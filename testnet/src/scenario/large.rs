@@ -38,6 +38,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut network = story.step("Start four hubs in a row", || start(&programs, &topology))?;
     let ends = (Client::of(&network.hub(0))?, Client::of(&network.hub(HUBS - 1))?);
     let runtime = Runtime::new().context("no threads for the clients")?;
+    let mut code = [0; HUBS];
+    note_code(&network, &mut code);
     for (count, event) in (1..).zip([Event::Fetched, Event::Whole, Event::Redacted]) {
         story.step(&format!("{ATTRIBUTES} attributes, {}", event.name()), || {
             let came = match event {
@@ -46,7 +48,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
             };
             story.say(&format!("{} attributes came out as they went in.", event.compare(&came)?));
             (1..HUBS).try_for_each(|n| wait_for_events(&mut network, n, count))?;
-            check_memory(&story, &network)
+            note_code(&network, &mut code);
+            check_memory(&story, &network, code)
         })?;
     }
     network.stop_all()
@@ -114,13 +117,20 @@ fn wait_for_events(network: &mut Network<'_>, n: usize, count: u64) -> Result<()
     )
 }
 
-fn check_memory(story: &Story, network: &Network<'_>) -> Result<()> {
-    let unoptimised_code = |pid| figures::code_mib(pid).filter(|code| *code > SHIPPED_CODE_MIB_MAX);
-    let peak = |pid| Some(figures::peak_mib(pid)?.saturating_sub(unoptimised_code(pid).unwrap_or(0)));
-    if let Some(code) = network.pid(0).and_then(unoptimised_code) {
+/// Keeps each hub's most resident code: the kernel may evict code after the peak that included it.
+fn note_code(network: &Network<'_>, most: &mut [u64; HUBS]) {
+    for (n, most) in most.iter_mut().enumerate() {
+        *most = network.pid(n).and_then(figures::code_mib).unwrap_or(0).max(*most);
+    }
+}
+
+fn check_memory(story: &Story, network: &Network<'_>, code: [u64; HUBS]) -> Result<()> {
+    let uncounted = code.map(|code| if code > SHIPPED_CODE_MIB_MAX { code } else { 0 });
+    if let Some(code) = uncounted.iter().find(|code| **code > 0) {
         story.say(&format!("The programs are not optimised, so their code ({code} MiB) is not counted."));
     }
-    let peaks: Option<Vec<u64>> = (0..HUBS).map(|n| peak(network.pid(n)?)).collect();
+    let peak = |(n, code)| Some(figures::peak_mib(network.pid(n)?)?.saturating_sub(code));
+    let peaks: Option<Vec<u64>> = uncounted.into_iter().enumerate().map(peak).collect();
     let peaks = peaks.context("the system does not tell a hub's memory")?;
     let told: Vec<String> =
         network.hubs().zip(&peaks).map(|(hub, peak)| format!("{} {peak} MiB", hub.site.name)).collect();
