@@ -6,7 +6,6 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
@@ -220,7 +219,7 @@ async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) 
     // A hidden object must take as long as an absent one.
     pad_latency(started).await;
     let AlertError::Invalid(faults) = error else { return Err(error.into()) };
-    Ok((StatusCode::BAD_REQUEST, Json(json!({ "message": faults.to_string(), "fields": faults.0 }))).into_response())
+    Err(HttpError::bad_request(faults.to_string()).with_fields(json!(faults.0)))
 }
 
 fn filter(query: Result<Query<Filter>, QueryRejection>) -> Result<Filter, HttpError> {

@@ -12,6 +12,7 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::StoreError;
 use serde::Serialize;
+use serde_json::Value;
 use utoipa::ToSchema;
 
 const UNAUTHENTICATED: &str = "Authentication failed. Please make sure you pass the API key of an API enabled user along in the Authorization header.";
@@ -46,6 +47,7 @@ pub struct HttpError {
     status: StatusCode,
     message: String,
     location: Option<String>,
+    fields: Option<Box<Value>>,
     is_unauthenticated: bool,
 }
 
@@ -61,12 +63,16 @@ pub(crate) struct ErrorBody {
     errors: String,
     /// The path of the request.
     url: String,
+    /// For a form: each invalid `field` with its `reason`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<Object>>)]
+    fields: Option<Box<Value>>,
 }
 
 impl HttpError {
     /// The client reads `message`.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), location: None, is_unauthenticated: false }
+        Self { status, message: message.into(), location: None, fields: None, is_unauthenticated: false }
     }
 
     /// Status 400.
@@ -103,6 +109,11 @@ impl HttpError {
         Self { location: Some(location), ..self }
     }
 
+    /// Adds the invalid fields of a form.
+    pub fn with_fields(self, fields: Value) -> Self {
+        Self { fields: Some(fields.into()), ..self }
+    }
+
     /// Whether it says no more than that there is nothing.
     pub fn is_not_found(&self) -> bool {
         self.status == StatusCode::NOT_FOUND && self.location.is_none()
@@ -131,7 +142,8 @@ impl HttpError {
     /// The response to a request for `path`.
     pub(crate) fn render(&self, path: &str) -> Response {
         let message = || self.message.clone();
-        let body = ErrorBody { name: message(), message: message(), errors: message(), url: path.to_owned() };
+        let (url, fields) = (path.to_owned(), self.fields.clone());
+        let body = ErrorBody { name: message(), message: message(), errors: message(), url, fields };
         let mut response = (self.status, Json(body)).into_response();
         let location = self.location.as_ref().and_then(|location| HeaderValue::from_str(location).ok());
         response.headers_mut().extend(location.map(|location| (LOCATION, location)));

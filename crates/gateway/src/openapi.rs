@@ -88,8 +88,11 @@ fn complete(mut document: OpenApi) -> OpenApi {
             if method == "get" {
                 move_body_to_query(operation, &components);
             }
-            for (status, text) in COMMON_ERRORS {
-                operation.responses.responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
+            // A default response covers them, in the error format of its own protocol.
+            let responses = &mut operation.responses.responses;
+            let has_own_format = responses.contains_key("default");
+            for (status, text) in COMMON_ERRORS.into_iter().filter(|_| !has_own_format) {
+                responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
             }
         }
         document.paths.paths.insert(path, item);
