@@ -78,8 +78,13 @@ pub(crate) async fn run(service: Arc<Publisher>) {
         let since = service.catalog.link_earlier_documents(service.log.now())?;
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let new = stored.filter(|record| is_own_stix(record) && record.stored >= since);
-        // One document that has to wait must not keep the others waiting.
-        let failures = Vec::from_iter(new.filter_map(|record| spread(&service, record, true).err()));
+        let follow = |record: &ObjectRecord| {
+            // Its request knows whether it has to be marked again; here it always would be.
+            drop(service.related.requested.enter([record.object.uuid].into()));
+            spread(&service, record, true)
+        };
+        // One document that fails must not keep the others waiting.
+        let failures = Vec::from_iter(new.filter_map(|record| follow(record).err()));
         failures.into_iter().next().map_or(Ok(()), Err)
     };
     Follower::new(service.catalog.clone(), "related").changes(handle).await;
