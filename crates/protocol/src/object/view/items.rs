@@ -22,11 +22,25 @@ pub(super) struct Items<R> {
     /// Octets that were in the buffer before.
     passed: u64,
     is_over: bool,
+    /// Whether the caller proves otherwise that the stream is canonical.
+    is_canonical: bool,
 }
 
 impl<R: Read> Items<R> {
     pub(super) fn new(source: R) -> Self {
-        Self { source, buffer: Vec::with_capacity(FIRST_READ_BYTES), at: 0, passed: 0, is_over: false }
+        Self {
+            source,
+            buffer: Vec::with_capacity(FIRST_READ_BYTES),
+            at: 0,
+            passed: 0,
+            is_over: false,
+            is_canonical: false,
+        }
+    }
+
+    /// For bytes that count only if they were accepted before: items are not encoded again for comparison.
+    pub(super) fn of_canonical(source: R) -> Self {
+        Self { is_canonical: true, ..Self::new(source) }
     }
 
     /// Number of entries of a map that begins here.
@@ -41,7 +55,12 @@ impl<R: Read> Items<R> {
 
     /// A whole item, canonical and of this type.
     pub(super) fn item<T: Encode<()> + for<'b> Decode<'b, ()>>(&mut self) -> Result<T, ReadError> {
-        if let Some((item, length)) = codec::decode_front(self.buffer.get(self.at..).unwrap_or_default()) {
+        let mut decoder = Decoder::new(self.buffer.get(self.at..).unwrap_or_default());
+        let front = match self.is_canonical {
+            true => decoder.decode().ok().map(|item| (item, decoder.position())),
+            false => codec::decode_front(decoder.input()),
+        };
+        if let Some((item, length)) = front {
             self.at += length;
             return Ok(item);
         }

@@ -41,7 +41,7 @@ pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, Re
 
 /// Reads a payload that [`read`] accepted with this share before.
 pub(in crate::object) fn read_again(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-    let Claimed { units, full, .. } = Claimed::read(payload, |_, _| Ok(()))?;
+    let Claimed { units, full, .. } = Claimed::of_items(Items::of_canonical(payload), |_, _| Ok(()))?;
     Ok(VerifiedView { share: share.clone(), units, full })
 }
 
@@ -65,9 +65,15 @@ impl Claimed {
     /// Reads all of it; `visit` sees each unit as it was sent, with the table of markings.
     pub(in crate::object) fn read(
         payload: impl Read,
+        visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
+    ) -> Result<Self, ReadError> {
+        Self::of_items(Items::new(payload), visit)
+    }
+
+    fn of_items(
+        mut payload: Items<impl Read>,
         mut visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
     ) -> Result<Self, ReadError> {
-        let mut payload = Items::new(payload);
         let mut entries = payload.map()?;
         let mut key = |payload: &mut Items<_>| match entries.checked_sub(1) {
             Some(left) => {

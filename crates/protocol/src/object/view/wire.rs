@@ -14,6 +14,9 @@ pub(super) const MARKINGS: u64 = 0;
 pub(super) const UNITS: u64 = 1;
 pub(super) const FULL: u64 = 2;
 pub(super) const REDACTED: u64 = 3;
+/// Room that a decoded tail has for its prefix, such as `Event`, `Attribute` and a UUID. It then becomes the path without a second
+/// allocation.
+const USUAL_PREFIX_STEPS: usize = 3;
 
 /// A whole payload. Large ones are read and written part by part instead.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
@@ -95,19 +98,24 @@ pub(crate) struct ViewLeaf {
 }
 
 fn read_leaves<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<ViewLeaf>, decode::Error> {
-    at_most(UNIT_ATTRIBUTES_MAX, d, ctx)
+    at_most(UNIT_ATTRIBUTES_MAX, 0, d, ctx)
 }
 
 fn read_path<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Path, decode::Error> {
-    at_most(PATH_STEPS_MAX, d, ctx)
+    at_most(PATH_STEPS_MAX, 0, d, ctx)
 }
 
 /// Looks at their number first: a member of one octet takes dozens in memory.
-fn at_most<'b, C, T: Decode<'b, C>>(max: usize, d: &mut Decoder<'b>, ctx: &mut C) -> Result<Vec<T>, decode::Error> {
+fn at_most<'b, C, T: Decode<'b, C>>(
+    max: usize,
+    spare: usize,
+    d: &mut Decoder<'b>,
+    ctx: &mut C,
+) -> Result<Vec<T>, decode::Error> {
     let at = d.position();
     let number = d.array()?.filter(|number| *number <= max as u64);
     let number = number.ok_or_else(|| decode::Error::message("more attributes or steps than the limit").at(at))?;
-    let mut members = Vec::with_capacity(number as usize);
+    let mut members = Vec::with_capacity(number as usize + spare);
     for _ in 0..number {
         members.push(T::decode(d, ctx)?);
     }
@@ -124,10 +132,10 @@ impl ViewUnit {
     /// The unit as it stands in its object.
     pub(crate) fn into_unit(self, marking: Marking) -> Unit {
         let Self { kind, type_name, uuid, prefix, leaves, .. } = self;
-        let attribute = |ViewLeaf { mut tail, value, .. }| {
-            let mut path = Path::with_capacity(prefix.len() + tail.len());
+        let attribute = |ViewLeaf { tail: mut path, value, .. }| {
+            path.reserve_exact(prefix.len());
             path.extend_from_slice(&prefix);
-            path.append(&mut tail);
+            path.rotate_right(prefix.len());
             Attribute { path, value }
         };
         Unit { kind, type_name, uuid, marking, attributes: leaves.into_iter().map(attribute).collect() }
@@ -203,7 +211,7 @@ impl<'b, C> Decode<'b, C> for ViewLeaf {
     fn decode(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
         let members = d.array()?;
-        let tail = read_path(d, ctx)?;
+        let tail = at_most(PATH_STEPS_MAX, USUAL_PREFIX_STEPS, d, ctx)?;
         let value = d.str()?.to_owned();
         let opened = match members {
             Some(2) => None,
