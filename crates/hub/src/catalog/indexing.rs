@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cresset_interop::fields::last_modified;
+use cresset_interop::stix::graph::Graph;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::units::Units;
@@ -14,12 +15,20 @@ use cresset_provenance::{NewPayload, StoreError};
 
 use super::stored_view::SMALL_BYTES_MAX;
 use super::summary::{Summary, Verified};
-use super::terms::Collector;
+use super::terms::{Collector, Identity};
 use super::{Catalog, title};
 
 /// Objects that are looked up at a time.
 const BATCH: usize = 256;
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
+
+/// Title, summary and index terms of an object, which depend on neither its attribute tree nor its payload.
+pub(crate) struct Indexed {
+    title: String,
+    summary: Option<Summary>,
+    entry: CatalogEntry,
+    graph: Option<Graph>,
+}
 
 impl Catalog {
     /// An object ready for the store, with its title, summary and index terms. With the digest of its payload, later
@@ -34,11 +43,37 @@ impl Catalog {
         payload: NewPayload,
         verified: Option<ViewDigest>,
     ) -> Result<NewObject, StoreError> {
+        let indexed = self.index_units(identity_of(&record), units)?;
+        Ok(self.new_indexed_object(record, indexed, payload, verified))
+    }
+
+    /// [`Catalog::new_object`] for a caller that has indexed the units already.
+    pub(crate) fn new_indexed_object(
+        &self,
+        record: ObjectRecord,
+        indexed: Indexed,
+        payload: NewPayload,
+        verified: Option<ViewDigest>,
+    ) -> NewObject {
         let is_small = payload.len() <= SMALL_BYTES_MAX;
         let verified = verified.map(|digest| if is_small { Verified::Small } else { Verified::Digest(digest) });
-        let (title, entry) = self.entry(&record, units, verified.as_ref())?;
-        let record = ObjectRecord { title, ..record };
-        Ok(NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() })
+        let (title, entry) = self.complete(&record, indexed, verified.as_ref());
+        NewObject {
+            record: ObjectRecord { title, ..record },
+            payload: payload.with_entry(entry),
+            observables: Vec::new(),
+        }
+    }
+
+    pub(crate) fn index_units(&self, identity: Identity<'_>, units: &Units) -> Result<Indexed, StoreError> {
+        let schema = self.formats.schema(identity.format);
+        let summary = Summary::of(units, schema);
+        let title = summary.as_ref().map_or_else(|| title(schema, units), |summary| summary.title.clone());
+        let mut entry = CatalogEntry::new(Vec::new(), last_modified(schema, identity.version, units));
+        let graph = self.add_links(identity, units, &mut entry)?;
+        let mut terms = Collector::new(self.hasher()?, schema, identity, entry);
+        units.iter().for_each(|unit| terms.add(&unit));
+        Ok(Indexed { title, summary, entry: terms.finish(), graph })
     }
 
     pub(super) fn entry(
@@ -47,16 +82,16 @@ impl Catalog {
         units: &Units,
         verified: Option<&Verified>,
     ) -> Result<(String, CatalogEntry), StoreError> {
-        let schema = self.formats.schema(&record.format);
-        let (bytes, title) = match Summary::of(units, schema) {
-            Some(summary) => (summary.to_bytes(verified), summary.title),
-            None => (Vec::new(), title(schema, units)),
-        };
-        let mut entry = CatalogEntry::new(bytes, last_modified(schema, record.object.version, units));
-        self.add_links(record, units, &mut entry)?;
-        let mut terms = Collector::new(self.hasher()?, schema, record, entry);
-        units.iter().for_each(|unit| terms.add(&unit));
-        Ok((title, terms.finish()))
+        Ok(self.complete(record, self.index_units(identity_of(record), units)?, verified))
+    }
+
+    fn complete(&self, record: &ObjectRecord, indexed: Indexed, verified: Option<&Verified>) -> (String, CatalogEntry) {
+        let Indexed { title, summary, mut entry, graph } = indexed;
+        entry.set_summary(summary.map(|summary| summary.to_bytes(verified)).unwrap_or_default());
+        if let Some(graph) = graph {
+            *self.newest_graph.lock() = Some((record.object_root, graph));
+        }
+        (title, entry)
     }
 
     /// Whether objects from before a migration or repair are still being indexed. Results are complete meanwhile, but slow.
@@ -108,4 +143,8 @@ impl Catalog {
         let (title, entry) = self.entry(record, view.units(), None)?;
         self.store.catalog.set_catalog_entry(&record.object, title, entry)
     }
+}
+
+fn identity_of(record: &ObjectRecord) -> Identity<'_> {
+    Identity { uuid: record.object.uuid, version: record.object.version, origin: record.origin, format: &record.format }
 }

@@ -10,7 +10,7 @@ use cresset_provenance::catalog::{CatalogEntry, Term};
 use cresset_provenance::objects::ObjectRecord;
 use parking_lot::Mutex;
 
-use super::{Catalog, Query, Scan, stored_view};
+use super::{Catalog, Identity, Query, Scan, stored_view};
 
 /// The time from which documents were stored with their links. The row is written once the earlier ones have theirs.
 const LINKED_SINCE: &str = "catalog/linked-since";
@@ -25,24 +25,22 @@ pub(super) type LinkedSince = Mutex<Option<UnixSeconds>>;
 pub(super) type NewestGraph = Mutex<Option<(ObjectRoot, Graph)>>;
 
 impl Catalog {
+    /// Returns the graph of an own document, for [`Catalog::take_graph`].
     pub(super) fn add_links(
         &self,
-        record: &ObjectRecord,
+        identity: Identity<'_>,
         units: &Units,
         entry: &mut CatalogEntry,
-    ) -> Result<(), StoreError> {
-        if record.format == STIX_MEDIA_TYPE {
-            let (graph, hasher) = (Graph::of(units), self.hasher()?);
-            let links = if record.origin == self.me { graph.links() } else { graph.received_links() };
-            for link in links {
-                entry.add(hasher.link(link));
-                graph.variants(link).iter().for_each(|variant| entry.add(hasher.link_variant(link, Some(variant))));
-            }
-            if record.origin == self.me {
-                *self.newest_graph.lock() = Some((record.object_root, graph));
-            }
+    ) -> Result<Option<Graph>, StoreError> {
+        if identity.format != STIX_MEDIA_TYPE {
+            return Ok(None);
         }
-        Ok(())
+        let (graph, hasher, is_own) = (Graph::of(units), self.hasher()?, identity.origin == self.me);
+        for link in if is_own { graph.links() } else { graph.received_links() } {
+            entry.add(hasher.link(link));
+            graph.variants(link).iter().for_each(|variant| entry.add(hasher.link_variant(link, Some(variant))));
+        }
+        Ok(is_own.then_some(graph))
     }
 
     /// The graph of an own document that has just been stored, so that it need not be opened to find its dependents.

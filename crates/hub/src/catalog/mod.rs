@@ -30,9 +30,11 @@ use tokio::sync::watch;
 
 pub use find::{Found, Matcher, Order};
 pub use follower::{Follower, Removal};
+pub(crate) use indexing::Indexed;
 use stored_view::StoredViewError;
 pub use summary::{Classification, Summary, SummaryTag, source_name, title};
 use terms::Hasher;
+pub(crate) use terms::Identity;
 pub use terms::{ELEMENT_PREFIX_BYTES, Term};
 
 /// Which objects a scan yields. The default is all of them.

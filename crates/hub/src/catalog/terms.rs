@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use cresset_interop::fields::texts;
 use cresset_interop::observable::{IndexKey, Sought, mentioned_in, of_unit_in, readings, values_in};
 use cresset_interop::stix::graph::{Link, Variant};
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::catalog::{CatalogEntry, Term as Hashed, TermHasher};
-use cresset_provenance::objects::ObjectRecord;
 
 /// Bytes of a UUID by which an element can be found, too.
 pub const ELEMENT_PREFIX_BYTES: usize = 6;
@@ -42,6 +41,15 @@ pub enum Term {
     ElementPrefix([u8; ELEMENT_PREFIX_BYTES]),
     /// The TLP of any unit.
     Tlp(Tlp),
+}
+
+/// What the index needs to know of an object besides its units.
+#[derive(Clone, Copy)]
+pub(crate) struct Identity<'a> {
+    pub(crate) uuid: ObjectUuid,
+    pub(crate) version: ObjectVersion,
+    pub(crate) origin: HubId,
+    pub(crate) format: &'a str,
 }
 
 /// Hashes terms for one store.
@@ -131,12 +139,12 @@ impl<'a> Collector<'a> {
     pub(super) fn new(
         hasher: Hasher<'a>,
         schema: &'a dyn Schema,
-        record: &ObjectRecord,
+        identity: Identity<'_>,
         mut entry: CatalogEntry,
     ) -> Self {
-        entry.add_common(hasher.origin(&record.origin));
-        entry.add_common(hasher.format(&record.format));
-        entry.add(hasher.element(&record.object.uuid.0));
+        entry.add_common(hasher.origin(&identity.origin));
+        entry.add_common(hasher.format(identity.format));
+        entry.add(hasher.element(&identity.uuid.0));
         Self { hasher, schema, entry, types: BTreeSet::new(), tlps: BTreeSet::new() }
     }
 

@@ -18,7 +18,6 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::view::View;
 use cresset_protocol::suite::Suite;
@@ -31,13 +30,14 @@ use super::supersede::{Notice, notice_key};
 use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
 use crate::catalog::ownership::versions_taken;
 use crate::catalog::stored_view::{self, StoredViewError};
+use crate::catalog::{Identity, Indexed};
 use crate::log::audiences::{named_keys, roster_terms};
 use crate::log::records::{LeafMaker, record};
 use crate::membership::Snapshot;
 
 /// Largest envelope that a direct delivery carries.
 pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;
-/// From this many values on, a second thread stores and indexes the own copy while the first encrypts the views.
+/// From this many values on, a second thread indexes the object while the first hashes and encrypts it.
 const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 
 /// The leaves of one object, ready for one append.
@@ -71,32 +71,38 @@ pub(super) fn make(
     has_versions: bool,
 ) -> Result<Made, PublishError> {
     let object = &planned.parsed.object;
-    let tree = if has_versions {
-        refuse_foreign_version(service, object)?;
-        let seed = planned.seed.clone().map_or_else(|| seed_of(service, object), Ok)?;
-        let tree = AttributeTree::build(object, seed)?;
-        refuse_other_content(service, object, tree.object_root())?;
-        tree
-    } else {
-        AttributeTree::build(object, planned.seed.clone().map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?)?
-    };
-    let strictest = object.strictest_marking();
-    let own_share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), strictest.clone());
-    let own = || own_object(service, object, &own_share, &tree, &strictest);
-    let (own_copy, made) = thread::scope(|scope| {
+    let identity =
+        Identity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
+    let index = || service.catalog.index_units(identity, &object.units);
+    thread::scope(|scope| {
         let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
-        let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, own).ok()).flatten();
-        let made = leaves_of(service, snapshot, maker, planned, &tree);
-        (helper.map_or_else(own, |helper| helper.join().unwrap_or_else(|cause| panic::resume_unwind(cause))), made)
-    });
-    // Keys that were granted for this object never reach the log.
-    let granted = made.iter().flat_map(|made| &made.granted);
-    let own_copy = own_copy.inspect_err(|_| granted.for_each(|key| service.log.audiences.forget(key)))?;
-    let mut made = made?;
-    if let Some(release) = made.leaves.first_mut() {
-        release.object = Some(own_copy);
+        let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, index).ok()).flatten();
+        let indexed = || helper.map_or_else(index, |it| it.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
+        let tree = tree_of(service, planned, has_versions)?;
+        let mut made = leaves_of(service, snapshot, maker, planned, &tree)?;
+        // Keys that were granted for this object never reach the log.
+        let forget_keys = |_: &PublishError| made.granted.iter().for_each(|key| service.log.audiences.forget(key));
+        let own_copy = own_object(service, object, &tree, indexed).inspect_err(forget_keys)?;
+        if let Some(release) = made.leaves.first_mut() {
+            release.object = Some(own_copy);
+        }
+        Ok(made)
+    })
+}
+
+fn tree_of<'p>(
+    service: &Publisher,
+    planned: &'p Planned,
+    has_versions: bool,
+) -> Result<AttributeTree<'p>, PublishError> {
+    let (object, seed) = (&planned.parsed.object, planned.seed.clone());
+    if !has_versions {
+        return Ok(AttributeTree::build(object, seed.map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?)?);
     }
-    Ok(made)
+    refuse_foreign_version(service, object)?;
+    let tree = AttributeTree::build(object, seed.map_or_else(|| seed_of(service, object), Ok)?)?;
+    refuse_other_content(service, object, tree.object_root())?;
+    Ok(tree)
 }
 
 /// Adds the leaves of a notice. The own hub keeps no copy of it: here the real version counts.
@@ -108,8 +114,7 @@ pub(super) fn add_notice(
     to: &mut Made,
 ) -> Result<(), PublishError> {
     let Notice { held, planned } = notice;
-    let seed = planned.seed.clone().map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?;
-    let tree = AttributeTree::build(&planned.parsed.object, seed)?;
+    let tree = tree_of(service, planned, false)?;
     let mut made = leaves_of(service, snapshot, maker, planned, &tree)?;
     let keyed = made.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
     keyed.zip(&planned.plan.views).for_each(|(key, view)| *key = notice_key(&planned.plan.object, *held, &view.hubs));
@@ -234,10 +239,11 @@ fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -
 fn own_object(
     service: &Publisher,
     object: &CtiObject,
-    share: &PublishShare,
     tree: &AttributeTree<'_>,
-    strictest: &Marking,
+    indexed: impl FnOnce() -> Result<Indexed, StoreError>,
 ) -> Result<NewObject, PublishError> {
+    let strictest = object.strictest_marking();
+    let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, tree), strictest.clone());
     let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
     let (full, mut payload) = (tree.full_view(), service.store.objects.payload_writer(&name)?);
     if full.bytes() > OBJECT_BYTES_MAX {
@@ -245,7 +251,7 @@ fn own_object(
     }
     let written = stored_view::write_front(&share.to_bytes(), full.bytes(), &mut payload);
     written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
-    let verified = service.catalog.proven.note_digested(&full, share);
+    let verified = service.catalog.proven.note_digested(&full, &share);
     let record = ObjectRecord {
         object: name,
         origin: service.me,
@@ -255,13 +261,14 @@ fn own_object(
         header: None,
         format: object.media_type.clone(),
         title: String::new(),
-        marking: codec::encode(strictest),
+        marking: codec::encode(&strictest),
         units: object.units.len() as u64,
         data_key: None,
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
     };
-    Ok(service.catalog.new_object(record, &object.units, payload.finish()?, verified)?)
+    let payload = payload.finish()?;
+    Ok(service.catalog.new_indexed_object(record, indexed()?, payload, verified))
 }
 
 /// The seed of this version: the same document published to further hubs has the same root everywhere.

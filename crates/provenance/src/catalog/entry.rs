@@ -49,6 +49,11 @@ impl CatalogEntry {
         }
     }
 
+    /// Replaces the summary.
+    pub fn set_summary(&mut self, summary: Vec<u8>) {
+        self.summary = Zeroizing::new(summary);
+    }
+
     /// Adds a term under which the object is found.
     pub fn add(&mut self, term: Term) {
         if !self.has_overflowed {
