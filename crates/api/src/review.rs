@@ -65,50 +65,59 @@ pub struct CaseUnit {
 }
 
 /// `POST /v1/review`: what a person decided.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ReviewOrder {
-    /// Take another hub's object as it is.
+    /// Accept another hub's object unchanged.
     Release {
-        /// Which.
+        /// Its number in `cresset review list`.
         id: u64,
-        /// Why; recorded.
+        /// Reason; recorded with your user id.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
-    /// Destroy another hub's object, or leave an own one as it is.
+    /// Erase another hub's object, or leave your own held content unsent.
     Drop {
-        /// Which.
+        /// Its number in `cresset review list`.
         id: u64,
-        /// Why; recorded.
+        /// Reason; recorded with your user id.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
 }
 
 /// `POST /v1/review/answer`: what a person knows about an own object. It becomes a tag in the next version, which is published to
 /// whom the object was published before.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerRequest {
-    /// Which.
+    /// Its number in `cresset review list`.
     pub id: u64,
-    /// Why; recorded.
-    pub reason: String,
-    /// How it is marked: `clear`, `green`, `amber`, `amber+strict`, `red`.
+    /// TLP for content with a missing or unreadable label, or an unclear sign of restriction: clear, green, amber, amber+strict, red.
+    #[arg(long, value_name = "TLP")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// MISP distribution in place of the one that holds the operator's own file: `connected` or `all`.
+    /// Replace the MISP distribution that holds back your own event: connected, all.
+    #[arg(long, value_name = "LEVEL")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distribution: Option<String>,
-    /// Whose identifiers the units hold: `attacker`, `victim`, `bystander`.
+    /// Whom the identifiers belong to: attacker, victim, bystander.
+    #[arg(long, conflicts_with = "label")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The signs of restriction that hold it restrict nothing.
+    /// The words that were taken for a restriction are none: the content keeps its label.
+    #[arg(long, conflicts_with_all = ["label", "role"])]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub false_alarm: bool,
-    /// Positions of the units that the role is about; all that ask, if empty.
+    /// Numbers of the units that --role applies to [default: all that need a role].
+    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "role")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub units: Vec<u32>,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    pub reason: String,
     /// Give the corrected document back instead of publishing it.
+    #[arg(skip)]
     #[serde(default)]
     pub document: bool,
 }

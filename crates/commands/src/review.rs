@@ -18,46 +18,17 @@ pub enum ReviewCommand {
         /// Its number in `cresset review list`.
         id: u64,
     },
-    /// Accept another hub's object unchanged.
-    Release(CaseOrderArguments),
-    /// Erase another hub's object, or leave your own held content unsent.
-    Drop(CaseOrderArguments),
+    #[command(flatten)]
+    Order(ReviewOrder),
     /// Supply a missing label or role for your own object, or dismiss a false alarm, and publish the new version.
     Answer(ReviewAnswerArguments),
 }
 
 #[derive(Debug, Args)]
-pub struct CaseOrderArguments {
-    /// Its number in `cresset review list`.
-    pub(crate) id: u64,
-    /// Reason; recorded with your user id.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
-}
-
-#[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution", "false_alarm"]))]
 pub struct ReviewAnswerArguments {
-    /// Its number in `cresset review list`.
-    pub(crate) id: u64,
-    /// TLP for content with a missing or unreadable label, or an unclear sign of restriction: clear, green, amber, amber+strict, red.
-    #[arg(long, value_name = "TLP")]
-    pub(crate) label: Option<String>,
-    /// Replace the MISP distribution that holds back your own event: connected, all.
-    #[arg(long, value_name = "LEVEL")]
-    pub(crate) distribution: Option<String>,
-    /// Whom the identifiers belong to: attacker, victim, bystander.
-    #[arg(long, conflicts_with = "label")]
-    pub(crate) role: Option<String>,
-    /// The words that were taken for a restriction are none: the content keeps its label.
-    #[arg(long, conflicts_with_all = ["label", "role"])]
-    pub(crate) false_alarm: bool,
-    /// Numbers of the units that --role applies to [default: all that need a role].
-    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "role")]
-    pub(crate) units: Vec<u32>,
-    /// Reason; recorded with your user id.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
+    #[command(flatten)]
+    pub(crate) request: AnswerRequest,
     /// Write the corrected document instead of publishing it.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
@@ -68,15 +39,12 @@ pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome 
         ReviewCommand::List => return output.finish(&client.get("/v1/review")?, review::list),
         ReviewCommand::Show { id } => return output.finish(&client.get(&format!("/v1/review/{id}"))?, review::case),
         ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
-        ReviewCommand::Release(arguments) => {
-            let order = ReviewOrder::Release { id: arguments.id, reason: arguments.reason.clone() };
+        ReviewCommand::Order(order @ ReviewOrder::Release { .. }) => {
             (order, "It is served from now on, and its owner is told.")
         }
-        ReviewCommand::Drop(arguments) => {
-            (ReviewOrder::Drop { id: arguments.id, reason: arguments.reason.clone() }, "It does not wait any more.")
-        }
+        ReviewCommand::Order(order @ ReviewOrder::Drop { .. }) => (order, "It does not wait any more."),
     };
-    let case: CaseSummary = client.post("/v1/review", &order)?;
+    let case: CaseSummary = client.post("/v1/review", order)?;
     output.finish(&case, |case| review::decided(case, words))
 }
 
@@ -85,16 +53,7 @@ pub fn held(client: &Client, output: Output) -> Outcome {
 }
 
 fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) -> Outcome {
-    let request = AnswerRequest {
-        id: arguments.id,
-        reason: arguments.reason.clone(),
-        label: arguments.label.clone(),
-        distribution: arguments.distribution.clone(),
-        role: arguments.role.clone(),
-        false_alarm: arguments.false_alarm,
-        units: arguments.units.clone(),
-        document: arguments.out.is_some(),
-    };
+    let request = AnswerRequest { document: arguments.out.is_some(), ..arguments.request.clone() };
     let answer: AnsweredCase = client.post("/v1/review/answer", &request)?;
     if let Some(path) = &arguments.out {
         let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;
