@@ -43,7 +43,7 @@ struct AccountRow {
 }
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
-    let mut connections = viewer.blocking(move || Ok(operations.monitor.connections()?)).await?;
+    let mut connections = viewer.blocking(move || Ok(operations.monitor.connections())).await?;
     if !viewer.account.cleared {
         // A backlog also counts what this person may not see.
         connections.iter_mut().for_each(|connection| connection.backlog = None);

@@ -34,7 +34,7 @@ impl NodeMonitor {
         let mut checks = health::of_hub(&self.log, &self.lifecycle, &self.disk, &self.status);
         checks.push(health::of_peers(&block_on(self.status.peers())?.peers));
         checks.extend(health::of_block_lists(&self.block_lists)?);
-        checks.extend(self.connections()?.into_iter().filter_map(health::of_connection));
+        checks.extend(self.connections().into_iter().filter_map(health::of_connection));
         Ok(checks)
     }
 
@@ -69,8 +69,8 @@ impl NodeMonitor {
     }
 
     /// Connectors, sources and delivery targets.
-    pub(crate) fn connections(&self) -> Result<Vec<Connection>, ServiceError> {
-        Ok(self.status.targets.all().into_iter().map(connection).collect())
+    pub(crate) fn connections(&self) -> Vec<Connection> {
+        self.status.targets.all().into_iter().map(connection).collect()
     }
 }
 

@@ -25,7 +25,7 @@ use super::pending::{Input, Origin, PendingPlan};
 use super::plans::PlanIndex;
 use super::policy::outcomes;
 use super::queue::Queues;
-use super::release::{Approval, Draft, HubPlan, Plan, PlannedObject, Released, ReleasedObject, Source, Terms};
+use super::release::{Approval, HubPlan, Plan, PlannedObject, Released, ReleasedObject, Source, Terms};
 use super::waiting::WaitingKind;
 
 /// Objects of one plan: a person reads it.
@@ -43,9 +43,9 @@ pub(crate) struct Planner {
 
 impl Planner {
     /// Makes a dry run and keeps its plan; returns the plan's number.
-    pub(crate) fn prepare(&self, reader: &Reader<'_>, draft: Draft) -> Result<u64, ServiceError> {
-        let replaced = if let Source::Plan(id) = draft.source { Some(id) } else { None };
-        let plan = self.dry_run(user(reader), self.input(reader, draft.source)?, draft.terms)?;
+    pub(crate) fn prepare(&self, reader: &Reader<'_>, source: Source, terms: Terms) -> Result<u64, ServiceError> {
+        let replaced = if let Source::Plan(id) = source { Some(id) } else { None };
+        let plan = self.dry_run(user(reader), self.input(reader, source)?, terms)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         if self.plans.summary(reader, &plan)?.is_none() {
             return Err(ServiceError::usage("with these options your account may not see all of the document"));

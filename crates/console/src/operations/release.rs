@@ -6,15 +6,6 @@ use cresset_hub::access::AuthorisedView;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
 
-/// What is to be planned.
-#[derive(Clone, Debug)]
-pub(crate) struct Draft {
-    /// The document.
-    pub(crate) source: Source,
-    /// How it is to be released.
-    pub(crate) terms: Terms,
-}
-
 /// Where a document comes from.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {

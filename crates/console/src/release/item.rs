@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::{case, plan, terms};
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
-use crate::operations::{Decision, Draft, Operations, Released, Source, WaitingKind};
+use crate::operations::{Decision, Operations, Released, Source, Terms, WaitingKind};
 
 type Address = Path<(String, String)>;
 
@@ -30,7 +30,7 @@ struct ReleasedPage {
 
 enum Action {
     Decide(Decision, String),
-    Plan(Draft),
+    Plan(Source, Terms),
     /// With the digest that was confirmed.
     Approve(String),
     Release(String),
@@ -109,7 +109,7 @@ impl Action {
                 String::new()
             })
         };
-        let draft = |source, form: &mut Fields| Self::Plan(Draft { source, terms: terms::read(form) });
+        let draft = |source, form: &mut Fields| Self::Plan(source, terms::read(form));
         Ok(match (form.text("action").to_owned().as_str(), kind) {
             ("admit", WaitingKind::Received) => Self::Decide(Decision::Admit, form.reason()),
             ("reject", WaitingKind::Plan | WaitingKind::Hold) => Self::Decide(Decision::Reject, String::new()),
@@ -142,7 +142,7 @@ impl Action {
                     if decision == Decision::Admit { "admitted" } else { kind.slug() }
                 ))
             }
-            Self::Plan(draft) => Done::See(WaitingKind::Plan.path(releases.prepare(reader, draft)?)),
+            Self::Plan(source, terms) => Done::See(WaitingKind::Plan.path(releases.prepare(reader, source, terms)?)),
             Self::Approve(digest) => {
                 releases.approve(reader, method, id, &digest).map(|()| Done::See(kind.path(id)))?
             }

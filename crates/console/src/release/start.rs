@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Redirect};
 
 use super::terms::{self, Choices};
 use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render_with};
-use crate::operations::{Draft, Operations, Source, Waiting, WaitingKind};
+use crate::operations::{Operations, Source, Waiting, WaitingKind};
 
 /// A plan's page plans its document again.
 const FILE_BYTES_MAX: usize = 16 << 20;
@@ -59,9 +59,8 @@ pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted:
             let (title, columns) = (form.optional("title"), form.optional("columns"));
             let (is_unchanged, not_inspected) = (form.has("unchanged", "yes"), form.has("not_inspected", "yes"));
             let source = Source::File { content, title, columns, is_unchanged, not_inspected };
-            let draft = Draft { source, terms };
             let releases = state.releases.clone();
-            match viewer.read(move |reader| Ok(releases.prepare(reader, draft))).await? {
+            match viewer.read(move |reader| Ok(releases.prepare(reader, source, terms))).await? {
                 Ok(id) => return Ok(Redirect::to(&WaitingKind::Plan.path(id)).into_response()),
                 Err(error) => form.refuse(field, error)?,
             }
