@@ -32,7 +32,7 @@ use crate::{key_stores, storage};
 
 /// A designation act is a document, not an archive.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
-const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
+pub(super) const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EnrolCommand {

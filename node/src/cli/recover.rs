@@ -21,18 +21,18 @@ use cresset_hub::startup::find_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_hub::state::shared_keys::SharedKeys;
-use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::KeyStore;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
+use crate::cli::enrol::WELCOME_BYTES_MAX;
 use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::startup::{Node, StartError};
 use crate::{key_stores, storage};
 
-const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 /// Work under way at the end gets this long.
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
 
