@@ -148,16 +148,14 @@ impl Cf {
         match self {
             Self::Object => Some(ObjectUuid::LEN),
             Self::LeafByHeader => Some(DIGEST_PREFIX_BYTES),
+            Self::Index => Some(size_of::<u64>()),
             _ => None,
         }
     }
 
     /// Families that are only read by seeking, which no filter helps.
     pub(crate) const fn is_only_scanned(self) -> bool {
-        matches!(
-            self,
-            Self::Tail | Self::LeafByHash | Self::EnvelopeExpiry | Self::ObjectByTime | Self::Index | Self::Statement
-        )
+        matches!(self, Self::Tail | Self::LeafByHash | Self::EnvelopeExpiry | Self::ObjectByTime | Self::Statement)
     }
 
     /// Families whose keys begin with the log's local number.

@@ -30,7 +30,7 @@ impl Iterator for Rows<'_> {
 }
 
 impl Db {
-    /// The first `limit` rows of each range, with one iterator or in one round trip. For short rows.
+    /// The first `limit` rows of each range, with shared iterators or in one round trip. For short rows.
     pub(crate) fn ranges(&self, cf: Cf, ranges: &[KeyRange], limit: usize) -> Result<Vec<Vec<Row>>> {
         self.counters.read(ranges.len());
         let rocks = match &self.backend {
@@ -38,17 +38,12 @@ impl Db {
             Backend::Embedded(rocks) => rocks,
             Backend::Postgres(databases) => return Ok(databases.main.ranges(cf.name(), ranges, limit)?),
         };
-        let is_prefix =
-            |(from, end): &KeyRange| cf.filtered_prefix_bytes() == Some(from.len()) && *end == range_end(from);
-        let are_prefixes = ranges.iter().all(is_prefix);
-        // No key lies between `passed` and the cursor.
-        let (mut cursor, mut passed) = (rocks.keys(cf, are_prefixes), None::<&Vec<u8>>);
-        let mut found = Vec::with_capacity(ranges.len());
+        let (mut filtered, mut unfiltered, mut found) = (None, None, Vec::with_capacity(ranges.len()));
         for (from, end) in ranges {
-            // Most terms of a long query have no rows, and need no seek.
-            if passed.is_none_or(|passed| passed > from) || cursor.key().is_some_and(|key| key < from.as_slice()) {
-                cursor.seek(from);
-            }
+            let is_prefix = cf.filtered_prefix_bytes() == Some(from.len()) && *end == range_end(from);
+            let cursor = if is_prefix { &mut filtered } else { &mut unfiltered };
+            let cursor = cursor.get_or_insert_with(|| rocks.keys(cf, is_prefix));
+            cursor.seek(from);
             let mut rows: Vec<Row> = Vec::new();
             while rows.len() < limit
                 && let Some((key, value)) = cursor.item().filter(|(key, _)| *key < end.as_slice())
@@ -57,7 +52,6 @@ impl Db {
                 cursor.next();
             }
             cursor.status().map_err(|e| self.read_fault(&e))?;
-            passed = (!are_prefixes).then_some(end.max(from));
             found.push(rows);
         }
         Ok(found)
