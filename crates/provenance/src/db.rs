@@ -162,6 +162,13 @@ impl Db {
         }
     }
 
+    /// [`Self::contains`] for several keys, in one round trip.
+    pub(crate) fn contains_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<bool>> {
+        let Some(databases) = self.databases() else { return keys.iter().map(|key| self.contains(cf, key)).collect() };
+        self.counters.read(keys.len());
+        Ok(databases.main.contains_many(cf.name(), &Vec::from_iter(keys.iter().map(AsRef::as_ref)))?)
+    }
+
     /// Fails if an earlier read may have seen a commit whose outcome is unknown. Call it before acknowledging what was only read.
     pub(crate) fn confirm_reads(&self) -> Result<()> {
         self.databases().map_or(Ok(()), |databases| Ok(databases.main.confirm_reads()?))

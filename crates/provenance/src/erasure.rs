@@ -124,11 +124,6 @@ impl DataKeys {
         *next = (*next).max(id.0.saturating_add(1));
     }
 
-    /// Whether a slot holds a key that decrypts.
-    pub(crate) fn holds(&self, id: DataKeyId) -> bool {
-        self.cipher(id).is_ok()
-    }
-
     /// Wraps the key-encryption key anew, for a hub that moves to another token. Does nothing before there is one.
     ///
     /// # Errors

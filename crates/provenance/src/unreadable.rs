@@ -2,17 +2,20 @@
 //!
 //! They are counted so that no answer passes for complete. What was erased on purpose does not count.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 
 use crate::db::decode_row;
 use crate::erasure::{DataKeyId, DataKeys};
 use crate::error::{Result, StoreError};
 use crate::record::{Item, ObjectRecord, ObjectStatus, Queue, QueueNumber};
-use crate::schema::{Cf, last_number};
+use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number};
 use crate::store::Store;
 
 /// Cursor that only the current key-encryption key decrypts. It is set once everything was decrypted under that key.
 const VERIFIED: &str = "data-keys/verified";
+/// Objects whose payloads are looked up together.
+const BATCH: usize = 256;
 
 /// How much of a store cannot be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,14 +60,36 @@ impl Store {
         let keys = self.keys.data_keys()?;
         let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
-        for keyed in self.keyed_objects().chain(self.keyed_documents()) {
+        // Objects come in the order of their UUIDs, so each would open another segment.
+        let mut intact = HashMap::new();
+        let mut is_intact = |DataKeyId(id)| {
+            let (segment, slot) = (id / SLOTS_PER_SEGMENT, (id % SLOTS_PER_SEGMENT) as usize);
+            was_verified && intact.entry(segment).or_insert_with(|| keys.intact_slots(segment)).get(slot) == Some(&true)
+        };
+        let mut keyed = self.keyed_objects().chain(self.keyed_documents()).peekable();
+        while keyed.peek().is_some() {
+            let batch = keyed.by_ref().take(BATCH).collect::<Result<Vec<_>>>()?;
+            let (mut unsure, mut payloads) = (Vec::new(), Vec::new());
+            for (item, id) in batch {
+                keys.reserve(id);
+                match item {
+                    _ if !is_intact(id) => unsure.push(item),
+                    Item::Object(object) => payloads.push((item, self.logs.object_key(&object)?)),
+                    // Its key's number and its content are one row.
+                    Item::Document(..) => {}
+                }
+            }
+            let (items, payloads): (Vec<Item>, Vec<_>) = payloads.into_iter().unzip();
+            for (item, (key, has_row)) in
+                items.into_iter().zip(payloads.iter().zip(self.db.contains_many(Cf::Payload, &payloads)?))
+            {
+                if !has_row && !self.db.holds(Cf::Payload, key)? {
+                    unsure.push(item);
+                }
+            }
+            unsure.into_iter().take_while(|_| go_on()).try_for_each(|item| self.check_item(item))?;
             if !go_on() {
                 return Ok(self.unreadable());
-            }
-            let (item, id) = keyed?;
-            keys.reserve(id);
-            if !(was_verified && keys.holds(id) && self.has_content(item)?) {
-                self.check_item(item)?;
             }
         }
         let found = self.unreadable();
@@ -140,14 +165,6 @@ impl Store {
         match read {
             Err(error) if !error.is_of_one_payload() => Err(error),
             _ => Ok(()),
-        }
-    }
-
-    fn has_content(&self, item: Item) -> Result<bool> {
-        match item {
-            Item::Object(object) => self.db.holds(Cf::Payload, self.logs.object_key(&object)?),
-            // Its key's number and its content are one row.
-            Item::Document(..) => Ok(true),
         }
     }
 

@@ -4,8 +4,9 @@ use aws_lc_rs::hmac;
 use cresset_protocol::domain::AT_REST;
 use zeroize::Zeroizing;
 
-use super::{Context, DataKey, DataKeyId, DataKeys, damaged, slot_context};
+use super::{Context, DataKey, DataKeyId, DataKeys, damaged, segments, slot_context};
 use crate::error::Result;
+use crate::schema::{SLOTS_PER_SEGMENT, last_number};
 
 /// They need no file, so backups and a change of token cover them with the key-encryption key.
 pub(crate) struct DerivedKeys {
@@ -37,6 +38,21 @@ impl DataKeys {
         };
         let slots = rows.get_many(&Vec::from_iter(ids.iter().map(|id| id.0)))?;
         Ok(ids.iter().zip(slots).map(|(id, slot)| self.unwrap_slot(*id, &slot?).ok()).collect())
+    }
+
+    /// For each slot of a segment, whether it holds a key that decrypts. A segment that cannot be read has none.
+    pub(crate) fn intact_slots(&self, segment: u64) -> Vec<bool> {
+        let slots = match &self.rows {
+            Some(rows) => rows.segment(segment).ok(),
+            None => segments::used_slots(segment, &segments::path(&self.dir, segment)).ok(),
+        };
+        let mut intact = vec![false; SLOTS_PER_SEGMENT as usize];
+        for (id, slot) in slots.iter().flatten().filter_map(|(id, slot)| Some((last_number(id)?, slot))) {
+            if let Some(is_intact) = intact.get_mut((id % SLOTS_PER_SEGMENT) as usize) {
+                *is_intact = self.unwrap_slot(DataKeyId(id), slot).is_ok();
+            }
+        }
+        intact
     }
 
     fn unwrap_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
