@@ -108,10 +108,11 @@ deny: setup ## bans, licences, sources, advisories
 	@./.ci/deny
 
 bench: optimised ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects, TAXII="--held 100000" shortens
-	@./.ci/setup mosquitto mosquitto-clients
+	@./.ci/setup mosquitto mosquitto-clients $(if $(LOAD),,postgresql)
 	@[ -n "$(LOAD)" ] || ./.ci/bench-taxii --install
 	@$(WITH_OPTIMISED) ./.ci/bench $(LOAD)
 	@[ -n "$(LOAD)" ] || $(WITH_OPTIMISED) ./.ci/bench-taxii $(TAXII)
+	@[ -n "$(LOAD)" ] || $(WITH_OPTIMISED) ./.ci/bench-postgres --events 300000
 
 bench-postgres: optimised ## a hub on PostgreSQL beside an embedded one; LOAD="--events 100000" sets the size
 	@$(WITH_OPTIMISED) ./.ci/bench-postgres $(LOAD)
