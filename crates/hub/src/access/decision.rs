@@ -41,7 +41,7 @@ pub struct Grant {
 
 /// Decides for one principal and surface, under one state of the policy.
 #[derive(Clone)]
-pub(super) struct Decider<'a> {
+pub(crate) struct Decider<'a> {
     pub(super) log: &'a LocalLog,
     pub(super) engine: Arc<Engine>,
     pub(super) client: Client,
@@ -163,7 +163,7 @@ impl Decider<'_> {
     }
 
     /// The obligations under which another hub's sighting is shown; `None` if it is hidden.
-    pub(super) fn sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> Option<BTreeSet<Obligation>> {
+    pub(crate) fn sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> Option<BTreeSet<Obligation>> {
         let class = MarkingClass::from(marking);
         let obligations = self.decide(&class, self.surface, &self.situation(hub, stored)?)?;
         keeps_times(&class, &obligations).then_some(obligations)
@@ -171,7 +171,7 @@ impl Decider<'_> {
 
     /// Whether [`Self::sighting`] shows it, apart from PAP:AMBER. That limits the use of the value, and is decided with the attribute,
     /// where the operator's default for its source applies.
-    pub(super) fn counts_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
+    pub(crate) fn counts_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
         let mut class = MarkingClass::from(marking);
         if class.pap == Pap::Amber {
             class.pap = Pap::Green;

@@ -76,13 +76,9 @@ impl Access {
     ) -> Result<ChangedObjects, StoreError> {
         let page = self.catalog.changes(self.catalog.decode_cursor(cursor)?.unwrap_or(Cursor::START), limit)?;
         let records = page.items.iter().map(|change| &change.record);
-        let objects =
-            records.filter(|record| formats.contains(&record.format.as_str())).map(|record| record.object.uuid);
-        Ok(ChangedObjects {
-            objects: objects.collect(),
-            cursor: self.catalog.encode_cursor(page.next)?,
-            more: page.more,
-        })
+        let wanted = records.filter(|record| formats.contains(&record.format.as_str()));
+        let objects = wanted.map(|record| record.object.uuid).collect();
+        Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
     }
 
     /// Is notified after each commit that adds to the change feed.

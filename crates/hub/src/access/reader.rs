@@ -1,13 +1,12 @@
 //! Reads for one principal.
 
-use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
-use cresset_policy::{Obligation, Surface};
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
-use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
@@ -37,7 +36,7 @@ pub struct AuthorisedView {
 pub struct Reader<'a> {
     pub(super) access: &'a Access,
     principal: Principal,
-    pub(super) decider: Decider<'a>,
+    pub(crate) decider: Decider<'a>,
     pub(super) media_type: Option<&'static str>,
     is_author: bool,
     request: Weak<()>,
@@ -253,21 +252,6 @@ impl Reader<'_> {
             at: self.access.log.now().0,
         };
         self.access.log.store.policies.put_access(&serde_json::to_vec(&record).unwrap_or_default())
-    }
-
-    /// The obligations under which another hub's sighting is shown; `None` if it is hidden.
-    pub(crate) fn decide_sighting(
-        &self,
-        hub: &HubId,
-        marking: &Marking,
-        stored: UnixSeconds,
-    ) -> Option<BTreeSet<Obligation>> {
-        self.decider.sighting(hub, marking, stored)
-    }
-
-    /// Whether another hub's sighting of a visible attribute counts for its score.
-    pub(crate) fn counts_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
-        self.decider.counts_sighting(hub, marking, stored)
     }
 
     /// `None` if the object is hidden or unreadable.

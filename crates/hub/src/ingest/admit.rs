@@ -79,9 +79,11 @@ impl Intake<'_> {
         }
         // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
-        let (standing, held) = match decision {
-            Decision::Admit => (ObjectStatus::Admitted, None),
-            Decision::Hold(reason, words) => (ObjectStatus::Held, Some((reason, words))),
+        let (standing, outcome, disposition, held) = match decision {
+            Decision::Admit => (ObjectStatus::Admitted, Outcome::Admitted, Disposition::Admitted, None),
+            Decision::Hold(reason, words) => {
+                (ObjectStatus::Held, Outcome::Held, Disposition::Held, Some((reason, words)))
+            }
             Decision::Refuse(reason, words) => {
                 return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, (reason, words), reception));
             }
@@ -93,10 +95,6 @@ impl Intake<'_> {
             withdrawal::expect_direct(&self.ingest.store, &received.log, received.index)?;
         }
         object.record.standing = standing;
-        let (outcome, disposition) = match &held {
-            Some(_) => (Outcome::Held, Disposition::Held),
-            None => (Outcome::Admitted, Disposition::Admitted),
-        };
         reception.statement = Some(statement(self.ingest, received, outcome, held.as_ref()));
         if let Some((reason, words)) = held {
             self.ingest.not_taken.count(reason);
@@ -132,7 +130,7 @@ fn decide(ingest: &Ingest, origin: HubId, received: &Received, view: &VerifiedVi
     let share = view.share();
     let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
     if let Some((reason, words)) = contradiction(ingest, origin, &object, share.object_root)? {
-        return Ok(hold(reason, words));
+        return Ok(Decision::Hold(reason, words.to_owned()));
     }
     Ok(by_policy(ingest, origin, &received.leaf, view))
 }
@@ -220,16 +218,12 @@ fn ask(
 /// The checks that are not part of policy.
 fn check(ingest: &Ingest, share: &PublishShare, units: u64, format_fault: Option<String>) -> Decision {
     if let Some(fault) = checks::marking_fault(&share.marking, ingest.log.now()) {
-        return hold(NotTaken::Marking, fault);
+        return Decision::Hold(NotTaken::Marking, fault.to_owned());
     }
     if units > ingest.review.terms.units_max {
         return Decision::Hold(NotTaken::Size, format!("it has {units} units"));
     }
     format_fault.map_or(Decision::Admit, |fault| Decision::Hold(NotTaken::Format, fault))
-}
-
-fn hold(reason: NotTaken, words: &str) -> Decision {
-    Decision::Hold(reason, words.to_owned())
 }
 
 pub(super) fn refuse(

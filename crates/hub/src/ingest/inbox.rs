@@ -17,7 +17,7 @@ use super::{Arrival, Body, Ingest, PENDING_BYTES_MAX, ReceiveError, Received, de
 use crate::log::relay::may_fetch;
 
 /// Rows of one log per round.
-const ROUND: usize = 1_024;
+pub(super) const ROUND: usize = 1_024;
 /// Largest envelope, stanzas and tags included.
 pub(crate) const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 
@@ -208,11 +208,6 @@ pub(super) fn postponed(
 ) -> Result<InboxEntry, StoreError> {
     let attempts = ingest.store.queues.inbox_entry(log, index)?.map_or(0, |entry| entry.attempts);
     Ok(after(ingest, attempts, awaits))
-}
-
-/// After a new key: makes every row of this log due that waits for one.
-pub(super) fn wake(ingest: &Ingest, log: &LogId) -> Result<(), StoreError> {
-    ingest.store.queues.wake_inbox(log, Awaits::Key, ROUND)
 }
 
 fn after(ingest: &Ingest, attempts: u32, awaits: Awaits) -> InboxEntry {

@@ -36,7 +36,7 @@ use crate::policy::Policy;
 use crate::review::not_taken::{NotTaken, NotTakenCounts};
 use crate::review::{self, CASES_PER_LOG_MAX, ReviewQueue};
 use crate::sightings::{self, Reported};
-use open::{Opened, ReceivedContacts};
+use open::Opened;
 
 pub use admit::{contradiction, refusal};
 pub use checks::format_error;
@@ -276,7 +276,7 @@ impl<'a> Intake<'a> {
                 defer(self.ingest, &received.log, received.index, retry, &reason)?;
                 Disposition::Deferred
             }
-            Opened::Contacts(ReceivedContacts { issued, card, opening }) => {
+            Opened::Contacts(issued, card, opening) => {
                 let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
                 let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
                 // A card dated in the future would block later cards and never expire.
@@ -334,7 +334,8 @@ impl<'a> Intake<'a> {
         // Before their objects: after a crash in between, the objects would count as known and the sightings be lost.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
-        granting.iter().try_for_each(|log| inbox::wake(self.ingest, log))?;
+        // After a new key, every row of its log that waits for one is due.
+        granting.iter().try_for_each(|log| self.ingest.store.queues.wake_inbox(log, Awaits::Key, inbox::ROUND))?;
         self.ingest.received.fetch_add(objects, Ordering::Relaxed);
         Ok(())
     }

@@ -39,8 +39,8 @@ pub(super) enum Opened {
     Invalid(String, Opening),
     /// It holds something that this version does not know, and a later one may.
     Unreadable(String),
-    /// Contacts of the hub that sent them.
-    Contacts(ReceivedContacts),
+    /// The validated contact card of the hub that sent it, with its time of issue.
+    Contacts(UnixSeconds, Zeroizing<Vec<u8>>, Opening),
     /// An audience key for this hub.
     Grant(NewAudienceKey, Opening),
     /// A grant that leaves this hub out.
@@ -67,13 +67,6 @@ pub(super) struct OpenedView {
     pub(super) format_fault: Option<String>,
     /// A classification mark in it.
     pub(super) classified: Option<String>,
-}
-
-/// A validated contact card with its opening.
-pub(super) struct ReceivedContacts {
-    pub(super) issued: UnixSeconds,
-    pub(super) card: Zeroizing<Vec<u8>>,
-    pub(super) opening: Opening,
 }
 
 /// The keys that a batch needs, each unwrapped once.
@@ -340,7 +333,7 @@ fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
     let (opening, card) = (opened.opening, opened.payload.into_vec()?);
     let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
     Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
-        Ok(issued) => Opened::Contacts(ReceivedContacts { issued, card, opening }),
+        Ok(issued) => Opened::Contacts(issued, card, opening),
         Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable("contact card"),
         Err(error) => Opened::Invalid(error.to_string(), opening),
     })

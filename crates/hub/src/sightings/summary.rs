@@ -50,7 +50,7 @@ impl Sightings {
             Reporter::Account { .. } => true,
             Reporter::Hub { hub, marking, .. } => *decided
                 .entry((*hub, marking.clone()))
-                .or_insert_with(|| reader.counts_sighting(hub, marking, reported.stored)),
+                .or_insert_with(|| reader.decider.counts_sighting(hub, marking, reported.stored)),
         };
         for reported in &all {
             let (stated, is_binding) = (reported.sighting.seen, binds(reported, reader.principal()));

@@ -40,7 +40,7 @@ impl Sightings {
         let visible = all.into_iter().filter(|reported| timed.0.binary_search(&reported.sighting.attribute).is_ok());
         let visible = visible.filter_map(|reported| {
             let Reporter::Hub { hub, marking, .. } = &reported.reporter else { return Some(reported.into()) };
-            let decide = || reader.decide_sighting(hub, marking, reported.stored);
+            let decide = || reader.decider.sighting(hub, marking, reported.stored);
             let obligations = decided.entry((*hub, marking.clone())).or_insert_with(decide).as_ref()?;
             Some(VisibleSighting { is_attributable: !obligations.contains(&Obligation::StripAttribution), reported })
         });
