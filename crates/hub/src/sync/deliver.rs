@@ -142,8 +142,10 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
             return None;
         }
     };
-    let done = match outcome {
-        Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => true,
+    let stored = match outcome {
+        Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
+            sync.store.queues.finish_delivery(&to, number)
+        }
         Err(RequestError::Refused(refusal @ (Refusal::Invalid | Refusal::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was refused for good; it stays in the outbox for a person to see");
             let _ = sync.store.queues.update_delivery(number, &Queued { next_try: NEVER, ..queued });
@@ -152,16 +154,11 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         Err(RequestError::Refused(Refusal::Busy)) if pause.is_some() => return pause,
         Err(error) => {
             tracing::debug!(%to, %error, "a delivery waits");
-            false
+            let attempts = queued.attempts.saturating_add(1);
+            let pause = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
+            let next_try = UnixSeconds(sync.log.now().0 + pause);
+            sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
         }
-    };
-    let stored = if done {
-        sync.store.queues.finish_delivery(&to, number)
-    } else {
-        let attempts = queued.attempts.saturating_add(1);
-        let pause = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
-        let next_try = UnixSeconds(sync.log.now().0 + pause);
-        sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
     };
     if let Err(error) = stored {
         tracing::error!(%to, %error, "the outbox cannot be written");

@@ -113,9 +113,13 @@ pub(crate) async fn ask_next(sync: &Arc<Replicator>) {
     }
 }
 
+/// Asks a peer for its newest head of this log and reports it. A missing response proves nothing.
 async fn ask_briefly(sync: &Replicator, hub: HubId) {
-    if tokio::time::timeout(ANSWER_TIMEOUT, ask(sync, hub)).await.is_err() {
-        tracing::debug!(%hub, "a peer takes long to tell its head of this log");
+    match tokio::time::timeout(ANSWER_TIMEOUT, head_at(sync, hub)).await {
+        Ok(Ok(Some(head))) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
+        Ok(Ok(None)) => tokio::task::block_in_place(|| sync.log.writer.peer_head(hub, PeerView::Nothing)),
+        Ok(Err(error)) => tracing::debug!(%hub, %error, "a peer did not tell its head of this log"),
+        Err(_) => tracing::debug!(%hub, "a peer takes long to tell its head of this log"),
     }
 }
 
@@ -143,15 +147,6 @@ pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoin
     match view_of(sync, head) {
         Ok(view) => sync.log.writer.peer_head(from, view),
         Err(error) => tracing::error!(%error, "a peer's head of this log cannot be compared"),
-    }
-}
-
-/// Asks a peer for its newest head of this log and reports it. A missing response proves nothing.
-async fn ask(sync: &Replicator, hub: HubId) {
-    match head_at(sync, hub).await {
-        Ok(Some(head)) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
-        Ok(None) => tokio::task::block_in_place(|| sync.log.writer.peer_head(hub, PeerView::Nothing)),
-        Err(error) => tracing::debug!(%hub, %error, "a peer did not tell its head of this log"),
     }
 }
 

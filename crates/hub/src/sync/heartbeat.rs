@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_crypto::random_bytes;
+use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::limits::{HEADS_PER_LEAF_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_STATEMENTS_MAX};
+use cresset_protocol::limits::{HEADS_PER_LEAF_MAX, SHARE_BYTES_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_STATEMENTS_MAX};
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
@@ -26,7 +27,6 @@ use super::Replicator;
 use crate::log::opening_backup::{self, OpeningBackupError};
 use crate::log::records::record;
 use crate::sync::gate;
-use crate::sync::replicate::statement;
 
 /// How often to check what is due.
 const TICK: Duration = Duration::from_secs(1);
@@ -183,10 +183,11 @@ impl HeartbeatWriter {
     /// Writes one leaf of a slot, and returns whether another one has to follow.
     fn slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
         let queued = fitting(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
-        let statements: Vec<Statement> = queued.iter().filter_map(|(_, bytes)| statement(bytes)).collect();
+        let statements: Vec<Statement> =
+            queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SHARE_BYTES_MAX).ok()).collect();
         let seed = Blinding::new(random_bytes()?);
         let slot = Slot::build(start, &seed, statements.clone())?;
-        let share = cresset_protocol::codec::encode(&slot.share(Suite::Hybrid2026));
+        let share = codec::encode(&slot.share(Suite::Hybrid2026));
         // The auditor builds the slot again; each owner gets its own statements, with paths.
         let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
         let backup = opening_backup::next(&self.sync.log, &record.opening)?;
@@ -216,14 +217,11 @@ fn some_of(whole: Duration) -> Duration {
 
 /// The first statements that fit one slot's audit part; the others wait for the next leaf.
 fn fitting(mut queued: Vec<(QueueNumber, Vec<u8>)>) -> Vec<(QueueNumber, Vec<u8>)> {
-    let mut room = SLOT_AUDIT_BYTES_MAX - AUDIT_FRAMING_BYTES;
-    let fits = queued.iter().take_while(|(_, bytes)| {
-        let left = room.checked_sub(bytes.len());
-        room = left.unwrap_or(0);
-        left.is_some()
+    let mut total = AUDIT_FRAMING_BYTES;
+    queued.retain(|(_, bytes)| {
+        total = total.saturating_add(bytes.len());
+        total <= SLOT_AUDIT_BYTES_MAX
     });
-    let count = fits.count();
-    queued.truncate(count);
     queued
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use cresset_crypto::Verifier;
 use cresset_network::{EntriesRequest, NetworkEvent, PathRequest, RequestError};
-use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::{CheckedEntry, Entry};
 use cresset_protocol::log::leaf::LeafKind;
@@ -23,7 +22,7 @@ use tokio::sync::mpsc;
 use super::{ReplicationStatus, Replicator};
 use crate::log::relay::may_fetch;
 use crate::sync::lanes::Lanes;
-use crate::sync::roster_push::RosterPushers;
+use crate::sync::roster_push::PushTask;
 use crate::sync::{SeenNote, evidence, gate, heads};
 
 /// Capacity of the channel for request results.
@@ -60,7 +59,7 @@ impl Replication {
     pub async fn run(mut self, mut events: mpsc::Receiver<NetworkEvent>, mut seen_notes: mpsc::Receiver<SeenNote>) {
         let mut tick = tokio::time::interval(TICK);
         let mut changes = self.sync.membership.changes();
-        let mut couriers = RosterPushers::new(self.sync.clone());
+        let mut couriers = BTreeMap::new();
         loop {
             tokio::select! {
                 event = events.recv() => match event {
@@ -80,10 +79,11 @@ impl Replication {
         }
     }
 
-    async fn network(&mut self, event: NetworkEvent, couriers: &mut RosterPushers) {
+    async fn network(&mut self, event: NetworkEvent, couriers: &mut BTreeMap<HubId, PushTask>) {
         match event {
             NetworkEvent::PeerUp(peer) => {
-                couriers.peer_up(peer.hub);
+                // The push restarts when a session begins or changes: the hub may have restarted.
+                couriers.insert(peer.hub, PushTask::start(self.sync.clone(), peer.hub));
                 tracing::info!(hub = %peer.hub, limited = peer.limited, "peer connected");
                 if !peer.limited {
                     self.step(Input::PeerUp(peer.hub)).await;
@@ -92,7 +92,7 @@ impl Replication {
                 }
             }
             NetworkEvent::PeerDown(hub) => {
-                couriers.peer_down(&hub);
+                couriers.remove(&hub);
                 tracing::info!(%hub, "peer gone");
                 self.step(Input::PeerDown(hub)).await;
                 self.lanes.peer_changed(QueueInput::PeerDown(hub)).await;
@@ -344,9 +344,4 @@ fn mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, StoreErro
     let note = stored.and_then(|head| directory.log(log)?.parse_note(&head.note).ok());
     let head = note.and_then(|note| directory.log(log)?.verify_note(note, &Verifier).ok());
     Ok(MirrorState { frontier, head })
-}
-
-/// Decodes a stored statement.
-pub fn statement(bytes: &[u8]) -> Option<cresset_protocol::log::slot::Statement> {
-    codec::decode(bytes, cresset_protocol::limits::SHARE_BYTES_MAX).ok()
 }

@@ -1,6 +1,5 @@
 //! Pushes rosters and suspensions to each connected hub until it has the same state.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,36 +21,19 @@ const RETRY_MAX: Duration = Duration::from_secs(4);
 /// Timeout of one push.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// One push task per connected hub.
-pub(super) struct RosterPushers {
-    sync: Arc<Replicator>,
-    at_work: BTreeMap<HubId, AtWork>,
-}
+/// The push to one connected hub. It is aborted when dropped.
+pub(super) struct PushTask(JoinHandle<()>);
 
-/// Aborts its task when dropped.
-struct AtWork(JoinHandle<()>);
-
-impl Drop for AtWork {
+impl Drop for PushTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl RosterPushers {
-    /// Starts without peers.
-    pub(super) fn new(sync: Arc<Replicator>) -> Self {
-        Self { sync, at_work: BTreeMap::new() }
-    }
-
-    /// Restarts the push when a session begins or changes: the hub may have restarted.
-    pub(crate) fn peer_up(&mut self, hub: HubId) {
-        let courier = RosterPusher { sync: self.sync.clone(), hub, roster: None, told: Vec::new() };
-        self.at_work.insert(hub, AtWork(tokio::spawn(courier.run())));
-    }
-
-    /// The last session ended.
-    pub(crate) fn peer_down(&mut self, hub: &HubId) {
-        self.at_work.remove(hub);
+impl PushTask {
+    /// Starts without any knowledge of what the hub has.
+    pub(super) fn start(sync: Arc<Replicator>, hub: HubId) -> Self {
+        Self(tokio::spawn(RosterPusher { sync, hub, roster: None, told: Vec::new() }.run()))
     }
 }
 
