@@ -26,19 +26,15 @@ const RETRY: Duration = Duration::from_secs(10);
 /// Repeats such publishes whenever there are any.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     loop {
-        if !lifecycle.log.writer.status().gate_open {
-            tokio::time::sleep(GATE_PERIOD).await;
-            continue;
-        }
-        match tokio::task::block_in_place(|| pass(&lifecycle)) {
-            Ok(0) => {
-                tokio::time::sleep(GATE_PERIOD).await;
-                continue;
-            }
+        let is_open = lifecycle.log.writer.status().gate_open;
+        let waiting = if is_open { tokio::task::block_in_place(|| pass(&lifecycle)) } else { Ok(0) };
+        let pause = if matches!(waiting, Ok(0)) { GATE_PERIOD } else { RETRY };
+        match waiting {
+            Ok(0) => {}
             Ok(left) => tracing::warn!(left, "publishes wait to be made again"),
             Err(error) => tracing::error!(%error, "the publishes to be made again cannot be read"),
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(pause).await;
     }
 }
 

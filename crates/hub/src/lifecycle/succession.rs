@@ -104,10 +104,7 @@ pub async fn listed(lifecycle: &Lifecycle) {
 
 /// Switches to a next generation that the roster lists. Call it before the log is opened.
 pub fn adopt(data_dir: &DataDir, roster: &VerifiedRoster, me: &HubId) -> Result<(), DataDirError> {
-    match is_listed(data_dir, roster, me)? {
-        Some(next) => data_dir.adopt_next_manifest(&next),
-        None => Ok(()),
-    }
+    is_listed(data_dir, roster, me)?.map_or(Ok(()), |next| data_dir.adopt_next_manifest(&next))
 }
 
 fn is_listed(

@@ -49,7 +49,7 @@ impl<'a> LeafMaker<'a> {
     /// A leaf of a public kind: its opening replicates with it.
     pub fn public(&self, share: &PublicShare, binding: Binding) -> Result<NewLeaf, RandomnessError> {
         let record = record(share.to_bytes(), Vec::new())?;
-        let leaf = self.leaf(share.leaf_kind(), &record.opening, binding);
+        let leaf = self.leaf(share.leaf_kind(), &record.opening, binding, None);
         let entry = Entry { leaf, header: None, opening: Some(record.opening) };
         Ok(NewLeaf { audit: Some(record.audit), ..NewLeaf::bare(entry) })
     }
@@ -62,7 +62,7 @@ impl<'a> LeafMaker<'a> {
         header: &EnvelopeHeader,
         body: impl Into<Bulk>,
     ) -> NewLeaf {
-        let leaf = self.leaf(kind, &record.opening, Binding(header.digest().0));
+        let leaf = self.leaf(kind, &record.opening, Binding(header.digest().0), None);
         let entry = Entry { leaf, header: Some(header.to_wire()), opening: None };
         NewLeaf {
             opening: Some(record.opening),
@@ -74,7 +74,7 @@ impl<'a> LeafMaker<'a> {
 
     /// A PRIVATE leaf; `binding` is the digest of a header that goes by direct delivery, or noise.
     pub fn private(&self, record: Record, binding: Binding) -> NewLeaf {
-        let leaf = self.leaf(LeafKind::Private, &record.opening, binding);
+        let leaf = self.leaf(LeafKind::Private, &record.opening, binding, None);
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
     }
 
@@ -88,15 +88,11 @@ impl<'a> LeafMaker<'a> {
 
     /// The WITHDRAW leaf for an announced view.
     pub(crate) fn withdraw(&self, record: Record, target: NodeHash, reason: WithdrawReason) -> NewLeaf {
-        let leaf = self.flagged(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
+        let leaf = self.leaf(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
     }
 
-    fn leaf(&self, kind: LeafKind, opening: &Opening, binding: Binding) -> Leaf {
-        self.flagged(kind, opening, binding, None)
-    }
-
-    fn flagged(&self, kind: LeafKind, opening: &Opening, binding: Binding, withdraw: Option<WithdrawReason>) -> Leaf {
+    fn leaf(&self, kind: LeafKind, opening: &Opening, binding: Binding, withdraw: Option<WithdrawReason>) -> Leaf {
         let flags = LeafFlags { header_follows: kind.has_header(), urgent: self.urgent, withdraw };
         let commitment = opening.commitment(self.consortium, self.log, kind, flags);
         Leaf { kind, flags, time: self.time, commitment, binding }

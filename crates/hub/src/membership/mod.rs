@@ -408,8 +408,14 @@ impl Membership {
 }
 
 impl State {
+    /// The hubs that are suspended or blocked now. Of several reasons the strictest applies.
     fn barred(&self, now: UnixSeconds) -> Blocks {
-        block::barred(&self.chain, &self.suspensions, &self.brake, now)
+        let roster = self.chain.effective();
+        let disputed = self.chain.taken_out_by_twins().into_iter().map(|hub| (hub, Block::Disputed));
+        let suspended = self.suspensions.counting(roster.active_hubs().count(), now);
+        let suspended = suspended.into_iter().map(|(hub, body)| (hub, Block::Suspended(body.clone())));
+        let blocked = self.brake.blocked.iter().map(|blocked| (blocked.hub, Block::Blocked(blocked.order.clone())));
+        disputed.chain(suspended).chain(blocked).collect()
     }
 }
 
@@ -503,10 +509,7 @@ fn read(
     for entry in &roster.body().groups {
         let same = known.get(&entry.id).filter(|document| document.commitment() == entry.commitment);
         match same.map_or_else(|| open(me, keys, &roster, entry), |document| Ok(Some(document.clone()))) {
-            Ok(Some(document)) => {
-                groups.insert(document.id, document);
-            }
-            Ok(None) => {}
+            Ok(document) => groups.extend(document.map(|document| (document.id, document))),
             Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
         }
     }
@@ -552,8 +555,9 @@ fn for_transport(
         .with_revocations(revocations);
     let is_out = !snapshot.may_receive(me);
     Ok(membership.restrict(|member| match (member.status, snapshot.barred.get(&member.hub)) {
-        (HubStatus::Active | HubStatus::Suspended, Some(bar @ Block::Blocked(_))) => bar.status(),
-        (HubStatus::Active, Some(bar)) => bar.status(),
+        (HubStatus::Active | HubStatus::Suspended, Some(Block::Blocked(_))) => HubStatus::Removed,
+        // A suspended hub keeps a limited session, to learn of its reinstatement.
+        (HubStatus::Active, Some(Block::Suspended(_) | Block::Disputed)) => HubStatus::Suspended,
         (HubStatus::Active, None) if is_out => HubStatus::Suspended,
         (status, _) => status,
     }))

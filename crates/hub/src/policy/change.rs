@@ -101,17 +101,15 @@ pub(super) fn log_and_enact(
     if !policy.log.writer.status().gate_open {
         return Err(PolicyError::NotLogged);
     }
-    match append(policy, &engine, at).map_err(|_| PolicyError::NotLogged)? {
-        answer if is_durable(&answer) => {}
-        answer => {
-            tracing::warn!(?answer, "a change of the policy is not in the log");
-            if !matches!(answer, AppendAnswer::Unavailable) {
-                return Err(PolicyError::NotLogged);
-            }
-            // Until the append's outcome is known, it is unclear which policy a decision would be logged under.
-            policy.in_force.write().fault = Some(PolicyError::Unsure);
-            return Err(PolicyError::Unsure);
+    let answer = append(policy, &engine, at).map_err(|_| PolicyError::NotLogged)?;
+    if !is_durable(&answer) {
+        tracing::warn!(?answer, "a change of the policy is not in the log");
+        if !matches!(answer, AppendAnswer::Unavailable) {
+            return Err(PolicyError::NotLogged);
         }
+        // Until the append's outcome is known, it is unclear which policy a decision would be logged under.
+        policy.in_force.write().fault = Some(PolicyError::Unsure);
+        return Err(PolicyError::Unsure);
     }
     tracing::info!(bundles = ?engine.bundles(), "another policy is in force");
     enact(policy, selection, engine);

@@ -88,11 +88,8 @@ impl Publisher {
 
     /// The same for each object of a document in any format.
     pub fn draft_views(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<VerifiedView>, PublishError> {
-        let mut views = Vec::new();
-        for object in self.marked_objects(media_type, document)? {
-            views.push(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
-        }
-        Ok(views)
+        let view = |object| Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
+        self.marked_objects(media_type, document)?.into_iter().map(view).collect()
     }
 
     /// The objects of a document in any format, marked as a release would now.

@@ -192,10 +192,7 @@ pub async fn run(service: Arc<Publisher>) {
         };
         // A minimum pause, so that a stopped clock cannot make this loop spin.
         let pause = pause.max(Duration::from_millis(200));
-        tokio::select! {
-            () = service.holds.changed.notified() => {}
-            () = tokio::time::sleep(pause) => {}
-        }
+        let _ = tokio::time::timeout(pause, service.holds.changed.notified()).await;
     }
 }
 

@@ -140,7 +140,9 @@ impl Services {
         let (keys, data_dir) = (setup.keys.clone(), DataDir::on(&setup.backend, config));
         let shared_keys = SharedKeys::restore(&setup.backend, config)?;
         if config.former_keys.is_some() {
-            take_over_wrapping(&data_dir, &*keys)?;
+            // What the former token wrapped is rewrapped under the new one. Signing keys change through the roster.
+            ensure_wrapping_key(&*keys, &wrapping_key()?)?;
+            data_dir.rewrap(&*keys)?;
         }
         let credentials = Credentials::read(data_dir, &*keys, &setup.clock)?;
         let snapshot = credentials.membership.snapshot();
@@ -387,12 +389,6 @@ pub async fn find_log(config: &HubConfig, backend: &Backend, keys: Arc<dyn KeySt
     // Its port is free again when it has ended.
     let _ = network.task.await;
     Ok(found?)
-}
-
-/// Rewraps under the new token what the former one wrapped. Signing keys change through the roster.
-fn take_over_wrapping(data_dir: &DataDir, keys: &dyn KeyStore) -> Result<(), StartError> {
-    ensure_wrapping_key(keys, &wrapping_key()?)?;
-    Ok(data_dir.rewrap(keys)?)
 }
 
 async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {

@@ -170,13 +170,10 @@ impl fmt::Debug for Folder {
 
 /// Reads a small file, no further than its limit.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
-    let file = match File::open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            return Err(DataDirError::Missing { path: path.to_owned() });
-        }
-        Err(error) => return Err(at(path)(error)),
-    };
+    let file = File::open(path).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => DataDirError::Missing { path: path.to_owned() },
+        _ => at(path)(error),
+    })?;
     let mut bytes = Vec::new();
     std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes).map_err(at(path))?;
     if bytes.len() > bytes_max {

@@ -90,8 +90,8 @@ impl Shown {
     fn take_up(&mut self, lifecycle: &Lifecycle) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.certificates()?;
         let Some(leaf) = certificates.chain.first().cloned() else { return Ok(()) };
-        let seen =
-            Some((leaf.clone(), lifecycle.membership.snapshot().roster.digest(), lifecycle.renewal.key_changes()));
+        let roster = lifecycle.membership.snapshot().roster.digest();
+        let seen = Some((leaf.clone(), roster, lifecycle.renewal.key_changes.load(Ordering::Relaxed)));
         if self.seen == seen {
             return Ok(());
         }

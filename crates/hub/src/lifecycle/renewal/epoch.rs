@@ -1,8 +1,7 @@
 //! KEY_EPOCH leaves, which record when a listed key came into use.
 
 use cresset_protocol::domain;
-use cresset_protocol::ids::{Binding, KeyPeriod, UnixSeconds};
-use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::ids::{Binding, KeyPeriod};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{KeyEpochShare, PublicShare};
 use cresset_protocol::signing::LogKeys;
@@ -30,17 +29,14 @@ pub(super) fn record(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), R
     let Some((hub, log)) = snapshot.roster.log(&lifecycle.log.id) else { return Ok(()) };
     let now = lifecycle.log.now();
     let foreign = lifecycle.renewal.foreign();
-    if let Some((number, period)) = in_use(&log.keys, now).filter(|_| !foreign.contains(&listing::LOG)) {
+    let in_use = (0u64..).zip(&log.keys).find(|(_, period)| period.covers(now));
+    if let Some((number, period)) = in_use.filter(|_| !foreign.contains(&listing::LOG)) {
         note(lifecycle, snapshot, LOG_KEYS, number, Some(period.keys.clone()), None)?;
     }
     if let Some(key) = hub.encryption_key_at(now).filter(|_| !foreign.contains(&listing::ENCRYPTION_KEY)) {
         note(lifecycle, snapshot, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
     }
     Ok(())
-}
-
-fn in_use(periods: &[LogKeyPeriod], now: UnixSeconds) -> Option<(u64, &LogKeyPeriod)> {
-    (0u64..).zip(periods).find(|(_, period)| period.covers(now))
 }
 
 fn note(

@@ -51,16 +51,12 @@ struct Backoff {
 }
 
 impl Backoff {
-    fn now() -> Self {
-        Self { not_before: Instant::now(), pause: PAUSE_MIN }
+    fn after(period: Duration) -> Self {
+        Self { not_before: Instant::now() + period, pause: PAUSE_MIN }
     }
 
     fn is_due(&self) -> bool {
         Instant::now() >= self.not_before
-    }
-
-    fn done(&mut self, period: Duration) {
-        *self = Self { not_before: Instant::now() + period, pause: PAUSE_MIN };
     }
 
     fn failed(&mut self) {
@@ -71,14 +67,14 @@ impl Backoff {
 
 impl IssuerClient {
     pub(super) fn new(address: String) -> Self {
-        Self { address, certificate: Backoff::now(), list: Backoff::now() }
+        Self { address, certificate: Backoff::after(Duration::ZERO), list: Backoff::after(Duration::ZERO) }
     }
 
     /// Makes the calls that are due.
     pub(super) async fn poll(&mut self, lifecycle: &Lifecycle) {
         if self.certificate.is_due() {
             match self.renew(lifecycle).await {
-                Ok(()) => self.certificate.done(Duration::ZERO),
+                Ok(()) => self.certificate = Backoff::after(Duration::ZERO),
                 Err(error) => {
                     let again = self.certificate.pause.as_secs();
                     tracing::warn!(%error, desk = self.address, again_s = again, "the issuing desk gives no certificate");
@@ -88,7 +84,7 @@ impl IssuerClient {
         }
         if self.list.is_due() {
             match self.fetch_list(lifecycle).await {
-                Ok(()) => self.list.done(LIST_PERIOD),
+                Ok(()) => self.list = Backoff::after(LIST_PERIOD),
                 Err(error) => {
                     tracing::info!(%error, desk = self.address, "there is no newer revocation list");
                     self.list.failed();

@@ -47,10 +47,6 @@ impl Renewals {
         self.foreign.lock().clone()
     }
 
-    fn key_changes(&self) -> u64 {
-        self.key_changes.load(Ordering::Relaxed)
-    }
-
     fn note_key_change(&self) {
         self.key_changes.fetch_add(1, Ordering::Relaxed);
     }
