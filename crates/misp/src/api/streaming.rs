@@ -1,7 +1,7 @@
 //! Responses that are written while the client reads: a large event as text would exhaust memory.
 
 use std::io::{self, Write};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
@@ -25,24 +25,17 @@ pub(super) struct ResponseWriter {
     pub(super) headers: HeaderMap,
     written: Vec<u8>,
     connection: Connection,
+    request: Weak<()>,
 }
 
 enum Connection {
     /// Nothing is sent yet. The reader permit is released with the first byte, so that a slow client does not hold it.
     Buffering {
-        begin: oneshot::Sender<Result<Head>>,
+        begin: oneshot::Sender<Result<Response>>,
         _permit: OwnedSemaphorePermit,
     },
     Sending(mpsc::Sender<Chunk>),
     Gone,
-}
-
-/// The start of a response.
-type Head = (HeaderMap, Content);
-
-enum Content {
-    Complete(Vec<u8>),
-    Streaming(mpsc::Receiver<Chunk>),
 }
 
 /// Reads on a blocking thread, as this caller and for this surface, and streams what `work` writes. An error becomes the response while
@@ -56,36 +49,31 @@ pub(super) async fn stream(
     let permit = api.events.permit().await.ok_or_else(ApiError::interrupted)?;
     // Dropped with this future or with the body, when the client disconnects or times out.
     let request = Arc::new(());
-    let waiting = Arc::downgrade(&request);
     let (begin, begun) = oneshot::channel();
-    let mut writer = ResponseWriter::new(begin, permit);
-    tokio::task::spawn_blocking(move || {
-        let outcome = work(&api.events.reader(&caller, surface, waiting), &mut writer);
-        writer.end(outcome);
-    });
-    let (headers, text) = begun.await.map_err(|_| ApiError::interrupted())??;
-    let mut response = match text {
-        Content::Complete(text) => Response::new(Body::from(text)),
-        Content::Streaming(chunks) => {
-            let mut response = Response::new(chunked(chunks, request));
-            response.extensions_mut().insert(Streaming);
-            response
-        }
+    let mut writer = ResponseWriter {
+        headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]),
+        written: Vec::new(),
+        connection: Connection::Buffering { begin, _permit: permit },
+        request: Arc::downgrade(&request),
     };
-    *response.headers_mut() = headers;
-    Ok(response)
+    tokio::task::spawn_blocking(move || {
+        let outcome = work(&api.events.reader(&caller, surface, writer.request.clone()), &mut writer);
+        // This fails only if the client has disconnected, or if an error comes after the first byte.
+        let _ = match outcome {
+            Ok(()) => writer.finish(),
+            Err(error) => writer.begin(Err(error)),
+        };
+    });
+    begun.await.map_err(|_| ApiError::interrupted())?
 }
 
 impl ResponseWriter {
-    fn new(begin: oneshot::Sender<Result<Head>>, permit: OwnedSemaphorePermit) -> Self {
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        Self { headers, written: Vec::new(), connection: Connection::Buffering { begin, _permit: permit } }
-    }
-
-    fn begin(&mut self, text: Content) -> io::Result<()> {
-        let head = (std::mem::take(&mut self.headers), text);
+    fn begin(&mut self, mut response: Result<Response>) -> io::Result<()> {
+        if let Ok(response) = &mut response {
+            *response.headers_mut() = std::mem::take(&mut self.headers);
+        }
         match std::mem::replace(&mut self.connection, Connection::Gone) {
-            Connection::Buffering { begin, .. } => begin.send(Ok(head)).map_err(|_| disconnected()),
+            Connection::Buffering { begin, .. } => begin.send(response).map_err(|_| disconnected()),
             _ => Err(disconnected()),
         }
     }
@@ -94,7 +82,9 @@ impl ResponseWriter {
     fn send_buffered(&mut self) -> io::Result<()> {
         if matches!(self.connection, Connection::Buffering { .. }) {
             let (chunks, receiver) = mpsc::channel(1);
-            self.begin(Content::Streaming(receiver))?;
+            let mut response = Response::new(chunked(receiver, self.request.upgrade()));
+            response.extensions_mut().insert(Streaming);
+            self.begin(Ok(response))?;
             self.connection = Connection::Sending(chunks);
         }
         let Connection::Sending(chunks) = &self.connection else { return Err(disconnected()) };
@@ -104,22 +94,10 @@ impl ResponseWriter {
         Ok(())
     }
 
-    fn end(mut self, outcome: Result<()>) {
-        match (outcome, self.connection) {
-            (Err(error), Connection::Buffering { begin, .. }) => drop(begin.send(Err(error))),
-            (Err(_), _) => {}
-            (Ok(()), connection) => {
-                self.connection = connection;
-                // This fails only if the client has disconnected.
-                let _ = self.finish();
-            }
-        }
-    }
-
     fn finish(&mut self) -> io::Result<()> {
         if matches!(self.connection, Connection::Buffering { .. }) {
-            let text = Content::Complete(std::mem::take(&mut self.written));
-            return self.begin(text);
+            let body = Body::from(std::mem::take(&mut self.written));
+            return self.begin(Ok(Response::new(body)));
         }
         self.send_buffered()?;
         match &self.connection {
