@@ -95,13 +95,8 @@ impl LocalTags {
             return Ok(false);
         }
         self.change(organisation, |own| {
-            let left = own.get_mut(&event).map_or(0, |tags| {
-                tags.remove(tag);
-                tags.len()
-            });
-            if left == 0 {
-                own.remove(&event);
-            }
+            own.entry(event).or_default().remove(tag);
+            own.retain(|_, tags| !tags.is_empty());
             Ok(true)
         })
     }

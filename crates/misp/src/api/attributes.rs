@@ -144,12 +144,8 @@ fn found_in(params: &Fields) -> Result<Vec<Indicator>> {
     let text =
         params.get("value").and_then(Value::as_str).ok_or_else(|| ApiError::bad_request("Put the text in `value`."))?;
     let found: Vec<Indicator> = indicators(text).take(INDICATORS_MAX + 1).collect();
-    match found.len() > INDICATORS_MAX {
-        true => {
-            Err(ApiError::bad_request(format!("The text has more than {INDICATORS_MAX} indicators: send it in parts.")))
-        }
-        false => Ok(found),
-    }
+    let too_many = || format!("The text has more than {INDICATORS_MAX} indicators: send it in parts.");
+    if found.len() > INDICATORS_MAX { Err(ApiError::bad_request(too_many())) } else { Ok(found) }
 }
 
 /// An indicator as MISP lists it before an import.

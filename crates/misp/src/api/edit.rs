@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::editing::{begin_edit_in_portions, own_event};
 use super::error::{ApiError, Result};
-use super::saving::{Saved, respond, run_to_completion, save};
+use super::saving::{Saved, blocking, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::contributions::{Contribution, Status};
@@ -178,9 +178,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
 
 async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
     let order = Order { uuid, class: Class::Error, reason: reason.to_owned(), by: format!("account {}", caller.id) };
-    let withdrawals = api.events.withdrawals.clone();
-    tokio::task::spawn_blocking(move || withdrawals.withdraw(&order)).await.map_err(|_| ApiError::interrupted())??;
-    Ok(())
+    blocking(api, move |api| Ok(api.events.withdrawals.withdraw(&order).map(drop)?)).await
 }
 
 /// The same at the event's URL.

@@ -91,12 +91,8 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
         }
         _ => {
             let document = contributions.queue.document(&entry)?.ok_or_else(ApiError::event_not_found)?;
-            let after = if entry.contribution.state == Status::OnHold {
-                after.max(Some(entry.contribution.version))
-            } else {
-                after
-            };
-            (after, document.into(), reader.draft(&entry)?)
+            let on_hold = (entry.contribution.state == Status::OnHold).then_some(entry.contribution.version);
+            (after.max(on_hold), document.into(), reader.draft(&entry)?)
         }
     };
     let shown = shown.ok_or_else(ApiError::event_not_found)?;

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::Api;
 use super::error::{ApiError, Result};
-use super::params::Params;
+use super::params::{Params, strings};
 use crate::reader::{EventReader, EventView};
 
 /// Values in one request.
@@ -113,11 +113,7 @@ pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Res
 }
 
 fn values(fields: &Fields) -> Result<Vec<String>> {
-    let values: Option<Vec<String>> = match fields.get("value") {
-        Some(Value::String(one)) => Some(vec![one.clone()]),
-        Some(Value::Array(list)) => list.iter().map(|value| value.as_str().map(str::to_owned)).collect(),
-        _ => None,
-    };
+    let values = fields.get("value").and_then(strings);
     let values = values.filter(|values| values.iter().all(|value| !value.trim().is_empty()));
     let values =
         values.ok_or_else(|| ApiError::bad_request("Say in `value` what to look for: a text or a list of texts."))?;

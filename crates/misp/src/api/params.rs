@@ -94,6 +94,11 @@ pub(super) fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
+/// A text or a list of texts; `None` for anything else.
+pub(super) fn strings(value: &Value) -> Option<Vec<String>> {
+    one_or_many(value).iter().map(|value| value.as_str().map(str::to_owned)).collect()
+}
+
 /// The fields with these names.
 pub(super) fn pick(fields: &Fields, names: &[&str]) -> Fields {
     names.iter().filter_map(|name| Some(((*name).to_owned(), fields.get(*name)?.clone()))).collect()

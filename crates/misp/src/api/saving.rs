@@ -43,6 +43,15 @@ pub(super) async fn run_to_completion<T: Send + 'static>(
     pad_not_found(started, tokio::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
 }
 
+/// Runs `work` on a blocking thread.
+pub(super) async fn blocking<T: Send + 'static>(
+    api: &Arc<ApiState>,
+    work: impl FnOnce(&ApiState) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let api = api.clone();
+    tokio::task::spawn_blocking(move || work(&api)).await.map_err(|_| ApiError::interrupted())?
+}
+
 /// Saves the version that `make` returns, if any, and passes on its other result.
 pub(super) async fn write<T: Send + 'static>(
     api: &Arc<ApiState>,
@@ -61,54 +70,43 @@ pub(super) async fn write<T: Send + 'static>(
 /// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
 /// operator decides.
 pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<Saved> {
-    let may_publish = pending.is_published && caller.publishes && !is_of_others(api, caller, pending.event).await?;
+    let (event, organisation) = (pending.event, caller.organisation.uuid);
+    let is_of_others = move |api: &ApiState| Ok(api.contributions.is_of_others(&event, &organisation)?);
+    let was_addressed = move |api: &ApiState| Ok(api.publisher.was_addressed(&event)?);
+    let may_publish = pending.is_published && caller.publishes && !blocking(api, is_of_others).await?;
     let is_amended = pending.source_version.is_some();
     let is_waiting = pending.before.as_ref().is_some_and(|before| matches!(before.state, Status::Submitted));
     // A note or cluster must neither release what waits for an operator, nor replace the recipients that an operator chose.
-    match may_publish && !(is_amended && (is_waiting || was_addressed(api, pending.event).await?)) {
+    match may_publish && !(is_amended && (is_waiting || blocking(api, was_addressed).await?)) {
         true => publish_now(api, caller, pending).await,
-        false => keep(api.clone(), caller.clone(), pending).await,
+        false => keep(api, caller.clone(), pending).await,
     }
 }
 
-async fn was_addressed(api: &Arc<ApiState>, event: ObjectUuid) -> Result<bool> {
-    let publisher = api.publisher.clone();
-    let looked = tokio::task::spawn_blocking(move || publisher.was_addressed(&event)).await;
-    Ok(looked.map_err(|_| ApiError::interrupted())??)
-}
-
-async fn is_of_others(api: &Arc<ApiState>, caller: &Caller, event: ObjectUuid) -> Result<bool> {
-    let (contributions, organisation) = (api.contributions.clone(), caller.organisation.uuid);
-    let look = move || contributions.is_of_others(&event, &organisation);
-    let looked = tokio::task::spawn_blocking(look).await.map_err(|_| ApiError::interrupted())?;
-    Ok(looked?)
-}
-
-async fn keep(api: Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<Saved> {
+async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<Saved> {
     let state = if pending.is_published { Status::Submitted } else { Status::Draft };
-    let work = move || {
+    let work = move |api: &ApiState| {
         // Reject now what could never be published.
         api.publisher.parse_one(&pending.document).map_err(ServiceError::from)?;
-        cancel_hold(&api, &pending)?;
-        let contribution = contribution(&api, &caller, &pending, state.clone());
+        cancel_hold(api, &pending)?;
+        let contribution = contribution(api, &caller, &pending, state.clone());
         api.contributions.queue.save(contribution, pending.document)?;
         tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "an event is saved");
         Ok(Saved { event: pending.event, title: pending.title, state, release: None })
     };
-    tokio::task::spawn_blocking(work).await.map_err(|_| ApiError::interrupted())?
+    blocking(api, work).await
 }
 
 async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<Saved> {
     // Shared, not moved: if the event is put on hold, its organisation still has to see it.
     let document = Document::from(std::mem::take(&mut pending.document));
-    let (shared, claimed) = (api.clone(), contribution(api, caller, &pending, Status::Published));
-    let claim = move || {
-        cancel_hold(&shared, &pending)?;
-        let before = shared.contributions.claim(&claimed)?;
-        Ok::<_, ApiError>((pending, claimed, before))
+    let claimed = contribution(api, caller, &pending, Status::Published);
+    let claim = move |api: &ApiState| {
+        cancel_hold(api, &pending)?;
+        let before = api.contributions.claim(&claimed)?;
+        Ok((pending, claimed, before))
     };
-    let (pending, claimed, before) =
-        tokio::task::spawn_blocking(claim).await.map_err(|_| ApiError::interrupted())??;
+    let (pending, claimed, before) = blocking(api, claim).await?;
     let published = api.publisher.publish_handed_in(document.clone()).await;
     let published = published.map_err(ApiError::from).and_then(|report| Ok((release(&report)?, report)));
     let (release, report) = match published {
@@ -140,17 +138,15 @@ fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
 
 /// Reverts the claim after a failed publish; returns the error for the caller.
 async fn disclaim(api: &Arc<ApiState>, claimed: Contribution, before: Option<Entry>, error: ApiError) -> ApiError {
-    let contributions = api.contributions.clone();
-    let disclaim = move || {
-        contributions.disclaim(&claimed, before)?;
-        Ok::<_, ServiceError>(contributions.is_of_others(&claimed.event, &claimed.organisation)?)
+    let disclaim = move |api: &ApiState| {
+        api.contributions.disclaim(&claimed, before)?;
+        Ok(api.contributions.is_of_others(&claimed.event, &claimed.organisation)?)
     };
-    match tokio::task::spawn_blocking(disclaim).await {
-        Ok(Ok(false)) => error,
+    match blocking(api, disclaim).await {
+        Ok(false) => error,
         // Another hub has just published it, and the error might name the owner of a hidden event.
-        Ok(Ok(true)) => forbidden(NOT_SAVED),
-        Ok(Err(error)) => error.into(),
-        Err(_) => ApiError::interrupted(),
+        Ok(true) => forbidden(NOT_SAVED),
+        Err(error) => error,
     }
 }
 

@@ -17,6 +17,7 @@ use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::{ApiError, Result};
+use super::saving::blocking;
 use super::{ApiState, params};
 
 /// Largest event after decompression: 250,000 attributes as MISP servers write them.
@@ -70,19 +71,18 @@ impl FromRequest<Arc<ApiState>> for Upload {
         let permit = api.uploads.clone().acquire_owned().await.ok();
         let body = read_body(body, DOCUMENT_BYTES_MAX).await?;
         drop(arriving);
-        let (publisher, may_push) =
-            (api.publisher.clone(), is_brief && (is_server || writer.kind == ClientKind::Organisation));
-        let prepare = move || {
+        let may_push = is_brief && (is_server || writer.kind == ClientKind::Organisation);
+        let prepare = move |api: &ApiState| {
             let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
             // A proxy may have replaced the user agent.
             let is_push = may_push && (is_server || has_push_mark(&body));
             if is_push {
                 restore_pushed_distribution(&mut body);
             }
-            resolve_groups(&mut body, &publisher.group_ids());
-            Ok::<_, ApiError>((is_push, body))
+            resolve_groups(&mut body, &api.publisher.group_ids());
+            Ok((is_push, body))
         };
-        let (is_push, body) = tokio::task::spawn_blocking(prepare).await.map_err(|_| ApiError::interrupted())??;
+        let (is_push, body) = blocking(api, prepare).await?;
         Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _permit: permit })
     }
 }

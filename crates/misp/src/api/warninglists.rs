@@ -75,11 +75,6 @@ pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonRe
 }
 
 fn values(body: &[u8]) -> Result<Vec<String>> {
-    let values: Option<Vec<String>> = match params::parse(body)? {
-        Value::String(one) => Some(vec![one]),
-        Value::Array(list) => list.iter().map(|value| value.as_str().map(str::to_owned)).collect(),
-        _ => None,
-    };
-    let values = values.filter(|values| values.len() <= VALUES_MAX);
+    let values = params::strings(&params::parse::<Value>(body)?).filter(|values| values.len() <= VALUES_MAX);
     values.ok_or_else(|| ApiError::bad_request(format!("Send a list of {VALUES_MAX} texts at most.")))
 }
