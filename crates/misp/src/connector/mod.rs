@@ -83,6 +83,7 @@ pub struct Connector {
     account: Arc<Account>,
     /// Loaded on first use, and locked during a run.
     state: Mutex<Option<SyncState>>,
+    /// The last run since the hub started.
     last: parking_lot::Mutex<Option<SyncReport>>,
 }
 
@@ -188,17 +189,8 @@ impl Connector {
             hint,
             retry_after,
         };
-        self.remember(Some(run.clone()));
+        *self.last.lock() = Some(run.clone());
         run
-    }
-
-    fn remember(&self, run: Option<SyncReport>) {
-        *self.last.lock() = run;
-    }
-
-    /// The last run since the hub started.
-    fn last_run(&self) -> Option<SyncReport> {
-        self.last.lock().clone()
     }
 
     /// The outcomes of all events, and the last run.
@@ -207,7 +199,7 @@ impl Connector {
         let state = SyncState::open(self.stored.clone(), &self.config.id)?;
         let (outcomes, mut events) = (state.outcomes(), state.noteworthy());
         events.truncate(EVENTS_SHOWN_MAX);
-        Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last_run() })
+        Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last.lock().clone() })
     }
 
     /// Checks the connection, the key's permissions and the server's onward links.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::ConnectorError;
-use super::server::{Server, quote};
+use super::server::{Server, quote, text};
 
 /// Warnings for the operator. TLP:CLEAR may go anywhere. TLP:GREEN is stored for the server's own community, and leaves it only over
 /// internal links. Anything stricter stays with the key's organisation.
@@ -20,11 +20,9 @@ pub(super) async fn warnings(server: &Server) -> Vec<String> {
 }
 
 fn warning(link: &Value) -> Option<String> {
-    let link = link.get("Server").unwrap_or(link);
-    let is_set = |key: &str| {
-        link.get(key).is_some_and(|value| matches!(value, Value::Bool(true)) || ["1", "true"].contains(&&*text(value)))
-    };
-    let name = |key: &str| link.get(key).map(text).unwrap_or_default();
+    let link = link.get("Server").unwrap_or(link).as_object()?;
+    let name = |key: &str| quote(&text(link, key));
+    let is_set = |key: &str| ["1", "true"].contains(&text(link, key).as_str());
     (is_set("push") && is_set("internal")).then(|| {
         format!(
             "it passes TLP:GREEN on to `{}` ({}), a link marked `internal`: right only if that server serves the same organisations",
@@ -32,10 +30,6 @@ fn warning(link: &Value) -> Option<String> {
             name("url")
         )
     })
-}
-
-fn text(value: &Value) -> String {
-    quote(&value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
 #[cfg(test)]

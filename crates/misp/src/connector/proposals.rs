@@ -7,7 +7,7 @@ use cresset_interop::misp::server::{Annotation, Fields, is_true};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::server::{PROPOSALS_PAGE, Server};
+use super::server::{PROPOSALS_PAGE, Server, text};
 use super::source::Source;
 use super::sync_state::IndexMark;
 use super::{Connector, ConnectorError, Outcome, Result, SyncState};
@@ -96,9 +96,4 @@ pub(super) async fn missing(server: &Server, event: &ObjectUuid, proposals: Vec<
 
 fn timestamp(proposal: &Fields) -> Option<u64> {
     text(proposal, "timestamp").parse().ok()
-}
-
-/// A field that MISP writes as a string or as a number.
-fn text(fields: &Fields, key: &str) -> String {
-    fields.get(key).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned)).unwrap_or_default()
 }

@@ -71,18 +71,20 @@ impl Deref for RemoteCopy {
     }
 }
 
+/// An event as a server sends it.
+#[derive(Deserialize)]
+pub(super) struct Wrapped<T> {
+    #[serde(rename = "Event")]
+    pub(super) event: T,
+}
+
 impl RemoteCopy {
     /// Parses the response to `events/view`.
     pub(super) fn read(what: &'static str, body: &[u8]) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct Response {
-            #[serde(rename = "Event")]
-            event: RemoteCopy,
-        }
         if members(body) > MEMBERS_MAX {
             return Err(ConnectorError::Unreadable(what));
         }
-        let event = serde_json::from_slice::<Response>(body).ok().map(|response| response.event);
+        let event = serde_json::from_slice::<Wrapped<Self>>(body).ok().map(|response| response.event);
         // Without the UUID check, any other object would pass for an empty event.
         event.filter(|event| event.uuid.is_some()).ok_or(ConnectorError::Unreadable(what))
     }
@@ -208,13 +210,11 @@ fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCo
     Ok(list(deserializer)?.into_iter().map(remote).collect())
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Tag {
-    #[serde(default)]
     name: Scalar,
-    #[serde(default)]
     local: Scalar,
-    #[serde(default)]
     deleted: Scalar,
 }
 

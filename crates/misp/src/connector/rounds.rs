@@ -30,10 +30,10 @@ impl runner::Connector for Rounds {
             return self.0.round().await.map(|()| Progress::Idle);
         }
         // A withdrawal does not wait for the next round. It may concern no event of this server, so a success proves nothing.
-        let last = self.0.last_run();
+        let last = self.0.last.lock().clone();
         let run = self.0.scheduled_sync(Direction::Update).await;
         if run.events.is_empty() && run.error.is_none() {
-            self.0.remember(last);
+            *self.0.last.lock() = last;
         }
         run.outcome().map(|()| Progress::Postponed(Duration::MAX))
     }
@@ -80,7 +80,7 @@ impl Connector {
         let run = self.scheduled_sync(if pushes { Direction::Push } else { Direction::Update }).await;
         if outcome.is_err() || (!pushes && run.events.is_empty() && run.error.is_none()) {
             // The pull is the more informative run for `status`.
-            self.remember(pulled);
+            *self.last.lock() = pulled;
         }
         outcome.map_err(|failure| failure.with_retry_after(run.retry_after)).and(run.outcome())?;
         if pushes && !self.config.pull {

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::members::read_members;
-use super::remote_copy::RemoteCopy;
+use super::remote_copy::{RemoteCopy, Wrapped};
 use super::{ConnectorConfig, ConnectorError, Result, reason};
 
 /// Largest index: some 300,000 events.
@@ -95,7 +95,7 @@ impl Server {
 
     pub(super) async fn version(&self) -> Result<Version> {
         const WHAT: &str = "getVersion";
-        let response = self.call(WHAT, Method::GET, "servers/getVersion", None, RESPONSE_BYTES_MAX).await?;
+        let response = self.get(WHAT, "servers/getVersion", RESPONSE_BYTES_MAX).await?;
         let found: Version = read(WHAT, &response)?;
         Ok(Version { version: quote(&found.version), ..found })
     }
@@ -135,8 +135,7 @@ impl Server {
             local: bool,
         }
         const WHAT: &str = "organisations/index";
-        let response =
-            self.call(WHAT, Method::GET, "organisations/index/scope:local", None, RESPONSE_BYTES_MAX).await?;
+        let response = self.get(WHAT, "organisations/index/scope:local", RESPONSE_BYTES_MAX).await?;
         let local = read_members(WHAT, &response, |_, Found { organisation }| {
             let uuid = organisation.uuid.filter(|_| organisation.local)?;
             ObjectUuid::parse_hyphenated(&uuid).ok()
@@ -149,7 +148,7 @@ impl Server {
         let offered = events.iter().map(|(uuid, saved)| json!({ "uuid": name(uuid), "timestamp": saved.to_string() }));
         let offers: Value = offered.map(|event| json!({ "Event": event })).collect();
         const WHAT: &str = "events/filterEventIdsForPush";
-        let response = self.call(WHAT, Method::POST, WHAT, Some(&offers), RESPONSE_BYTES_MAX).await?;
+        let response = self.post(WHAT, WHAT, Some(&offers)).await?;
         let wanted = read_members(WHAT, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
         let wanted: BTreeSet<ObjectUuid> = wanted?.into_iter().collect();
         Ok(events.iter().map(|(uuid, _)| *uuid).filter(|uuid| wanted.contains(&portable_uuid(uuid))).collect())
@@ -165,11 +164,6 @@ impl Server {
     /// advances its timestamp.
     pub(super) async fn is_unpublished(&self, uuid: &ObjectUuid, saved: u64) -> Result<bool> {
         #[derive(Deserialize)]
-        struct Found<'a> {
-            #[serde(borrow, rename = "Event")]
-            event: State<'a>,
-        }
-        #[derive(Deserialize)]
         struct State<'a> {
             #[serde(borrow, default)]
             published: Option<&'a RawValue>,
@@ -177,7 +171,7 @@ impl Server {
             timestamp: Option<&'a RawValue>,
         }
         let Some(body) = self.event(uuid).await? else { return Ok(false) };
-        Ok(serde_json::from_slice(&body).is_ok_and(|Found { event }| {
+        Ok(serde_json::from_slice::<Wrapped<State<'_>>>(&body).is_ok_and(|Wrapped { event }| {
             let is_unpublished = event.published.is_some_and(|flag| flag.get() == "false");
             (is_unpublished || number(event.published) == Some(0)) && number(event.timestamp) == Some(saved)
         }))
@@ -208,19 +202,19 @@ impl Server {
     /// Deletes an event.
     pub(super) async fn delete(&self, uuid: &ObjectUuid) -> Result<()> {
         let path = format!("events/delete/{}", name(uuid));
-        self.call("events/delete", Method::POST, &path, None, RESPONSE_BYTES_MAX).await.map(drop)
+        self.post("events/delete", &path, None).await.map(drop)
     }
 
     /// Deletes an attribute for good, with its file and its proposals.
     pub(super) async fn delete_attribute(&self, uuid: &ObjectUuid) -> Result<()> {
         let path = format!("attributes/delete/{}/1", uuid.hyphenated());
-        self.call("attributes/delete", Method::POST, &path, None, RESPONSE_BYTES_MAX).await.map(drop)
+        self.post("attributes/delete", &path, None).await.map(drop)
     }
 
     /// Closes a proposal, by the server's number for it.
     pub(super) async fn discard_proposal(&self, number: u64) -> Result<()> {
         let path = format!("shadow_attributes/discard/{number}");
-        match self.call("shadow_attributes/discard", Method::POST, &path, None, RESPONSE_BYTES_MAX).await {
+        match self.post("shadow_attributes/discard", &path, None).await {
             // How MISP says that the key may not.
             Ok(_) | Err(ConnectorError::Refused { status: 500, .. }) => Ok(()),
             Err(error) => Err(error),
@@ -230,13 +224,13 @@ impl Server {
     /// Pushes clusters, analyst data, or the proposals or sightings of an event.
     pub(super) async fn push(&self, what: &'static str, event: Option<&ObjectUuid>, body: &Value) -> Result<()> {
         let path = event.map_or_else(|| what.to_owned(), |event| format!("{what}/{}", name(event)));
-        self.call(what, Method::POST, &path, Some(body), RESPONSE_BYTES_MAX).await.map(drop)
+        self.post(what, &path, Some(body)).await.map(drop)
     }
 
     /// A galaxy cluster; `None` if the server has none for this key, or it is too large.
     pub(super) async fn cluster(&self, uuid: &ObjectUuid) -> Result<Option<Value>> {
         const WHAT: &str = "galaxy_clusters/view";
-        match self.call(WHAT, Method::GET, &format!("{WHAT}/{}", uuid.hyphenated()), None, CLUSTER_BYTES_MAX).await {
+        match self.get(WHAT, &format!("{WHAT}/{}", uuid.hyphenated()), CLUSTER_BYTES_MAX).await {
             Ok(body) => Ok(read(WHAT, &body).ok()),
             Err(ConnectorError::Refused { status: 403..=405, .. }) => Ok(None),
             Err(ConnectorError::Outbound(OutboundError::TooLarge(_))) => Ok(None),
@@ -252,7 +246,7 @@ impl Server {
             proposal: &'a RawValue,
         }
         const WHAT: &str = "shadow_attributes/index";
-        let body = match self.call(WHAT, Method::GET, &format!("{WHAT}/{filter}"), None, RESPONSE_BYTES_MAX).await {
+        let body = match self.get(WHAT, &format!("{WHAT}/{filter}"), RESPONSE_BYTES_MAX).await {
             Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(Vec::new()),
             body => body?,
         };
@@ -264,7 +258,7 @@ impl Server {
     /// Which of the `offered` versions of analyst data the server lacks.
     pub(super) async fn wanted_analyst_data(&self, offered: &Value) -> Result<BTreeSet<ObjectUuid>> {
         const WHAT: &str = "analyst_data/filterAnalystDataForPush";
-        let response = self.call(WHAT, Method::POST, WHAT, Some(offered), RESPONSE_BYTES_MAX).await?;
+        let response = self.post(WHAT, WHAT, Some(offered)).await?;
         // PHP writes an empty object as a list.
         let by_type = read_members(WHAT, &response, |_, times: &RawValue| {
             serde_json::from_str::<BTreeMap<&str, &RawValue>>(times.get()).ok()
@@ -281,7 +275,7 @@ impl Server {
     }
 
     async fn user(&self) -> Result<Value> {
-        read(USER, &self.call(USER, Method::GET, USER, None, TREE_BYTES_MAX).await?)
+        read(USER, &self.get(USER, USER, TREE_BYTES_MAX).await?)
     }
 
     /// The server's reason if it rejected a request permanently. Any other error is about the key, a rate limit or a proxy, and is
@@ -301,9 +295,8 @@ impl Server {
 
     /// The server's sightings of an event, as JSON.
     pub(super) async fn sightings(&self, event: &ObjectUuid) -> Result<Vec<u8>> {
-        const WHAT: &str = "sightings/restSearch";
         let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [name(event)] });
-        self.call(WHAT, Method::POST, "sightings/restSearch/event", Some(&asked), RESPONSE_BYTES_MAX).await
+        self.post("sightings/restSearch", "sightings/restSearch/event", Some(&asked)).await
     }
 
     /// Which of these sightings of an event the server has.
@@ -314,7 +307,7 @@ impl Server {
     ) -> Result<BTreeSet<ObjectUuid>> {
         const WHAT: &str = "sightings/filterSightingUuidsForPush";
         let path = format!("{WHAT}/{}", name(event));
-        let response = self.call(WHAT, Method::POST, &path, Some(&json!(sightings)), RESPONSE_BYTES_MAX).await?;
+        let response = self.post(WHAT, &path, Some(&json!(sightings))).await?;
         let known = read_members(WHAT, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
         Ok(known?.into_iter().collect())
     }
@@ -329,20 +322,17 @@ impl Server {
     /// Other servers that it synchronises with.
     pub(super) async fn servers(&self) -> Result<Vec<Value>> {
         const WHAT: &str = "servers/index";
-        read(WHAT, &self.call(WHAT, Method::GET, WHAT, None, TREE_BYTES_MAX).await?)
+        read(WHAT, &self.get(WHAT, WHAT, TREE_BYTES_MAX).await?)
     }
 
-    async fn call(
-        &self,
-        what: &'static str,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-        bytes_max: usize,
-    ) -> Result<Vec<u8>> {
-        let request = self.request(method, path);
+    async fn get(&self, what: &'static str, path: &str, bytes_max: usize) -> Result<Vec<u8>> {
+        Ok(check_status(what, self.remote.send(self.request(Method::GET, path), bytes_max).await?)?.body)
+    }
+
+    async fn post(&self, what: &'static str, path: &str, body: Option<&Value>) -> Result<Vec<u8>> {
+        let request = self.request(Method::POST, path);
         let request = if let Some(body) = body { request.json(body) } else { request };
-        Ok(check_status(what, self.remote.send(request, bytes_max).await?)?.body)
+        Ok(check_status(what, self.remote.send(request, RESPONSE_BYTES_MAX).await?)?.body)
     }
 
     fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
@@ -394,6 +384,11 @@ pub(super) fn read_key(path: &Path) -> Result<HeaderValue> {
 /// MISP writes numbers as text or as numbers.
 pub(super) fn number(value: Option<&RawValue>) -> Option<u64> {
     value?.get().trim_matches('"').parse().ok()
+}
+
+/// A field that MISP writes as a string or as a number.
+pub(super) fn text(fields: &Fields, key: &str) -> String {
+    fields.get(key).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned)).unwrap_or_default()
 }
 
 fn read<'b, T: Deserialize<'b>>(what: &'static str, body: &'b [u8]) -> Result<T> {

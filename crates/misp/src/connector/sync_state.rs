@@ -276,14 +276,13 @@ impl SyncState {
     /// Details may quote a value, so they are encrypted. The rest is not: retractions depend on it even after the data keys are lost.
     fn save(&self, shards: &BTreeSet<usize>) -> Result<(), StoreError> {
         for number in shards {
-            if let Some(shard) = self.shards.get(*number) {
-                let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
-                let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
-                self.stored.encrypted().set(&shard_name(*number), &codec::encode(&details))?;
-                let kept: Vec<_> =
-                    shard.iter().map(|(event, entry)| (event, Entry { detail: String::new(), ..*entry })).collect();
-                self.stored.set(&shard_name(*number), &codec::encode(&kept))?;
-            }
+            let Some(shard) = self.shards.get(*number) else { continue };
+            let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
+            let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
+            self.stored.encrypted().set(&shard_name(*number), &codec::encode(&details))?;
+            let kept: Vec<_> =
+                shard.iter().map(|(event, entry)| (event, Entry { detail: String::new(), ..*entry })).collect();
+            self.stored.set(&shard_name(*number), &codec::encode(&kept))?;
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ pub(super) fn complete(event: &mut Fields, remote: &RemoteCopy, known: &KnownEle
     let mut shown = BTreeSet::new();
     collect(event, &mut shown);
     let mut work = Work { known, shown, deletion, removed: BTreeSet::new() };
-    let differs = work.compare(event, remote, Strictness::default())
+    let differs = work.compare(event, remote, UNLABELLED)
         || hash_fields(event) != remote.content_hash
         || lacks_tags(event, remote);
     // Otherwise the server rejects the update as not newer.
@@ -256,13 +256,7 @@ const TLP: [&[&str]; 5] =
     [&["tlp:clear", "tlp:white"], &["tlp:green"], &["tlp:amber"], &["tlp:amber+strict"], &["tlp:red"]];
 const PAP: [&[&str]; 4] = [&["pap:clear", "pap:white"], &["pap:green"], &["pap:amber"], &["pap:red"]];
 /// PAP:AMBER applies without a label.
-const PAP_DEFAULT: usize = 2;
-
-impl Default for Strictness {
-    fn default() -> Self {
-        Self { tlp: 0, pap: PAP_DEFAULT }
-    }
-}
+const UNLABELLED: Strictness = Strictness { tlp: 0, pap: 2 };
 
 impl Strictness {
     /// The labels within an element that has these tags. Its own PAP replaces the inherited one; TLP can only get stricter.
