@@ -147,12 +147,8 @@ impl AccountAdmin {
 }
 
 fn check_alert_role(kind: ClientKind) -> Result<(), AccountError> {
-    match kind {
-        ClientKind::Organisation | ClientKind::Person => Ok(()),
-        _ => {
-            Err(AccountError::invalid("only people and systems of the hub's own organisation can have the alert role"))
-        }
-    }
+    let message = "only people and systems of the hub's own organisation can have the alert role";
+    if kind.is_own() { Ok(()) } else { Err(AccountError::invalid(message)) }
 }
 
 pub(super) const fn scope(read_only: bool) -> KeyScope {

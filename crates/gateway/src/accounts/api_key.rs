@@ -6,7 +6,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use cresset_crypto::{RandomnessError, random_secret};
 use cresset_protocol::domain;
 use minicbor::{Decode, Encode};
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroizing;
 
 /// Characters of a key: 238 bits, so that a plain digest at rest is enough.
 const KEY_CHARS: usize = 40;
@@ -69,12 +69,6 @@ impl KeyDigest {
 
     fn digest(key: &str) -> Self {
         Self(domain::AT_REST.digest(&[b"api key", key.as_bytes()]))
-    }
-}
-
-impl Zeroize for KeyDigest {
-    fn zeroize(&mut self) {
-        self.0.zeroize();
     }
 }
 

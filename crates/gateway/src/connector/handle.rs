@@ -103,10 +103,6 @@ impl Handle {
         self.0.is_manual
     }
 
-    pub(super) fn is_failing(&self) -> bool {
-        self.0.state.lock().status.error.is_some()
-    }
-
     pub(super) async fn turn(&self) -> MutexGuard<'_, ()> {
         self.0.turn.lock().await
     }

@@ -42,10 +42,8 @@ pub trait Connector: Send + 'static {
 /// A step that blocks in `block_in_place` is waited for, so a long one has to watch `stop` itself.
 pub async fn run<C: Connector>(connectors: Vec<(Handle, C)>, stop: CancellationToken) {
     let mut tasks = JoinSet::new();
-    for (handle, connector) in connectors {
-        if !handle.is_manual() {
-            tasks.spawn(drive(handle, connector));
-        }
+    for (handle, connector) in connectors.into_iter().filter(|(handle, _)| !handle.is_manual()) {
+        tasks.spawn(drive(handle, connector));
     }
     stop.cancelled().await;
     tasks.shutdown().await;
@@ -64,7 +62,7 @@ async fn drive<C: Connector>(handle: Handle, mut connector: C) {
             continue;
         }
         drop(turn);
-        if handle.is_failing() {
+        if handle.failure().is_some() {
             connector.refresh_backlog();
             let _ = tokio::time::timeout(BACKLOG_INTERVAL, handle.wait()).await;
         } else {

@@ -89,10 +89,8 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Listene
 
 fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match found {
-        Ok(chain) if !chain.is_empty() => Ok(chain),
-        _ => Err(ListenerError::Pem { path: path.to_owned(), what: "certificate" }),
-    }
+    let chain = found.ok().filter(|chain| !chain.is_empty());
+    chain.ok_or_else(|| ListenerError::Pem { path: path.to_owned(), what: "certificate" })
 }
 
 fn self_signed(domain: &str, now: UnixSeconds) -> Result<(String, KeyPair), ListenerError> {

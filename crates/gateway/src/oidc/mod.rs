@@ -5,7 +5,6 @@
 mod key_cache;
 mod key_set;
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -91,12 +90,6 @@ impl TokenVerifier {
         rules.set_audience(&[&self.settings.audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
         Ok(decode::<Map<String, Value>>(token, &key.key, &rules)?.claims)
-    }
-}
-
-impl fmt::Debug for TokenVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TokenVerifier").field("issuer", &self.settings.issuer).finish_non_exhaustive()
     }
 }
 

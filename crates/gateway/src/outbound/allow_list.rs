@@ -45,14 +45,9 @@ const fn v6(a: u16, b: u16, prefix_len: u8) -> Ipv6Net {
 }
 
 /// Non-public networks that one connection may use.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AllowList(pub Vec<IpNet>);
-
-impl<'de> Deserialize<'de> for AllowList {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        networks(deserializer).map(Self)
-    }
-}
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(transparent)]
+pub struct AllowList(#[serde(deserialize_with = "networks")] pub Vec<IpNet>);
 
 impl AllowList {
     /// Whether a request may go to an address.
@@ -82,13 +77,10 @@ impl AllowList {
     /// Rejects a name that resolves here to blocked addresses only.
     pub(super) async fn check_name(&self, url: &Url) -> Result<(), OutboundError> {
         let Some(Host::Domain(name)) = url.host() else { return self.check_literal(url) };
-        match lookup_host((name, 0)).await.map(|found| found.map(|address| address.ip()).collect::<Vec<_>>()) {
-            Ok(found) if !found.iter().any(|address| self.allows(*address)) => {
-                Err(OutboundError::Blocked(name.to_owned()))
-            }
-            // A machine behind a proxy often cannot resolve public names.
-            _ => Ok(()),
-        }
+        // A machine behind a proxy often cannot resolve public names.
+        let Ok(mut found) = lookup_host((name, 0)).await else { return Ok(()) };
+        let is_allowed = found.any(|address| self.allows(address.ip()));
+        if is_allowed { Ok(()) } else { Err(OutboundError::Blocked(name.to_owned())) }
     }
 }
 

@@ -192,18 +192,15 @@ impl Remote {
         if is_redirect(status) {
             return Ok(Response { status, headers, body: Vec::new() });
         }
-        let too_large = OutboundError::TooLarge(bytes_max);
         if response.content_length().is_some_and(|length| length > bytes_max as u64) {
-            return Err(too_large);
+            return Err(OutboundError::TooLarge(bytes_max));
         }
         let mut body = BoundedBuffer::with_limit(bytes_max);
         loop {
             let chunk =
                 tokio::time::timeout(self.idle_timeout, response.chunk()).await.map_err(|_| OutboundError::Timeout)?;
             let Some(chunk) = chunk.map_err(OutboundError::of)? else { break };
-            if body.write_all(&chunk).is_err() {
-                return Err(too_large);
-            }
+            body.write_all(&chunk).map_err(|_| OutboundError::TooLarge(bytes_max))?;
         }
         Ok(Response { status, headers, body: body.finish() })
     }

@@ -55,17 +55,15 @@ fn builder(verifier: PinningVerifier) -> Result<ConfigBuilder<ClientConfig, Want
 }
 
 fn verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {
-    let path = match ca {
-        Some(ca) => ca,
-        None => system_authorities().ok_or(OutboundError::NoAuthorities)?,
-    };
+    let system = system_authorities();
+    let path = ca.or(system).ok_or(OutboundError::NoAuthorities)?;
     let unusable = || OutboundError::Authority(path.to_owned());
     let certificates = CertificateDer::pem_file_iter(path).map_err(|_| unusable())?;
     let certificates: Vec<CertificateDer<'static>> = certificates.collect::<Result<_, _>>().map_err(|_| unusable())?;
     // Only a file that the operator names can pin a server; the system's list holds authorities.
     let pinned: &[CertificateDer<'_>] = if ca.is_some() { &certificates } else { &[] };
     let mut authorities = certificates.clone();
-    if let Some(system) = system_authorities().filter(|_| ca.is_some() && adds_system) {
+    if let Some(system) = system.filter(|_| ca.is_some() && adds_system) {
         authorities.extend(CertificateDer::pem_file_iter(system).into_iter().flatten().map_while(Result::ok));
     }
     PinningVerifier::new(&authorities, pinned).ok_or_else(unusable)
