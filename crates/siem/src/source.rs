@@ -180,11 +180,7 @@ impl Source<'_> {
                 held.entry(value.content.identity()).or_default().push(slot);
             }
         }
-        let mut kept = Slots::new();
-        for (position, value) in wanted {
-            kept.extend(held.get_mut(&value.content.identity()).and_then(Vec::pop).map(|slot| (position, slot)));
-        }
-        Ok(kept)
+        Ok(wanted.filter_map(|(at, value)| Some((at, held.get_mut(&value.content.identity())?.pop()?))).collect())
     }
 
     /// The values that a placement refers to; none if that version was erased, or looks different today.

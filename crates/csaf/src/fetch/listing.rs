@@ -214,12 +214,6 @@ async fn directory(source: &Source<'_>, list: &List, report: &mut Report) -> Res
 
 /// The valid entries of a list. The others are reported.
 fn valid(entries: impl Iterator<Item = Result<Listed, FetchError>>, report: &mut Report) -> Vec<Listed> {
-    let mut files = Vec::new();
-    for entry in entries.take(FILES_MAX + 1) {
-        match entry {
-            Ok(file) => files.push(file),
-            Err(error) => report.skip_list(&error.to_string()),
-        }
-    }
-    files
+    let entries = entries.take(FILES_MAX + 1);
+    entries.filter_map(|entry| entry.inspect_err(|error| report.skip_list(&error.to_string())).ok()).collect()
 }

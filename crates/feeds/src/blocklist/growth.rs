@@ -40,9 +40,7 @@ pub(super) fn judge(
     if recent.iter().map(|part| part.table.listable).sum::<usize>() <= source.limit.unwrap_or(GROWTH_LIMIT_MIN) {
         return Ok(());
     }
-    for part in &mut recent {
-        find_base(part)?;
-    }
+    recent.iter_mut().try_for_each(|part| find_base(part))?;
     recent.sort_by_key(|part| part.arrival());
     let limit = limit(accepted.iter().copied().chain(recent.iter().map(|part| &**part)), source);
     let standings = admit(&accepted, &recent, limit);
