@@ -6,12 +6,12 @@ use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use super::events::{ObjectWriter, fields_of, read_events};
+use super::events::{ObjectWriter, read_events};
 use super::labels::FORMAT;
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
 use crate::intake::IntakeError;
-use crate::json::{Kind, Value};
+use crate::json::Value;
 use crate::labelling::Label;
 
 /// Events of a batch that is made here, and their bytes.
@@ -74,10 +74,10 @@ impl Batch {
     /// The batch with its list of events.
     pub(super) fn read<'v, 'a>(document: &'v Value<'a>) -> Result<(Self, &'v Value<'a>), ParseError> {
         let invalid = |reason| ParseError::NotThisFormat { format: FORMAT, reason };
-        if !is_batch(document) || fields_of(document).iter().any(|(key, _)| !KEYS.contains(&key.as_ref())) {
+        if !is_batch(document) || document.fields().any(|(key, _)| !KEYS.contains(&key)) {
             return Err(invalid("expected a batch without unknown fields"));
         }
-        let events = document.get(EVENTS).filter(|events| matches!(events.kind, Kind::Array(_) | Kind::Long(_)));
+        let events = document.get(EVENTS).filter(|events| events.is_array());
         let colour = |text: &str| if let Label::Tlp(tlp) = Label::of_colour(text) { Some(tlp) } else { None };
         let uuid = optional(document, "uuid", |text| ObjectUuid::parse_hyphenated(text).ok());
         let batch = Self {

@@ -110,7 +110,7 @@ impl Event {
             return Self::of_flat(value);
         }
         let mut flat = ObjectWriter::default();
-        flatten("", fields, &mut flat)?;
+        flatten("", value, &mut flat)?;
         let flat = flat.finish();
         Self::of_flat(&json::parse(flat.as_bytes()).map_err(|error| format!("with flat keys: {}", error.fault))?)
     }
@@ -127,8 +127,7 @@ impl Event {
 
 /// Why a flat event is invalid.
 pub(super) fn check(event: &Value<'_>) -> Result<(), String> {
-    let fields = fields_of(event);
-    if fields.is_empty() || fields.len() > FIELDS_MAX {
+    if !(1..=FIELDS_MAX).contains(&event.fields().count()) {
         return Err(format!("an event must have 1 to {FIELDS_MAX} fields"));
     }
     if event.get("__type").is_some_and(|name| name.raw != "\"Event\"") {
@@ -137,17 +136,13 @@ pub(super) fn check(event: &Value<'_>) -> Result<(), String> {
     if feed_of(event).is_some_and(|name| name.len() > FEED_BYTES_MAX) {
         return Err(format!("`{FEED}` has more than {FEED_BYTES_MAX} bytes"));
     }
-    for (key, value) in fields {
+    for (key, value) in event.fields() {
         // Nested, a victim's address or a label would not be seen for what it is.
         let checked = if is_group(key, value) { Err("written with flat keys") } else { Ok(()) };
         let checked = checked.and_then(|()| FieldType::of(key).map_or(Ok(()), |of_key| of_key.check(value)));
         checked.map_err(|expected| format!("`{}` must be {expected}", printable(key)))?;
     }
     Ok(())
-}
-
-pub(super) fn fields_of<'v, 'a>(event: &'v Value<'a>) -> &'v [(Cow<'a, str>, Value<'a>)] {
-    if let Kind::Object(fields) = &event.kind { fields } else { &[] }
 }
 
 pub(super) fn feed_of<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
@@ -169,15 +164,15 @@ fn is_group(key: &str, member: &Value<'_>) -> bool {
     if key == "extra" { is_object || member.raw.starts_with("\"{") } else { is_object && is_in_group() }
 }
 
-fn flatten(prefix: &str, fields: &[(Cow<'_, str>, Value<'_>)], flat: &mut ObjectWriter) -> Result<(), String> {
-    for (key, member) in fields {
+fn flatten(prefix: &str, group: &Value<'_>, flat: &mut ObjectWriter) -> Result<(), String> {
+    for (key, member) in group.fields() {
         let key = format!("{prefix}{key}");
         match (is_group(&key, member), member.text()) {
             (false, _) => flat.put(&key, member.raw),
-            (true, None) => flatten(&format!("{key}."), fields_of(member), flat)?,
+            (true, None) => flatten(&format!("{key}."), member, flat)?,
             (true, Some(text)) => {
                 let extra = json::parse(text.as_bytes()).map_err(|error| format!("`extra`: {}", error.fault))?;
-                flatten("extra.", fields_of(&extra), flat)?;
+                flatten("extra.", &extra, flat)?;
             }
         }
         // Long keys are repeated for each field below them.

@@ -9,7 +9,6 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
 use super::batch::EVENTS;
-use super::events::fields_of;
 use super::harmonization::{FEED, HUB, OBJECT, TAGS, TYPE};
 use super::labels::write_labels;
 use super::line::{Line, extra_key};
@@ -81,7 +80,7 @@ pub fn export_identified(
 
 fn of_member(member: &Member, is_notification: bool) -> Result<Line, RebuildError> {
     let (stored, mut event) = (json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?, Line::default());
-    for (key, value) in fields_of(&stored) {
+    for (key, value) in stored.fields() {
         // These are the hub's to write.
         if key != "tlp" && ![OBJECT, HUB].contains(&extra_key(key).as_str()) {
             event.put(key, value.raw);

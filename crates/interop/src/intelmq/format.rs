@@ -10,7 +10,7 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::batch::{Batch, EVENTS, SKIPPED, batches_of_file, inside, is_batch};
-use super::events::{ObjectWriter, check, fields_of, invalid_json};
+use super::events::{ObjectWriter, check, invalid_json};
 use super::harmonization::TAGS;
 use super::labels::{is_intelmq, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
@@ -170,7 +170,7 @@ fn rewrite(
             continue;
         };
         let mut writer = ObjectWriter::default();
-        let kept = fields_of(&event).iter().filter(|(key, _)| key != changed);
+        let kept = event.fields().filter(|(key, _)| *key != changed);
         kept.for_each(|(key, value)| writer.put(key, value.raw));
         writer.put(changed, &json);
         written.push(writer.finish().into());

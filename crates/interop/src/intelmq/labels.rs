@@ -29,20 +29,15 @@ pub(crate) fn is_lines(native: &[u8]) -> bool {
 
 /// Whether a document looks like IntelMQ's.
 pub(crate) fn is_intelmq(document: &Value<'_>) -> bool {
-    let first = match &document.kind {
-        Kind::Array(members) => members.first().unwrap_or(document),
-        _ => document,
-    };
-    is_event(first)
+    is_event(document.as_slice().and_then(<[_]>::first).unwrap_or(document))
 }
 
 /// Keys of IntelMQ's harmonisation, flat and nested, that no other format has at its top.
 pub(super) fn is_event(value: &Value<'_>) -> bool {
     const GROUPS: [&str; 4] = ["feed", "source", "destination", "classification"];
-    let Kind::Object(fields) = &value.kind else { return false };
-    fields.iter().any(|(key, member)| match key.split_once('.') {
+    value.fields().any(|(key, member)| match key.split_once('.') {
         Some((group, _)) => GROUPS.contains(&group) || group == "time",
-        None => key == "__type" || GROUPS.contains(&key.as_ref()) && matches!(member.kind, Kind::Object(_)),
+        None => key == "__type" || GROUPS.contains(&key) && matches!(member.kind, Kind::Object(_)),
     })
 }
 
@@ -105,10 +100,9 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
         Some(tags) if tags.raw.starts_with('[') => tags.members().for_each(|tag| read_tag(&mut reading, &tag)),
         Some(_) => reading.malformed(TAGS),
     }
-    let Kind::Object(fields) = &event.kind else { return reading.finish() };
     let is_free =
         |key: &str| key != TAGS && (key.starts_with("extra.") || matches!(key, "comment" | "event_description.text"));
-    for (key, field) in fields.iter().filter(|(key, _)| is_free(key)) {
+    for (key, field) in event.fields().filter(|(key, _)| is_free(key)) {
         let texts = field.text().into_iter().chain(field.members().filter_map(|member| member.text()));
         // What is unclear or speaks of the whole batch is left to the pass over the parsed object.
         for signs in texts.map(|text| signs::in_field(key, &text)).filter(|signs| !signs.is_about_document) {

@@ -14,7 +14,7 @@ use cresset_protocol::object::units::Units;
 use uuid::Uuid;
 
 use super::batch::{Batch, EVENTS, SKIPPED};
-use super::events::{check, feed_of, fields_of, victim_country};
+use super::events::{check, feed_of, victim_country};
 use super::harmonization::{FieldType, Source, TAGS, is_empty};
 use super::labels::{FORMAT, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
@@ -99,9 +99,9 @@ pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
     let marking = marker.container()?;
     let mut container = unit(UnitKind::Container, "batch", &marking);
     container.uuid = Some(batch.uuid);
-    for (key, value) in fields_of(document).iter().filter(|(key, _)| ![EVENTS, SKIPPED].contains(&key.as_ref())) {
-        let mut path = vec![PathStep::Key(key.as_ref().into())];
-        match key.as_ref() {
+    for (key, value) in document.fields().filter(|(key, _)| ![EVENTS, SKIPPED].contains(key)) {
+        let mut path = vec![PathStep::Key(key.into())];
+        match key {
             "tags" => units.extend(tag_units(&mut path, value, &marking)?),
             _ => add_leaves(&mut container, &mut path, value, &mut 0)?,
         }
@@ -140,8 +140,8 @@ fn units_of_event(
     let (mut national, mut others) = (unit(UnitKind::Other, NATIONAL, marking), Vec::new());
     let stays_whole = marking.identifier_role == Some(IdentifierRole::Victim);
     let (mut path, mut key_bytes) = (vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)], 0);
-    for (key, value) in fields_of(event) {
-        path.push(PathStep::Key(key.as_ref().into()));
+    for (key, value) in event.fields() {
+        path.push(PathStep::Key(key.into()));
         // Listed and not only mentioned, so that a victim's event which names the same server does not hold it back.
         let further = type_of(key, source).filter(|it| *it != subject && source != Source::Victim && !is_empty(value));
         if let Some(type_name) = further {

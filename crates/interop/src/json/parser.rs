@@ -49,6 +49,22 @@ impl<'a> Value<'a> {
         ready.iter().map(Cow::Borrowed).chain(std::iter::from_fn(move || parser.next_member().map(Cow::Owned)))
     }
 
+    /// The keys and values of an object; of anything else none.
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &Value<'a>)> {
+        let fields = if let Kind::Object(fields) = &self.kind { fields.as_slice() } else { &[] };
+        fields.iter().map(|(key, value)| (key.as_ref(), value))
+    }
+
+    /// The members of an array that is not [long](Kind::Long).
+    pub(crate) fn as_slice(&self) -> Option<&[Value<'a>]> {
+        if let Kind::Array(members) = &self.kind { Some(members) } else { None }
+    }
+
+    /// Whether it is an array, long or not.
+    pub(crate) fn is_array(&self) -> bool {
+        matches!(self.kind, Kind::Array(_) | Kind::Long(_))
+    }
+
     /// Decoded text of a string.
     pub fn text(&self) -> Option<Cow<'a, str>> {
         match self.kind {

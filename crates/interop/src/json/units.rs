@@ -202,11 +202,9 @@ impl Cutter<'_> {
             place.pop();
             Ok::<_, ParseError>(opens)
         };
-        if let Kind::Object(members) = &value.kind {
-            for (key, member) in members {
-                if opens(Step::Key(key), member)? {
-                    return Ok(true);
-                }
+        for (key, member) in value.fields() {
+            if opens(Step::Key(key), member)? {
+                return Ok(true);
             }
         }
         for (index, member) in value.members().enumerate() {

@@ -70,8 +70,7 @@ impl Edits<'_> {
         // Only members of lists: a reference holds a copy of its target, with the same UUID.
         let mut found = vec![(Model::Event, event)];
         each_element(event, &mut |element| {
-            let Kind::Object(fields) = &element.kind else { return };
-            for (key, field) in fields {
+            for (key, field) in element.fields() {
                 if let (Kind::Array(members), Some(model)) = (&field.kind, Model::of_list(key)) {
                     found.extend(members.iter().map(|member| (model, member)));
                 }
@@ -154,10 +153,7 @@ impl Edits<'_> {
 
 /// The tokens that name an element's own tags.
 fn tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'a>> {
-    let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(|tags| match &tags.kind {
-        Kind::Array(tags) => tags.as_slice(),
-        _ => &[],
-    });
+    let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)?.as_slice()).flatten();
     tags.map(|tag| tag.get("Tag").unwrap_or(tag)).map(|tag| tag.get("name").unwrap_or(tag))
 }
 

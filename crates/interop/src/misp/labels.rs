@@ -50,8 +50,7 @@ pub(super) fn beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) ->
 /// Reads labels under keys where MISP has none, as scripts write them: `"tags": ["tlp:red"]`, `"tlp": "red"`. They only restrict.
 fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut Reading<'_>) {
     const KEYS: [&str; 7] = ["tag", "tags", "eventtag", "attributetag", "labels", "marking", "tlp"];
-    let Kind::Object(fields) = &element.kind else { return };
-    for (key, field) in fields {
+    for (key, field) in element.fields() {
         if !KEYS.iter().any(|known| key.eq_ignore_ascii_case(known)) || !is_stray(key) || is_nothing(field) {
             continue;
         }

@@ -36,8 +36,7 @@ impl Referenced {
     }
 
     fn add_members(&mut self, around: &Around<'_>) -> Result<(), ParseError> {
-        let Kind::Object(fields) = &around.element.kind else { return Ok(()) };
-        for (key, field) in fields {
+        for (key, field) in around.element.fields() {
             let Some(model) = Model::of_list(key) else { continue };
             for member in field.members() {
                 let member = &*member;

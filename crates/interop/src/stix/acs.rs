@@ -4,7 +4,6 @@
 
 use super::document::strings;
 use super::validate::text;
-use super::values::properties;
 use crate::json::Value;
 
 /// The id of its extension definition.
@@ -19,7 +18,7 @@ pub(super) fn is_public(marking: &Value<'_>) -> bool {
     let Some(controls) = marking.get("control_set") else { return false };
     let determinations = strings(controls, "formal_determination");
     let is_uncontrolled = text(controls, "classification").as_deref() == Some("U")
-        && properties(Some(controls)).all(|(key, _)| matches!(key, "classification" | "formal_determination"))
+        && controls.fields().all(|(key, _)| matches!(key, "classification" | "formal_determination"))
         && controls.get("formal_determination").is_none_or(|list| list.raw == "[]" || !determinations.is_empty())
         && determinations.iter().all(|it| it == PUBLIC_RELEASE || DESCRIPTIVE.contains(&&**it));
     let is_released = determinations.iter().any(|it| it == PUBLIC_RELEASE)

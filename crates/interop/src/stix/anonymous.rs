@@ -4,7 +4,6 @@ use std::collections::HashSet;
 
 use super::document::strings;
 use super::validate::text;
-use super::values::properties;
 use crate::json::Value;
 
 /// Properties that do not tell one organisation from another. Any further one, such as a description, may.
@@ -32,7 +31,7 @@ pub(super) enum Placeholder {
 /// `None` for any other object.
 pub(super) fn placeholder(object: &Value<'_>) -> Option<Placeholder> {
     let is_impersonal = text(object, "identity_class")? == "organization"
-        && properties(Some(object)).all(|(key, _)| IMPERSONAL_PROPERTIES.contains(&key));
+        && object.fields().all(|(key, _)| IMPERSONAL_PROPERTIES.contains(&key));
     let name = text(object, "name").filter(|_| is_impersonal)?;
     if let Some(campaign) = name.strip_prefix("Identity (").and_then(|rest| rest.strip_suffix(')')) {
         return Some(Placeholder::Campaign(campaign.to_owned()));

@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::validate::{split_id, text, time};
 use super::values::properties;
 use crate::format::ParseError;
-use crate::json::{self, Kind, Value, quoted};
+use crate::json::{self, Value, quoted};
 
 pub(super) const OBJECTS: &str = "objects";
 const HEADER: &str = "x_cresset";
@@ -53,12 +53,11 @@ impl<'v, 'a> Document<'v, 'a> {
     pub(super) fn of(value: &'v Value<'a>) -> Result<Self, ParseError> {
         let (header, content) = value.get(HEADER).zip(value.get(CONTENT)).unzip();
         let content = content.unwrap_or(value);
-        let is_list = |value: &Value<'_>| matches!(value.kind, Kind::Array(_) | Kind::Long(_));
         let shape = match text(content, "type").as_deref() {
-            Some("bundle") | None if content.get(OBJECTS).is_some_and(is_list) => Shape::Bundle,
+            Some("bundle") | None if content.get(OBJECTS).is_some_and(Value::is_array) => Shape::Bundle,
             Some("bundle") => return Err(not_stix("the bundle has no list of `objects`")),
             Some(_) => Shape::Object,
-            None if is_list(content) => Shape::List,
+            None if content.is_array() => Shape::List,
             None => return Err(not_stix("it is neither a bundle, nor an envelope, nor an object with a `type`")),
         };
         let document = Self { content, shape, header };
@@ -227,7 +226,7 @@ pub(super) struct Edited<'v>(Vec<(&'v str, Cow<'v, str>)>);
 
 impl<'v> Edited<'v> {
     pub(super) fn of(object: &'v Value<'_>) -> Self {
-        Self(properties(Some(object)).map(|(key, value)| (key, Cow::Borrowed(value.raw))).collect())
+        Self(object.fields().map(|(key, value)| (key, Cow::Borrowed(value.raw))).collect())
     }
 
     pub(super) fn set(&mut self, key: &'v str, json: String) {

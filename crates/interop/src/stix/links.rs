@@ -8,7 +8,6 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use super::lattice::restriction;
 use super::selector::Selector;
 use super::validate::{is_observable, split_id};
-use super::values::properties;
 use crate::json::{Step, Value};
 
 /// What a reference says about its target.
@@ -37,7 +36,7 @@ pub(super) struct Link<'a> {
 /// The references of an object with these granular markings, but for those to definitions.
 pub(super) fn of<'a>(object: &Value<'a>, type_name: &str, parts: &BTreeMap<Selector, Marking>) -> Vec<Link<'a>> {
     let mut links = Vec::new();
-    for (key, value) in properties(Some(object)).filter(|(key, _)| *key != "id") {
+    for (key, value) in object.fields().filter(|(key, _)| *key != "id") {
         let is_reference = key.ends_with("_ref") || key.ends_with("_refs");
         let relation = match key {
             "sighting_of_ref" => Relation::Sighted,
@@ -75,7 +74,7 @@ impl<'a> Walk<'_, 'a> {
             let is_required = self.is_required && restriction.is_none();
             self.links.push(Link { target, relation, is_required, restriction });
         }
-        for (key, member) in properties(Some(value)) {
+        for (key, member) in value.fields() {
             self.step(Step::Key(key), member, relation_at(key, relation), restriction);
         }
         for (index, member) in value.members().enumerate() {

@@ -119,7 +119,7 @@ fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated
 fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Reading<'_>) -> bool {
     let content = match definition.get("definition") {
         Some(content) => {
-            let member = properties(Some(content)).find(|(key, _)| key.eq_ignore_ascii_case(kind));
+            let member = content.fields().find(|(key, _)| key.eq_ignore_ascii_case(kind));
             member.map_or(content, |(_, value)| value).text()
         }
         None => (!name.is_empty()).then(|| name.into()),

@@ -65,10 +65,7 @@ pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
 
 /// Whether a document looks like STIX.
 pub(crate) fn is_stix(document: &Value<'_>) -> bool {
-    let first = match &document.kind {
-        Kind::Array(members) => members.first().unwrap_or(document),
-        _ => document,
-    };
+    let first = document.as_slice().and_then(<[_]>::first).unwrap_or(document);
     let text = |key: &str| first.get(key).and_then(Value::text).unwrap_or_default();
     text("type") == "bundle" || text("id").contains("--") || text("type").is_empty() && envelope(first).is_some()
 }
@@ -123,10 +120,7 @@ fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseE
 }
 
 fn envelope<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
-    match document.get("objects") {
-        Some(Value { kind: Kind::Array(objects), .. }) => Some(objects),
-        _ => None,
-    }
+    document.get("objects")?.as_slice()
 }
 
 fn object_name(object: &Value<'_>) -> String {

@@ -8,7 +8,6 @@ use super::document::OBJECTS;
 use super::meanings::Definitions;
 use super::selector::{self, Selector, Step};
 use super::validate::text;
-use super::values::properties;
 use crate::format::Warning;
 use crate::json::{Kind, Value};
 use crate::labelling::{Reading, Stated, printable};
@@ -88,7 +87,7 @@ fn granular_markings(
 ) -> Option<Vec<(Stated, String)>> {
     let mut selected = Vec::new();
     let Some(list) = object.get("granular_markings") else { return Some(selected) };
-    is_list(list).then_some(())?;
+    list.is_array().then_some(())?;
     for marking in list.members() {
         let selectors = texts(marking.get("selectors")?)?;
         if selectors.is_empty() || selected.len() + selectors.len() > SELECTORS_MAX {
@@ -109,11 +108,7 @@ pub(super) const SELECTORS_MAX: usize = 1024;
 
 /// The members of a list of texts.
 fn texts(list: &Value<'_>) -> Option<Vec<String>> {
-    is_list(list).then(|| list.members().map(|member| Some(member.text()?.into_owned())).collect())?
-}
-
-fn is_list(value: &Value<'_>) -> bool {
-    matches!(value.kind, Kind::Array(_) | Kind::Long(_))
+    list.is_array().then(|| list.members().map(|member| Some(member.text()?.into_owned())).collect())?
 }
 
 /// Properties in which OpenCTI limits an object to some organisations or users, with or without the prefix `x_opencti_`.
@@ -131,7 +126,7 @@ struct Nested<'n> {
 impl Nested<'_> {
     fn read(&mut self, object: &Value<'_>) {
         let is_bundle = text(object, "type").as_deref() == Some("bundle");
-        for (key, value) in properties(Some(object)) {
+        for (key, value) in object.fields() {
             if !(matches!(key, "object_marking_refs" | "granular_markings") || is_bundle && key == OBJECTS) {
                 self.property(key, value, &mut Vec::new(), &[]);
             }
@@ -147,7 +142,7 @@ impl Nested<'_> {
             self.markings(value, scope);
         } else if value.kind != Kind::Scalar {
             path.push(key);
-            for (key, value) in properties(Some(value)) {
+            for (key, value) in value.fields() {
                 self.property(key, value, path, scope);
             }
             let is_files = key.ends_with("files") && scope.is_empty() && !path.contains(&"");
@@ -166,7 +161,7 @@ impl Nested<'_> {
             let stated = self.definitions.resolve(&id, self.warnings);
             self.add(scope, &restricting(&stated));
         }
-        properties(Some(value)).for_each(|(_, inside)| self.markings(inside, scope));
+        value.fields().for_each(|(_, inside)| self.markings(inside, scope));
         value.members().for_each(|member| self.markings(&member, scope));
     }
 
@@ -177,7 +172,7 @@ impl Nested<'_> {
 }
 
 fn is_filled(list: &Value<'_>) -> bool {
-    if is_list(list) { list.members().next().is_some() } else { !matches!(list.raw, "null" | "\"\"") }
+    if list.is_array() { list.members().next().is_some() } else { !matches!(list.raw, "null" | "\"\"") }
 }
 
 /// The limits of a marking, without what would label an object that has no label.

@@ -10,7 +10,7 @@ use super::lattice::restriction;
 use super::stored::{Outside, OutsideObject};
 use super::survey::{Facts, Survey};
 use super::validate::{Invalid, TIMES, count_values, text, time, validate};
-use super::values::{TOO_MANY_VALUES, VALUES_MAX, properties};
+use super::values::{TOO_MANY_VALUES, VALUES_MAX};
 use crate::format::Warning;
 use crate::json::{self, Kind, Value, quoted};
 use crate::labelling::printable;
@@ -139,7 +139,7 @@ fn first_restricting(header: &Header, valid: &str) -> Option<Option<usize>> {
 fn signs_in(key: &str, value: &Value<'_>) -> Signs {
     let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
     let members = value.members().map(|member| signs_in(key, &member));
-    properties(Some(value)).map(|(key, value)| signs_in(key, value)).chain(members).fold(own, Signs::and)
+    value.fields().map(|(key, value)| signs_in(key, value)).chain(members).fold(own, Signs::and)
 }
 
 /// The invalid objects in the header of a document.

@@ -7,7 +7,7 @@ use super::pattern::{Comparison, Pattern};
 use super::validate::{is_observable, stix_pattern, text};
 use crate::format::ParseError;
 use crate::indicator::RULE_TYPES;
-use crate::json::{Kind, Value};
+use crate::json::Value;
 use crate::observable::CveId;
 
 /// The type of a pattern that says more than its values do.
@@ -104,7 +104,7 @@ fn service(pattern: &Pattern) -> Option<(&'static str, String)> {
 fn of_observable(observable: &Value<'_>) -> Vec<Found> {
     let type_name = text(observable, "type").unwrap_or_default();
     let type_name = without_vendor(&type_name);
-    let own = properties(Some(observable)).map(|(key, value)| (key, key.to_owned(), value));
+    let own = observable.fields().map(|(key, value)| (key, key.to_owned(), value));
     let hashes = properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
     let found = |(property, path, value): (&str, String, &Value<'_>)| {
         let value = value.text_or_number()?;
@@ -121,11 +121,7 @@ fn observed(type_name: &'static str, value: String, property: &str) -> Found {
 
 /// The members of a JSON object; of anything else none.
 pub(super) fn properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator<Item = (&'v str, &'v Value<'a>)> {
-    let members = match object {
-        Some(Value { kind: Kind::Object(members), .. }) => members.as_slice(),
-        _ => &[],
-    };
-    members.iter().map(|(key, value)| (key.as_ref(), value))
+    object.into_iter().flat_map(Value::fields)
 }
 
 fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {

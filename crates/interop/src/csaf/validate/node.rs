@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::json::{Kind, Value};
+use crate::json::Value;
 use crate::labelling::printable;
 
 #[derive(Clone)]
@@ -18,16 +18,15 @@ impl<'a> Node<'a> {
 
     /// The members of an object; of anything else none.
     pub(super) fn members(&self) -> impl Iterator<Item = (&'a str, Self)> {
-        let members = if let Kind::Object(members) = &self.value.kind { members.as_slice() } else { &[] };
-        members.iter().map(|(key, value)| {
+        self.value.fields().map(|(key, value)| {
             let step = printable(key).replace('~', "~0").replace('/', "~1");
-            (key.as_ref(), Self { value, pointer: format!("{}/{step}", self.pointer) })
+            (key, Self { value, pointer: format!("{}/{step}", self.pointer) })
         })
     }
 
     /// The items of an array; of anything else none.
     pub(super) fn items(&self) -> impl Iterator<Item = Self> {
-        let items = if let Kind::Array(items) = &self.value.kind { items.as_slice() } else { &[] };
+        let items = self.value.as_slice().unwrap_or_default();
         items.iter().enumerate().map(|(index, value)| Self { value, pointer: format!("{}/{index}", self.pointer) })
     }
 

@@ -89,8 +89,7 @@ fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut Splice<'_>) {
         return;
     }
     for element in list.members() {
-        let Kind::Object(fields) = &element.kind else { continue };
-        for (key, value) in fields {
+        for (key, value) in element.fields() {
             if key == "distribution" && level(&element) == Some(repeated) {
                 splice.replace(value.raw, "\"5\"");
             }

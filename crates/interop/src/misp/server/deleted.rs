@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::Fields;
 use super::tokens::Tokens;
-use super::values::{event_of, fields_of};
+use super::values::event_of;
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
 use crate::misp::labels::TAG_KEYS;
@@ -83,7 +83,7 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     let mut gone = BTreeSet::new();
     add_gone(event, &mut gone);
     let mut out = Tokens::event();
-    fields_of(event).for_each(|(key, value)| write_field(key, value, Content::Stays(&gone), &mut out));
+    event.fields().for_each(|(key, value)| write_field(key, value, Content::Stays(&gone), &mut out));
     Ok(out.end_event().finish_in(document))
 }
 
@@ -97,7 +97,7 @@ pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseErr
     let mut out = Tokens::event();
     out.text("info", DELETED);
     out.text("timestamp", &now.to_string());
-    let kept = fields_of(event).filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
+    let kept = event.fields().filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
     kept.for_each(|(key, value)| write_field(key, value, Content::GoesAt(now), &mut out));
     Ok(out.end_event().finish())
 }
@@ -144,7 +144,7 @@ fn write_member(list: &str, member: &Value<'_>, around: Content<'_>, out: &mut T
     let is_of_template = |key: &str| list == "Object" && (key == "Attribute" || TEMPLATE.contains(&key));
     let remains = |key: &str| !is_gone || IDENTITY.contains(&key) || is_label(key) || is_of_template(key);
     out.open('{');
-    for (key, value) in fields_of(member).filter(|(key, _)| remains(key)) {
+    for (key, value) in member.fields().filter(|(key, _)| remains(key)) {
         match content {
             Content::GoesAt(now) if key == "timestamp" => {
                 let saved = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();

@@ -5,7 +5,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use super::element::uuid_of as uuid_of_fields;
 use super::newcomers::Newcomers;
 use super::tokens::Tokens;
-use super::values::{fields_of, list_of, uuid_of};
+use super::values::uuid_of;
 use super::{ElementKind, EventName, Fields, ServedEvent, members};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse};
@@ -60,7 +60,7 @@ impl Addition {
         let body = parse(body)?;
         let unwrapped = body.get(list.key()).filter(|_| list != ElementKind::Object || is_alone(&body));
         let body = unwrapped.unwrap_or(&body);
-        let elements = list_of(body).unwrap_or(std::slice::from_ref(body));
+        let elements = body.as_slice().unwrap_or(std::slice::from_ref(body));
         if elements.is_empty() || elements.iter().any(|element| !matches!(element.kind, Kind::Object(_))) {
             return Err(not_misp("neither an element nor a list of some"));
         }
@@ -71,7 +71,7 @@ impl Addition {
         out.close(']');
         let change = out.end_event().finish();
         let written = parse(&change)?;
-        let written = written.get(WRAPPER).and_then(|event| event.get(list.key())).and_then(list_of);
+        let written = written.get(WRAPPER).and_then(|event| event.get(list.key())).and_then(Value::as_slice);
         let uuids: Option<Vec<ObjectUuid>> = written.unwrap_or_default().iter().map(uuid_of).collect();
         Ok(Self { uuids: uuids.ok_or(ParseError::NoUuid("element"))?, change })
     }
@@ -79,7 +79,7 @@ impl Addition {
 
 /// An object has a list of attributes, which is no wrapper.
 fn is_alone(body: &Value<'_>) -> bool {
-    fields_of(body).count() == 1
+    body.fields().count() == 1
 }
 
 /// What is done to an element.
@@ -173,7 +173,7 @@ impl Element<'_> {
             (Edit::Fields(_), Some(fields)) => {
                 let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
                 let inner = wrapper.filter(|inner| matches!(inner.kind, Kind::Object(_))).unwrap_or(fields);
-                for (key, value) in fields_of(inner).filter(|(key, _)| *key != "uuid") {
+                for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
                     out.field(key, value.raw);
                 }
             }

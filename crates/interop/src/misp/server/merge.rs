@@ -20,7 +20,7 @@ use change::{Shown, changed_tags, is_change};
 use super::newcomers::{Newcomers, holds_elements};
 use super::packed::{LISTS, PackedEvent, PackedShown, reparse};
 use super::tokens::Tokens;
-use super::values::{fields_of, list_of, time_of, uuid_of};
+use super::values::{time_of, uuid_of};
 use super::{Fields, ServedEvent, members};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse, parse_large};
@@ -172,7 +172,7 @@ impl Merge {
         if let Some(time) = time {
             self.out.text("timestamp", &time.to_string());
         }
-        for (key, value) in fields_of(old).filter(|(key, _)| *key != "timestamp" || time.is_none()) {
+        for (key, value) in old.fields().filter(|(key, _)| *key != "timestamp" || time.is_none()) {
             let change = new.get(key);
             let is_label = TAG_KEYS.contains(&key) || unseen::GROUP.contains(&key);
             if shown.is_to_server && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {
@@ -188,7 +188,7 @@ impl Merge {
                 self.out.field(key, change.unwrap_or(value).raw);
             }
         }
-        for (key, value) in fields_of(new).filter(|(key, _)| old.get(key).is_none()) {
+        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none()) {
             if holds_elements(key) {
                 self.elements(key, None, Some(value), shown, packed);
             } else if time.is_some() && key == "Tag" {
@@ -208,8 +208,8 @@ impl Merge {
         shown: Shown<'_>,
         packed: Option<Packed<'_>>,
     ) {
-        let new = new.filter(|new| matches!(new.kind, Kind::Array(_) | Kind::Long(_)));
-        let (Some(new), true) = (new, old.is_none_or(|old| list_of(old).is_some())) else {
+        let new = new.filter(|new| new.is_array());
+        let (Some(new), true) = (new, old.is_none_or(|old| old.as_slice().is_some())) else {
             return self.unchanged(key, old, packed);
         };
         // As texts: parsed, all of a long list would take many times the room.
@@ -256,7 +256,7 @@ impl Merge {
                 None => self.unseen(element, &change),
             }
         };
-        old.and_then(list_of).into_iter().flatten().for_each(&mut merge_one);
+        old.and_then(Value::as_slice).into_iter().flatten().for_each(&mut merge_one);
         if let Some(packed) = packed {
             packed.stored.each_member(key, &mut |text| merge_one(&reparse(text)));
         }
@@ -293,7 +293,7 @@ impl Merge {
             // Servers take a changed element only with a newer time.
             sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),
         };
-        if time.is_none() && !fields_of(new).any(|(key, _)| holds_elements(key)) {
+        if time.is_none() && !new.fields().any(|(key, _)| holds_elements(key)) {
             return self.out.value(old.raw);
         }
         self.out.open('{');
@@ -311,7 +311,7 @@ impl Merge {
         if let Some(whole) = whole {
             return self.out.field(key, whole.raw);
         }
-        let [old_tags, sent] = [old, new].map(|tags| tags.and_then(list_of).unwrap_or_default());
+        let [old_tags, sent] = [old, new].map(|tags| tags.and_then(Value::as_slice).unwrap_or_default());
         let tags = changed_tags(key, old_tags, sent, shown.fields);
         // A list that the server made for an event without any is none of the event.
         if old.is_some() || !tags.is_empty() {

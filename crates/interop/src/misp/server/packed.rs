@@ -12,10 +12,10 @@ use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 
 use super::revision::Revision;
 use super::tokens::Tokens;
-use super::values::{event_of, fields_of};
+use super::values::event_of;
 use super::{ElementKind, Fields, ServedEvent};
 use crate::format::{Format, ParseError, RebuildError};
-use crate::json::{Kind, Value, parse, parse_large};
+use crate::json::{Value, parse, parse_large};
 use crate::misp::portions::{CONTENT, Plan};
 use crate::misp::{MispFormat, check_format};
 
@@ -126,7 +126,7 @@ impl PackedEvent {
         }
         let outline = parse_large(&self.outline).expect("an outline is made of parsed tokens");
         let mut out = Tokens::event();
-        for (key, value) in fields_of(event_of(&outline)) {
+        for (key, value) in event_of(&outline).fields() {
             out.key(key);
             if self.has_members(key) {
                 out.open('[');
@@ -157,9 +157,8 @@ struct Packer {
 impl Packer {
     fn add(&mut self, document: &Value<'_>) {
         let mut own = self.own.is_none().then(Tokens::event);
-        for (key, value) in fields_of(event_of(document)) {
-            let is_list = matches!(value.kind, Kind::Array(_) | Kind::Long(_));
-            if let Some(list) = CONTENT.into_iter().find(|list| is_list && *list == key) {
+        for (key, value) in event_of(document).fields() {
+            if let Some(list) = CONTENT.into_iter().find(|list| value.is_array() && *list == key) {
                 self.add_members(list, value);
             } else if let Some(own) = &mut own {
                 own.field(key, value.raw);

@@ -6,10 +6,10 @@ use std::collections::{HashMap, HashSet};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::tokens::Tokens;
-use super::values::{event_of, fields_of, time_of, uuid_of};
+use super::values::{event_of, time_of, uuid_of};
 use super::{ElementKind, Fields};
 use crate::format::ParseError;
-use crate::json::{Kind, Value, parse_large};
+use crate::json::{Value, parse_large};
 use crate::misp::WRAPPER;
 
 /// An element, by kind and identity.
@@ -105,11 +105,10 @@ impl Revision {
         let gains = |kind: ElementKind| added.iter().any(|((new, _), _)| *new == kind);
         let children = key.0.children().iter().copied();
         out.open('{');
-        for (name, value) in fields_of(element).filter(|(name, _)| !is_updated(name)) {
+        for (name, value) in element.fields().filter(|(name, _)| !is_updated(name)) {
             out.key(name);
-            let is_list = matches!(value.kind, Kind::Array(_) | Kind::Long(_));
             match children.clone().find(|kind| kind.key() == name) {
-                Some(kind) if is_list || (value.raw == "null" && gains(kind)) => {
+                Some(kind) if value.is_array() || (value.raw == "null" && gains(kind)) => {
                     self.write_list(kind, Some(value), added, out);
                 }
                 _ => out.value(value.raw),

@@ -2,23 +2,8 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::json::{Kind, Value};
+use crate::json::Value;
 use crate::misp::WRAPPER;
-
-pub(super) fn fields_of<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = (&'d str, &'d Value<'a>)> {
-    let fields = match &element.kind {
-        Kind::Object(fields) => fields.as_slice(),
-        _ => &[],
-    };
-    fields.iter().map(|(key, value)| (key.as_ref(), value))
-}
-
-pub(super) fn list_of<'d, 'a>(value: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
-    match &value.kind {
-        Kind::Array(members) => Some(members),
-        _ => None,
-    }
-}
 
 /// The event of a document, with or without its wrapper.
 pub(super) fn event_of<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {

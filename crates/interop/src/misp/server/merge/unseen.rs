@@ -11,7 +11,7 @@ use super::Merge;
 use crate::json::Value;
 use crate::misp::labels::{TAG_KEYS, tag_name};
 use crate::misp::server::newcomers::holds_elements;
-use crate::misp::server::values::{fields_of, list_of, uuid_of};
+use crate::misp::server::values::uuid_of;
 use crate::misp::units::is_true;
 
 const DISTRIBUTION: &str = "distribution";
@@ -29,10 +29,10 @@ impl Merge {
         if new.get("timestamp").is_none() {
             self.out.text("timestamp", &self.now.to_string());
         }
-        for (key, value) in fields_of(new).filter(|(key, _)| old.get(key).is_none() || !is_kept(key)) {
+        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !is_kept(key)) {
             self.newcomers.write_field(key, value, &mut self.out);
         }
-        for (key, value) in fields_of(old).filter(|(key, _)| is_kept(key)) {
+        for (key, value) in old.fields().filter(|(key, _)| is_kept(key)) {
             self.out.key(key);
             match new.get(key) {
                 Some(sent) if key == DISTRIBUTION => self.out.value(stricter(value, sent)),
@@ -45,7 +45,7 @@ impl Merge {
     }
 
     fn all_tags(&mut self, old: &Value<'_>, sent: &Value<'_>) {
-        let (Some(old_tags), Some(sent)) = (list_of(old), list_of(sent)) else { return self.out.value(old.raw) };
+        let (Some(old_tags), Some(sent)) = (old.as_slice(), sent.as_slice()) else { return self.out.value(old.raw) };
         let known: BTreeSet<String> = old_tags.iter().filter_map(tag_name).collect();
         let is_new =
             |tag: &&Value<'_>| !is_true(tag.get("deleted")) && tag_name(tag).is_some_and(|name| !known.contains(&name));
@@ -56,7 +56,7 @@ impl Merge {
 
     /// What is not mentioned stays.
     fn unseen_members(&mut self, old: &Value<'_>, sent: &Value<'_>) {
-        let (Some(old_members), Some(sent)) = (list_of(old), list_of(sent)) else { return self.out.value(old.raw) };
+        let (Some(old_members), Some(sent)) = (old.as_slice(), sent.as_slice()) else { return self.out.value(old.raw) };
         let mut by_uuid: HashMap<ObjectUuid, &Value<'_>> = HashMap::with_capacity(sent.len());
         for member in sent {
             if let Some(uuid) = uuid_of(member) {
