@@ -78,11 +78,6 @@ impl Form {
         KINDS.get(usize::from(self.kind)).copied().unwrap_or("other")
     }
 
-    /// Whether both are of one kind.
-    pub fn has_kind_of(self, other: Self) -> bool {
-        self.kind == other.kind
-    }
-
     /// `None` if the syntax cannot express the value. Otherwise a number that tells apart the ways in which one value can be written.
     /// Of those in a zone, the highest covers the others.
     pub fn variant(self, syntax: Syntax) -> Option<u8> {
@@ -227,12 +222,7 @@ fn kind_of(value: &Observable) -> Option<&'static str> {
         Observable::Domain(_) => "domain",
         Observable::Url(_) => "url",
         Observable::Mailbox(_) => "email",
-        Observable::Digest(digest) => match digest.to_string().len() {
-            32 => "md5",
-            40 => "sha1",
-            64 => "sha256",
-            _ => return None,
-        },
+        Observable::Digest(digest) => KINDS.into_iter().find(|kind| *kind == digest.misp_type())?,
         _ => return None,
     })
 }

@@ -97,11 +97,6 @@ impl Guard {
         }
     }
 
-    /// The built-in data with warning lists.
-    pub fn with_lists(lists: &WarningLists) -> Self {
-        Self::new(Arc::new(IndexedLists::new(lists.clone())), &LocalValues::default())
-    }
-
     /// A digest of everything that the guard is built from, for caches. It is the same in every process.
     pub fn generation(&self) -> u64 {
         self.generation

@@ -116,14 +116,15 @@ fn the_generated_data_is_read_to_its_end() {
 
 #[test]
 fn warning_lists_guard_their_hosts_without_hiding_pages_and_tenants() {
-    let guard = Guard::with_lists(&WarningLists::new(vec![
+    let lists = WarningLists::new(vec![
         list("Top 3 sites", "hostname", &["shop.example", "pages.example"]),
         list("Top hosts", "string", &["api.cdn.example", "198.51.100.9", "0cc175b9c0f1b6a831c399e269772661"]),
         list("Known dynamic DNS domains", "hostname", &[".pages.example", ".dyn.example"]),
         list("Partners", "hostname", &["partner.example", "github.com"]),
         list("Resolvers", "cidr", &["203.0.113.8/29"]),
         list("Abuse desks", "regex", &["/^abuse@/"]),
-    ]));
+    ]);
+    let guard = Guard::new(Arc::new(IndexedLists::new(lists)), &LocalValues::default());
     assert_guarded(
         &guard,
         "shop.example a.shop.example https://shop.example/ pages.example dyn.example www.dyn.example api.cdn.example cdn.example

@@ -15,7 +15,12 @@ impl Digest {
 
     /// Which algorithm has digests of this length.
     pub fn algorithm(&self) -> &'static str {
-        algorithm(self.0.len()).unwrap_or("digest")
+        algorithm(self.0.len()).map_or("digest", |(words, _)| words)
+    }
+
+    /// Its MISP attribute type, such as `sha256`.
+    pub(crate) fn misp_type(&self) -> &'static str {
+        algorithm(self.0.len()).map_or("hex", |(_, type_name)| type_name)
     }
 }
 
@@ -25,14 +30,15 @@ impl Display for Digest {
     }
 }
 
-fn algorithm(digits: usize) -> Option<&'static str> {
+/// In words, and as a MISP attribute type.
+fn algorithm(digits: usize) -> Option<(&'static str, &'static str)> {
     Some(match digits {
-        32 => "MD5 digest",
-        40 => "SHA-1 digest",
-        56 => "SHA-224 digest",
-        64 => "SHA-256 digest",
-        96 => "SHA-384 digest",
-        128 => "SHA-512 digest",
+        32 => ("MD5 digest", "md5"),
+        40 => ("SHA-1 digest", "sha1"),
+        56 => ("SHA-224 digest", "sha224"),
+        64 => ("SHA-256 digest", "sha256"),
+        96 => ("SHA-384 digest", "sha384"),
+        128 => ("SHA-512 digest", "sha512"),
         _ => return None,
     })
 }

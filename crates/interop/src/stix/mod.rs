@@ -49,7 +49,7 @@ use crate::stix::meanings::Definitions;
 use crate::stix::object_markings::ObjectMarkings;
 pub use crate::stix::pattern::PatternLimit;
 pub(crate) use crate::stix::shown::{Defaults, each_object};
-pub use crate::stix::stored::{Stored, StoredObject, answers_in, publisher_labelled};
+pub use crate::stix::stored::{Stored, StoredObject, answers_in};
 pub(crate) use crate::stix::validate::is_observable;
 pub use crate::stix::validate::{Invalid, validate};
 pub(crate) use crate::stix::well_known::colour_of;

@@ -1,6 +1,6 @@
 //! Objects that count for the markings of a document without being part of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::{Marking, Tlp};
 
@@ -35,12 +35,6 @@ pub struct StoredObject {
 pub fn answers_in(native: &[u8]) -> BTreeMap<String, Tlp> {
     let values = json::parse_sequence(native).into_iter().flatten().flatten();
     values.filter_map(|value| Some(Document::of(&value).ok()?.answers())).flatten().collect()
-}
-
-/// The ids of the objects in normalised documents whose TLP is the publisher's label.
-pub fn publisher_labelled(native: &[u8]) -> BTreeSet<String> {
-    let values = json::parse_sequence(native).into_iter().flatten().flatten();
-    values.filter_map(|value| Some(Document::of(&value).ok()?.labelled())).flatten().map(String::from).collect()
 }
 
 /// Stored objects, and those that the intake took out of the document because they are invalid.

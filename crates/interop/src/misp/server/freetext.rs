@@ -69,10 +69,7 @@ pub(crate) fn indicator(word: &str) -> Option<Indicator> {
             }
         }
         Observable::Url(_) => ("url", &["link"], NETWORK),
-        Observable::Digest(_) => {
-            let lengths = [(32, "md5"), (40, "sha1"), (56, "sha224"), (64, "sha256"), (96, "sha384"), (128, "sha512")];
-            (lengths.into_iter().find(|(length, _)| *length == value.len())?.1, &[], PAYLOAD)
-        }
+        Observable::Digest(digest) => (digest.misp_type(), &[], PAYLOAD),
         Observable::FuzzyHash(_) => ("ssdeep", &[], PAYLOAD),
         Observable::Mailbox(_) => ("email-src", &["email", "email-dst", "target-email"], PAYLOAD),
         Observable::AutonomousSystem(_) => ("AS", &[], NETWORK),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::tests::*;
 use super::*;
 use crate::stix::definition::id_of_colour;
-use crate::stix::{StoredObject, answers_in, publisher_labelled};
+use crate::stix::{StoredObject, answers_in};
 
 fn identity(number: u8, tlp: Option<Tlp>) -> Value {
     object(
@@ -62,7 +62,7 @@ fn check(objects: &[Value], label: Option<Tlp>, expected: &[u8]) {
     let as_stored = |native: &Vec<u8>| StoredObject {
         json: serde_json::from_slice::<Value>(native).unwrap()["stix"]["objects"][0].to_string(),
         floor: None,
-        has_publisher_label: !publisher_labelled(native).is_empty(),
+        has_publisher_label: serde_json::from_slice::<Value>(native).unwrap()["x_cresset"]["labelled"].is_array(),
         is_foreign: false,
     };
     let alone = |native: &Vec<u8>| {
