@@ -207,12 +207,8 @@ pub trait Format {
     /// # Errors
     /// As [`Format::parse`].
     fn parse_one(&self, native: &[u8]) -> Result<Parsed, ParseError> {
-        let mut objects = self.parse_all(native)?;
-        match (objects.pop(), objects.len()) {
-            (Some(one), 0) => Ok(one),
-            (Some(_), others) => Err(ParseError::Several(others + 1)),
-            (None, _) => Err(ParseError::Several(0)),
-        }
+        let [one] = <[Parsed; 1]>::try_from(self.parse_all(native)?).map_err(|all| ParseError::Several(all.len()))?;
+        Ok(one)
     }
 }
 

@@ -16,7 +16,7 @@ pub const FILE_BYTES_MAX: usize = 32 << 20;
 pub(super) const KIND_KEY: &str = "cresset_format";
 
 /// What a file holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FileKind {
     /// Sigma rules, correlations and filters.
@@ -24,6 +24,7 @@ pub enum FileKind {
     /// YARA rules.
     Yara,
     /// Anything: it is not interpreted.
+    #[default]
     File,
 }
 
@@ -48,7 +49,7 @@ impl FileKind {
 }
 
 /// One wrapped file. It is written on one line, and several follow each other as JSON Lines.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Document {
     #[serde(rename = "cresset_format")]
@@ -81,18 +82,7 @@ pub(super) struct Document {
 
 impl Document {
     pub(super) fn empty(kind: FileKind) -> Self {
-        Self {
-            kind,
-            uuid: None,
-            version: None,
-            title: None,
-            tlp: None,
-            answers: BTreeMap::new(),
-            not_inspected: false,
-            reviewed: false,
-            text: None,
-            base64: None,
-        }
+        Self { kind, ..Self::default() }
     }
 
     /// Wraps a file.

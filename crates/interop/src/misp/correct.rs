@@ -47,7 +47,7 @@ impl Edits<'_> {
         let names: BTreeSet<String> =
             unclear.iter().filter_map(|name| name.text()).map(|name| printable(&name)).collect();
         match names.first() {
-            None if tag_names(event).any(is_tlp) => Err(CorrectError::Labelled),
+            None if tag_names(event).any(|name| stated(name).tlp.is_some()) => Err(CorrectError::Labelled),
             None => {
                 self.add_tag(event, &label)?;
                 Ok(format!("add the tag `{label}` to the event"))
@@ -167,10 +167,6 @@ fn is_unclear(name: &Value<'_>) -> bool {
         }),
         _ => false,
     }
-}
-
-fn is_tlp(name: &Value<'_>) -> bool {
-    stated(name).tlp.is_some()
 }
 
 /// What one tag alone states.

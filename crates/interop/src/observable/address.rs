@@ -1,6 +1,6 @@
 //! Addresses and networks.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
 
@@ -11,7 +11,7 @@ const MAPPED_BITS: u8 = 96;
 
 /// An address, or a network. Numbers with leading zeros are none: some programs read them as octal.
 pub(super) fn read(text: &str) -> Option<Observable> {
-    address(text).map(Observable::Address).or_else(|| network(text))
+    address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonical))
 }
 
 /// An address, in brackets or not.
@@ -20,23 +20,16 @@ pub(super) fn address(text: &str) -> Option<IpAddr> {
     bare.unwrap_or(text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-fn network(text: &str) -> Option<Observable> {
-    let written: IpNet = text.parse().ok()?;
-    Some(canonical(written))
-}
-
 /// A network without the bits behind its length; of one address, that address.
 fn canonical(written: IpNet) -> Observable {
     let network = match (written.addr().to_canonical(), written.prefix_len().checked_sub(MAPPED_BITS)) {
-        (IpAddr::V4(inner), Some(length)) if written.addr().is_ipv6() => mapped(inner, length).unwrap_or(written),
+        (IpAddr::V4(inner), Some(length)) if written.addr().is_ipv6() => {
+            Ipv4Net::new(inner, length).map_or(written, IpNet::V4)
+        }
         _ => written,
     };
     match network.prefix_len() == network.max_prefix_len() {
         true => Observable::Address(network.addr()),
         false => Observable::Network(network.trunc()),
     }
-}
-
-fn mapped(inner: Ipv4Addr, length: u8) -> Option<IpNet> {
-    Ipv4Net::new(inner, length).ok().map(IpNet::V4)
 }

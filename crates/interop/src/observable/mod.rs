@@ -88,7 +88,7 @@ impl Observable {
     /// What [`Display`] writes of the result is read as the same again.
     pub fn read(text: &str) -> Self {
         let text = refang::visible(text);
-        let folded = fold(&text);
+        let folded = text.to_lowercase();
         // Making letters small can turn one of another alphabet into an ASCII one.
         recognise(&text).or_else(|| recognise(&folded)).unwrap_or(Self::Text(folded))
     }
@@ -105,7 +105,7 @@ impl Observable {
 
     /// A file name.
     pub fn file_name(text: &str) -> Self {
-        Self::FileName(fold(&refang::visible(text)))
+        Self::FileName(refang::visible(text).to_lowercase())
     }
 
     /// What can be searched for by itself although it was part of something: the host of a URL, the domain of a mailbox, a file
@@ -185,8 +185,4 @@ fn recognise(text: &str) -> Option<Observable> {
         .or_else(|| Mailbox::read(&text).map(Observable::Mailbox))
         .or_else(|| name::service(&text).map(|(host, port)| Observable::Service(host, port)))
         .or_else(|| Host::read(&text).map(Observable::from))
-}
-
-fn fold(text: &str) -> String {
-    text.to_lowercase()
 }

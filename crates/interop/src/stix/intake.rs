@@ -175,13 +175,10 @@ fn each_document(
     let invalid = |error| IntakeError::of_json(file, error);
     for value in json::parse_sequence(file).map_err(invalid)? {
         let value = value.map_err(invalid)?;
-        visit(&Document::of(&value).map_err(|error| at(file, &value, error.to_string()))?)?;
+        let offset = json::offset_in(file, value.raw);
+        visit(&Document::of(&value).map_err(|error| refusal(error).at(file, offset))?)?;
     }
     Ok(())
-}
-
-fn at(file: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
-    IntakeError::new(cause, HINT).at(file, json::offset_in(file, value.raw))
 }
 
 fn refusal(error: ParseError) -> IntakeError {

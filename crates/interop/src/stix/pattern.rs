@@ -1,6 +1,6 @@
 //! STIX patterns (STIX 2.1 section 9): their syntax, and the values that they look for.
 
-use std::fmt;
+use thiserror::Error;
 
 /// Parentheses within each other.
 const DEPTH_MAX: usize = 32;
@@ -10,24 +10,17 @@ const BYTES_MAX: usize = 1 << 20;
 const VALUES_MAX: usize = 1 << 14;
 
 /// A limit on the size of one pattern.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum PatternLimit {
     /// Its length.
+    #[error("more than {BYTES_MAX} bytes")]
     Bytes,
     /// Parentheses within each other.
+    #[error("more than {DEPTH_MAX} levels of parentheses")]
     Depth,
     /// The values that it compares with.
+    #[error("more than {VALUES_MAX} values")]
     Values,
-}
-
-impl fmt::Display for PatternLimit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Bytes => write!(f, "more than {BYTES_MAX} bytes"),
-            Self::Depth => write!(f, "more than {DEPTH_MAX} levels of parentheses"),
-            Self::Values => write!(f, "more than {VALUES_MAX} values"),
-        }
-    }
 }
 
 /// Why a pattern is not read.

@@ -150,13 +150,6 @@ impl Element<'_> {
     /// # Errors
     /// Fields that are no strict JSON object.
     pub fn change(&self, edit: Edit<'_>) -> Result<Vec<u8>, ParseError> {
-        let fields = match edit {
-            Edit::Fields(body) => Some(parse(body)?),
-            _ => None,
-        };
-        if fields.as_ref().is_some_and(|fields| !matches!(fields.kind, Kind::Object(_))) {
-            return Err(not_misp("the change of an element is not an object"));
-        }
         let mut out = Tokens::event();
         for (list, uuid) in &self.path {
             out.key(list.key());
@@ -169,18 +162,21 @@ impl Element<'_> {
                 out.text("timestamp", "0");
             }
         }
-        match (edit, &fields) {
-            (Edit::Fields(_), Some(fields)) => {
+        match edit {
+            Edit::Fields(body) => {
+                let fields = parse(body)?;
+                if !matches!(fields.kind, Kind::Object(_)) {
+                    return Err(not_misp("the change of an element is not an object"));
+                }
                 let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
-                let inner = wrapper.filter(|inner| matches!(inner.kind, Kind::Object(_))).unwrap_or(fields);
+                let inner = wrapper.filter(|inner| matches!(inner.kind, Kind::Object(_))).unwrap_or(&fields);
                 for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
                     out.field(key, value.raw);
                 }
             }
-            (Edit::Delete, _) => out.field("deleted", "true"),
-            (Edit::Tag { name, is_local }, _) => write_tag(&mut out, name, ("local", is_local)),
-            (Edit::Untag(name), _) => write_tag(&mut out, name, ("deleted", true)),
-            (Edit::Fields(_), None) => {}
+            Edit::Delete => out.field("deleted", "true"),
+            Edit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
+            Edit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
         }
         for _ in &self.path {
             out.close('}');

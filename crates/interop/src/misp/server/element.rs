@@ -141,6 +141,13 @@ pub(super) fn set_defaults<const N: usize>(fields: &mut Fields, defaults: [(&str
     }
 }
 
+pub(super) fn append(element: &mut Fields, list: &str, member: Value) {
+    match element.entry(list).or_insert(Value::Null) {
+        Value::Array(members) => members.push(member),
+        other => *other = Value::Array(vec![member]),
+    }
+}
+
 pub(super) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
 }

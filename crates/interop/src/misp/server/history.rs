@@ -13,7 +13,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
 use super::deleted::{DELETED, TEMPLATE, empty_file, has_file, nothing_said};
-use super::element::uuid_of;
+use super::element::{append, uuid_of};
 use super::for_server::unstamp_attributes;
 use super::outline::{Outline, Outlined};
 use super::tree::plain;
@@ -312,13 +312,6 @@ fn remove_tags(element: &mut Fields, fetched: &Tags) {
     let current: HashSet<String> = tag_names(element).collect();
     for name in fetched.iter().filter(|name| !current.contains(name.as_ref())) {
         append(element, "Tag", json!({ "name": name.as_ref(), "deleted": true, "local": false }));
-    }
-}
-
-fn append(element: &mut Fields, list: &str, member: Value) {
-    match element.entry(list).or_insert(Value::Null) {
-        Value::Array(members) => members.push(member),
-        other => *other = Value::Array(vec![member]),
     }
 }
 

@@ -29,8 +29,7 @@ fn add<'t>(event: &mut Fields, names: impl IntoIterator<Item = &'t str>) {
         if tags.iter().any(|tag| tag.get("name").and_then(Value::as_str) == Some(name)) {
             continue;
         }
-        let mut tag = Fields::new();
-        tag.extend([("name".to_owned(), json!(name)), ("local".to_owned(), json!(true))]);
+        let mut tag = Fields::from_iter([("name".to_owned(), json!(name)), ("local".to_owned(), json!(true))]);
         complete_tag(&mut tag);
         tags.push(Value::Object(tag));
     }

@@ -8,7 +8,7 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::element::uuid_of;
+use super::element::{append, uuid_of};
 use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, moment, number_of};
 use crate::sightings::{Sighting, SightingKind};
 
@@ -51,11 +51,9 @@ impl SightingReport {
             Some(Value::String(text)) => text.trim().to_owned(),
             _ => String::new(),
         };
-        let values: Vec<String> = match asked.get("values") {
-            Some(Value::Array(values)) => values.iter().filter_map(|value| value.as_str().map(str::to_owned)).collect(),
-            _ => Vec::new(),
-        };
-        let values: Vec<String> = values.into_iter().chain([text("value")]).filter(|value| !value.is_empty()).collect();
+        let values = asked.get("values").and_then(Value::as_array).into_iter().flatten();
+        let values = values.filter_map(Value::as_str).map(str::to_owned);
+        let values: Vec<String> = values.chain([text("value")]).filter(|value| !value.is_empty()).collect();
         if values.len() > VALUES_MAX {
             return Err(CriteriaError::TooMany);
         }
@@ -244,15 +242,9 @@ impl ServedEvent {
     /// Puts sightings to those of their attributes that are here, and takes them out of `waiting`.
     pub fn add_sightings(&mut self, waiting: &mut SightingsByAttribute) {
         let mut add = |attribute: &mut Fields| {
-            let seen = uuid_of(attribute).and_then(|uuid| waiting.0.remove(&uuid)).unwrap_or_default();
-            let seen: Vec<Value> =
-                seen.iter().map(|sighting| sighting.with_reporter_numbered(&self.numbering).into()).collect();
-            if !seen.is_empty() {
+            for sighting in uuid_of(attribute).and_then(|uuid| waiting.0.remove(&uuid)).unwrap_or_default() {
                 // The own organisation also sees those that stand in the event itself.
-                match attribute.entry("Sighting").or_insert_with(|| Value::Array(Vec::new())) {
-                    Value::Array(known) => known.extend(seen),
-                    other => *other = seen.into(),
-                }
+                append(attribute, "Sighting", sighting.with_reporter_numbered(&self.numbering).into());
             }
         };
         members_mut(&mut self.fields, "Attribute").for_each(&mut add);

@@ -1,5 +1,6 @@
 //! The entries of a list, in the form in which they are found fast.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 
 use aho_corasick::AhoCorasick;
@@ -120,25 +121,22 @@ fn expression(entry: &str) -> Option<Regex> {
 pub(super) struct Networks {
     networks: HashSet<IpNet>,
     /// With whether they are of IPv4, the longest first: the closest network says most.
-    lengths: BTreeSet<(bool, std::cmp::Reverse<u8>)>,
+    lengths: BTreeSet<(bool, Reverse<u8>)>,
 }
 
 impl Networks {
     fn new(networks: Vec<IpNet>) -> Self {
         let lengths =
-            networks.iter().map(|network| (is_v4(network), std::cmp::Reverse(network.prefix_len()))).collect();
+            networks.iter().map(|network| (network.addr().is_ipv4(), Reverse(network.prefix_len()))).collect();
         Self { networks: networks.into_iter().collect(), lengths }
     }
 
     fn around(&self, inner: &IpNet) -> Option<IpNet> {
-        let lengths = self.lengths.iter().filter(|(v4, length)| *v4 == is_v4(inner) && length.0 <= inner.prefix_len());
+        let lengths =
+            self.lengths.iter().filter(|(v4, length)| *v4 == inner.addr().is_ipv4() && length.0 <= inner.prefix_len());
         lengths
             .filter_map(|(_, length)| IpNet::new(inner.addr(), length.0).ok())
             .map(|network| network.trunc())
             .find(|network| self.networks.contains(network))
     }
-}
-
-fn is_v4(network: &IpNet) -> bool {
-    matches!(network, IpNet::V4(_))
 }

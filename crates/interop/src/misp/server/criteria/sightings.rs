@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::parameters::{Span, given, page, refuse_others, terms};
-use super::{CriteriaError, EventName, Match, Page, Terms, is_true};
+use super::{CriteriaError, EventName, Match, Page, Terms, accept, is_true};
 use crate::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
 
 /// Events or attributes in one search.
@@ -96,15 +96,13 @@ impl SightingCriteria {
 
     /// Whether a sighting is a result.
     pub fn accept(&self, served: &ServedSighting) -> bool {
-        let accept = |terms: &Option<Terms>, values: &[&str]| {
-            terms.as_ref().is_none_or(|terms| terms.accept(values.iter().copied()))
-        };
         let (reporter, kind) = (&served.reporter, served.sighting.kind.number().to_string());
         let [id, legacy_id] = [number_of, legacy_number_of].map(|id| id(&reporter.uuid).to_string());
+        let uuid = reporter.uuid.hyphenated();
         self.seen.holds(served.sighting.seen.0)
-            && accept(&self.kind, &[&kind])
-            && accept(&self.source, &[&served.source])
-            && accept(&self.organisation, &[&reporter.uuid.hyphenated(), &id, &legacy_id, &reporter.name])
+            && accept(&self.kind, [kind.as_str()])
+            && accept(&self.source, [served.source.as_str()])
+            && accept(&self.organisation, [&uuid, &id, &legacy_id, &reporter.name].map(String::as_str))
     }
 }
 
