@@ -33,6 +33,7 @@ async fn a_machine_posts_a_sensor_report_once_and_gets_the_field_of_each_fault()
     {
         let reply = post(&body).await;
         assert_eq!((reply.status, &reply.json()["fields"][0]["field"]), (StatusCode::BAD_REQUEST, &json!(field)));
+        assert_eq!((&reply.json()["url"], &reply.json()["name"]), (&json!("/alerts"), &reply.json()["message"]));
     }
 }
 

@@ -292,6 +292,39 @@ fn a_nested_term_is_found_by_each_level_above_it() {
 }
 
 #[test]
+fn single_terms_and_ranges_of_one_query_are_found_in_every_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let hasher = store.catalog.term_hasher().unwrap();
+    for n in 1..=6 {
+        let mut entry = entry(&store, &[&format!("value {n}"), "shared"]);
+        entry.add(hasher.nested(1, &[(&[n as u8 % 3], 3), (&[n as u8], 4)]));
+        store.receive(vec![reception(record(n, 1), Some(entry))]).unwrap();
+        if n % 2 == 1 {
+            store.db.flush().unwrap();
+        }
+    }
+    let mut mixed = query(&store, &[&["value 1", "absent", "value 4"], &["shared"]]);
+    mixed.terms[0].push(hasher.nested(1, &[(&[0], 3)]));
+    assert_eq!(numbers(&store, mixed), [1, 3, 4, 6]);
+}
+
+#[test]
+fn a_later_check_finds_a_lost_payload_among_many_and_reads_no_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.receive((1..=600).map(|n| reception(record(n, 1), None)).collect()).unwrap();
+    assert_eq!(store.find_unreadable(|| true).unwrap().objects, 0);
+    let key = |n| store.logs.object_key(&record(n, 1).object).unwrap();
+    let mut batch = store.db.batch();
+    batch.delete(Cf::Payload, key(555));
+    // Only decrypting would notice this.
+    batch.put(Cf::Payload, key(300), [0; 40]);
+    batch.commit().unwrap();
+    assert_eq!(store.find_unreadable(|| true).unwrap().objects, 1);
+}
+
+#[test]
 fn erasure_leaves_no_entry_and_keeps_the_postings_of_other_versions() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());

@@ -194,6 +194,18 @@ fn lost_keys_are_counted_also_where_their_slots_were_used_again() {
 }
 
 #[test]
+fn a_later_check_finds_a_damaged_slot_and_a_lost_segment() {
+    let (disk, store) = Disk::new();
+    assert_eq!(unreadable(&store), (0, 0));
+    flip(&disk.path("erase/00000000"), 20);
+    assert_eq!(unreadable(&store), (1, 0));
+    flip(&disk.path("erase/00000000"), 20);
+    assert_eq!(unreadable(&store), (0, 0));
+    fs::remove_file(disk.path("erase/00000000")).unwrap();
+    assert_eq!(unreadable(&store), (2, 1));
+}
+
+#[test]
 fn fsck_finds_missing_keys_without_the_token() {
     let (disk, store) = Disk::new();
     drop(store);

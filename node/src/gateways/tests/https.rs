@@ -309,6 +309,13 @@ async fn every_route_is_described() {
     assert_eq!(mounted.iter().collect::<BTreeSet<_>>(), described);
 }
 
+#[test]
+fn every_taxii_response_is_described_with_its_own_media_type() {
+    let paths = DESCRIPTION.paths.paths.iter().filter(|(path, _)| path.starts_with("/taxii2"));
+    let described = serde_json::to_string(&Vec::from_iter(paths)).unwrap();
+    assert!(described.contains("application/taxii+json") && !described.contains("application/json"), "{described}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_get_one_answer_to_everything() {
     let bench = Bench::open().await;
