@@ -10,7 +10,7 @@ use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
 use cresset_interop::convert::{MispEvent, StixObjects, to_misp, to_stix};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{Organisation, Portions, ServedEvent, Shelf};
+use cresset_interop::misp::server::{Organisation, Portions, ServedEvent, ServerContext};
 use cresset_interop::{Formats, Loss, RebuildError};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::view::VerifiedView;
@@ -66,7 +66,7 @@ fn event(
     let Some(MispEvent { view, losses }) = converted else { return Ok(None) };
     let uuid = uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, b"cresset/unnamed-source");
     let unnamed = Organisation { uuid: ObjectUuid(uuid.into_bytes()), name: "Unnamed source".to_owned() };
-    let portions = Portions::new(view, Shelf { host: &unnamed, creator: &unnamed, published })?;
+    let portions = Portions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
     let event = ServedEvent::joined(portions.iter())?;
     Ok(event.map(|event| (event.into_document(), losses)))
 }

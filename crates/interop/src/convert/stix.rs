@@ -12,7 +12,7 @@ use super::misp::{Event, Purpose, strictest, view_of};
 use crate::format::{Loss, RebuildError};
 use crate::json;
 use crate::misp::MISP_MEDIA_TYPE;
-use crate::misp::server::{Organisation, Portions, Shelf, is_annotation_event};
+use crate::misp::server::{Organisation, Portions, ServerContext, is_annotation_event};
 use crate::moment::in_seconds;
 use crate::registry::Formats;
 use crate::stix::{
@@ -96,7 +96,7 @@ fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, Rebuil
     let markings = Markings::of(&view);
     let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
     let published = UnixSeconds(in_seconds(view.share().version.0));
-    let portions = Portions::new(view, Shelf { host: &unnamed, creator: &unnamed, published })?;
+    let portions = Portions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
     let (mut converter, mut objects, mut last) = (EventConverter::default(), Vec::new(), None);
     losses.into_iter().for_each(|loss| converter.add_loss(loss.what));
     let marked = |object: &Value| StixObject::of_value(object, markings.of_object(object));

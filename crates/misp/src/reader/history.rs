@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::access::{AccountId, Checkpoint, Grant, ObjectHandle, Visibility};
-use cresset_interop::misp::server::{EventName, History, Outline, ServedEvent, ServedSighting, Shelf, in_seconds};
+use cresset_interop::misp::server::{
+    EventName, History, Outline, ServedEvent, ServedSighting, ServerContext, in_seconds,
+};
 use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
@@ -214,7 +216,7 @@ impl EventReader<'_> {
 
     fn stand_in(&self, handle: &ObjectHandle) -> ServedEvent {
         let host = host(&self.events.hub);
-        let context = Shelf { host: &host, creator: &host, published: handle.stored };
+        let context = ServerContext { host: &host, creator: &host, published: handle.stored };
         ServedEvent::retired(handle.object.uuid, served_version(handle), context)
     }
 

@@ -5,7 +5,8 @@ use cresset_hub::access::{
 };
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
-    EventName, IndexEntry, PackedEntry, Portions, Selection, Shelf, annotation_events, first_uuid, portable_uuid,
+    EventName, IndexEntry, PackedEntry, Portions, Selection, ServerContext, annotation_events, first_uuid,
+    portable_uuid,
 };
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
@@ -200,7 +201,7 @@ impl<'a> EventReader<'a> {
         let Events { hub, ids, .. } = self.events;
         let ObjectHandle { object, origin, stored, .. } = *handle;
         let (host, creator) = (host(hub), member(hub, &origin).filter(|_| !is_anonymous));
-        let context = Shelf { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
+        let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
         let portions = Portions::new(view, context);
         let portions = portions.map(|event| event.with_numbering(ids.numbering().clone()));
         portions.and_then(EventView::of).map_err(|error| log_rebuild_error(&object.uuid, error)).ok()

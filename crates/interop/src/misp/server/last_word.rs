@@ -6,16 +6,16 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
 use super::number::derived_uuid;
-use super::{DELETED, Fields, ServedEvent, Shelf, is_true, members, number_of, portable_uuid, text};
+use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, number_of, portable_uuid, text};
 use crate::moment::date_of;
 
 impl ServedEvent {
     /// An empty stand-in for an event that the reader saw in an earlier version and may not see any more. It tells nothing of any version,
     /// not even whose it is.
-    pub fn retired(uuid: ObjectUuid, version: ObjectVersion, shelf: Shelf<'_>) -> Self {
+    pub fn retired(uuid: ObjectUuid, version: ObjectVersion, context: ServerContext<'_>) -> Self {
         let mut event = Self::undisclosed(uuid, version);
         let markings = event.markings.clone();
-        event.complete(shelf, version, &markings);
+        event.complete(context, version, &markings);
         event.fields.insert("info".into(), DELETED.into());
         event.fields.insert("Tag".into(), Value::Array(Vec::new()));
         event.fields.insert("locked".into(), true.into());

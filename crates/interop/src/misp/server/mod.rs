@@ -107,7 +107,7 @@ pub struct Organisation {
 
 /// What a server says about an event that the event itself does not.
 #[derive(Clone, Copy, Debug)]
-pub struct Shelf<'a> {
+pub struct ServerContext<'a> {
     /// Whose server it is.
     pub host: &'a Organisation,
     /// Who counts as the creator where the event names nobody.
@@ -115,6 +115,10 @@ pub struct Shelf<'a> {
     /// Since when the server has it.
     pub published: UnixSeconds,
 }
+
+/// Former name of [`ServerContext`].
+#[deprecated = "use `ServerContext`"]
+pub type Shelf<'a> = ServerContext<'a>;
 
 /// One event or a portion of one, complete: identity, numbers and defaults on every element.
 #[derive(Clone, Debug, PartialEq)]
@@ -133,13 +137,13 @@ impl ServedEvent {
         share: &PublishShare,
         document: &[u8],
         markings: Arc<Markings>,
-        shelf: Shelf<'_>,
+        context: ServerContext<'_>,
         numbering: Numbering,
     ) -> Result<Self, RebuildError> {
         let (fields, mut groups) = (event_fields(document)?, for_server::Groups::new());
         for_server::collect_groups(&fields, &mut groups);
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
-        event.complete(shelf, share.version, &markings);
+        event.complete(context, share.version, &markings);
         event.complete_elements(&markings);
         event.number_other_elements();
         conform::conform(&mut event.fields);
@@ -204,11 +208,11 @@ impl ServedEvent {
         );
     }
 
-    fn complete(&mut self, shelf: Shelf<'_>, version: ObjectVersion, markings: &Markings) {
-        let (mut host, fields) = (organisation(shelf.host), &mut self.fields);
+    fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &Markings) {
+        let (mut host, fields) = (organisation(context.host), &mut self.fields);
         let mut creator = match fields.remove("Orgc") {
             Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => numbered(creator),
-            _ => organisation(shelf.creator),
+            _ => organisation(context.creator),
         };
         let is_foreign = creator.get("uuid") != host.get("uuid");
         host.insert("local".into(), true.into());
@@ -222,9 +226,9 @@ impl ServedEvent {
             ("Org", host.into()),
             ("Orgc", creator.into()),
             ("timestamp", version.to_string().into()),
-            // Whatever is on the shelf was published; this is when it came to stand there.
+            // Whatever the hub serves was published; this is when it was stored here.
             ("published", true.into()),
-            ("publish_timestamp", shelf.published.to_string().into()),
+            ("publish_timestamp", context.published.to_string().into()),
             ("distribution", markings.container().level().into()),
             ("sharing_group_id", "0".into()),
             // Nobody but its creator changes it.

@@ -8,7 +8,7 @@ use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
 use super::markings::Markings;
-use super::{Numbering, Organisation, ServedEvent, Shelf, is_true};
+use super::{Numbering, Organisation, ServedEvent, ServerContext, is_true};
 use crate::format::RebuildError;
 use crate::misp::portions::{CONTENT, Plan};
 use crate::misp::{WRAPPER, check_format};
@@ -34,18 +34,18 @@ impl Portions {
     /// # Errors
     /// A view of another format, and one that makes no JSON that others read. Paths that contradict each other show only when their portion
     /// is made.
-    pub fn new(view: VerifiedView, shelf: Shelf<'_>) -> Result<Self, RebuildError> {
+    pub fn new(view: VerifiedView, context: ServerContext<'_>) -> Result<Self, RebuildError> {
         check_format(&view)?;
         let plan = Plan::of(&view)?;
-        Self::planned(view, plan, shelf)
+        Self::planned(view, plan, context)
     }
 
-    pub(super) fn planned(view: VerifiedView, plan: Plan, shelf: Shelf<'_>) -> Result<Self, RebuildError> {
+    pub(super) fn planned(view: VerifiedView, plan: Plan, context: ServerContext<'_>) -> Result<Self, RebuildError> {
         if plan.has_strange_number {
             return Err(RebuildError::Number);
         }
         let markings = Arc::new(Markings::of(view.units(), &view.share().marking));
-        let Shelf { host, creator, published } = shelf;
+        let ServerContext { host, creator, published } = context;
         let numbering = Numbering::default();
         Ok(Self { view, plan, markings, host: host.clone(), creator: creator.clone(), published, numbering })
     }
@@ -115,8 +115,8 @@ impl Portions {
 
     fn portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
         let document = self.plan.document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
-        let shelf = Shelf { host: &self.host, creator: &self.creator, published: self.published };
-        ServedEvent::completed(self.view.share(), &document, self.markings.clone(), shelf, self.numbering.clone())
+        let context = ServerContext { host: &self.host, creator: &self.creator, published: self.published };
+        ServedEvent::completed(self.view.share(), &document, self.markings.clone(), context, self.numbering.clone())
     }
 }
 

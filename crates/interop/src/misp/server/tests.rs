@@ -21,14 +21,14 @@ pub(super) fn view_of(parsed: &Parsed, keep: &dyn Fn(&Unit) -> bool) -> Verified
     verify(&payload, &share).unwrap()
 }
 
-pub(super) fn on_shelf<T>(take: impl FnOnce(Shelf<'_>) -> T) -> T {
+pub(super) fn with_context<T>(take: impl FnOnce(ServerContext<'_>) -> T) -> T {
     let host = Organisation { uuid: ObjectUuid([7; 16]), name: "AT hub.at.example".to_owned() };
     let creator = Organisation { uuid: ObjectUuid([8; 16]), name: "EE hub.ee.example".to_owned() };
-    take(Shelf { host: &host, creator: &creator, published: UnixSeconds(1_795_000_000) })
+    take(ServerContext { host: &host, creator: &creator, published: UnixSeconds(1_795_000_000) })
 }
 
 fn served(parsed: &Parsed) -> ServedEvent {
-    let portions = on_shelf(|shelf| Portions::new(view_of(parsed, &|_| true), shelf)).unwrap();
+    let portions = with_context(|context| Portions::new(view_of(parsed, &|_| true), context)).unwrap();
     ServedEvent::joined(portions.iter()).unwrap().unwrap()
 }
 

@@ -2,7 +2,7 @@ use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use super::super::tests::{corpus, on_shelf, view_of};
+use super::super::tests::{corpus, view_of, with_context};
 use super::super::{DocumentWriter, Fields, IndexEntry, PackedEvent, PackedShown, Sender, Stamp, merge, merge_packed};
 use super::*;
 use crate::misp::MispFormat;
@@ -10,7 +10,7 @@ use crate::{Format, Parsed};
 
 fn portions(view: &VerifiedView, room: usize) -> Portions {
     let plan = Plan::with_room(view, room).unwrap();
-    on_shelf(|shelf| Portions::planned(view.clone(), plan, shelf)).unwrap()
+    with_context(|context| Portions::planned(view.clone(), plan, context)).unwrap()
 }
 
 fn written(portions: &Portions) -> String {
@@ -29,8 +29,8 @@ fn check(view: &VerifiedView, place: &str) -> usize {
     // Nothing but completion stands between a portion and the document that has always been made.
     let document = MispFormat.rebuild(view).unwrap();
     let markings = Markings::of(view.units(), &view.share().marking);
-    let mut expected = on_shelf(|shelf| {
-        ServedEvent::completed(view.share(), &document, Arc::new(markings.clone()), shelf, Numbering::default())
+    let mut expected = with_context(|context| {
+        ServedEvent::completed(view.share(), &document, Arc::new(markings.clone()), context, Numbering::default())
     })
     .unwrap()
     .fields;
@@ -172,7 +172,7 @@ fn what_no_reader_of_json_holds_shows_at_once() {
     let check = |number: &str, is_strange: bool| {
         let event = format!(r#"{{"Event":{{"uuid":"0b1c2d3e-0000-4000-8000-000000000001","info":"x","x":{number}}}}}"#);
         let view = view_of(&MispFormat.parse_one(event.as_bytes()).unwrap(), &|_| true);
-        let made = on_shelf(|shelf| Portions::new(view, shelf));
+        let made = with_context(|context| Portions::new(view, context));
         assert_eq!(made.err(), is_strange.then_some(RebuildError::Number), "{number}");
     };
     check("-1e999", true);
