@@ -34,6 +34,8 @@ pub(crate) struct Reads {
     pub(crate) stop_s: f64,
     /// The most resident memory from that start to the last search.
     pub(crate) peak_mib: u64,
+    /// Resident code after the last search. How much of it the kernel maps differs between machines.
+    pub(crate) code_mib: u64,
 }
 
 impl Reads {
@@ -145,7 +147,8 @@ fn restart_and_search(
     let searches = SEARCHES.iter().map(|search| runtime.block_on(time(client, search, held)));
     let searches = searches.collect::<Result<_>>()?;
     let peak_mib = network.pid(hub).and_then(figures::peak_mib).context("cannot read the hub's memory")?;
-    Ok(Reads { events: held, searches, start_s, stop_s, peak_mib })
+    let code_mib = network.pid(hub).and_then(figures::code_mib).context("cannot read the hub's memory")?;
+    Ok(Reads { events: held, searches, start_s, stop_s, peak_mib, code_mib })
 }
 
 async fn time(client: &Client, search: &Search, held: usize) -> Result<Timing> {

@@ -92,6 +92,7 @@ fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
     });
     let process = [
         beside("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, &at_small),
+        beside("    of that, mapped code", large.code_mib as f64, " MiB", small.code_mib as f64, &at_small),
         beside("  start to first search", large.start_s, " s", small.start_s, &at_small),
         beside("  stop after the import", large.stop_s, " s", small.stop_s, &at_small),
     ];
