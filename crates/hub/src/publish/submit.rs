@@ -175,7 +175,7 @@ impl Publisher {
             }
             let (before, mut _requested) = (service.catalog.head()?, None);
             let mut answer = release_planned(service, &request, |plans| {
-                _requested = Some(service.related.requested.enter(plans.iter().map(|it| it.plan.object).collect()));
+                _requested = Some(service.related.requested.enter_free(plans.iter().map(|it| it.plan.object)));
             })?;
             related::after_release(service, before, &mut answer);
             Ok(answer)

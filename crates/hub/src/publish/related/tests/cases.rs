@@ -427,6 +427,18 @@ async fn a_request_reads_no_more_in_a_larger_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_request_does_not_wait_for_an_earlier_one_of_its_document() {
+    let mut hubs = Hubs::start().await;
+    let (publisher, bundle) =
+        (hubs.origin.services.publisher.clone(), hubs.bundle(&[SET.indicator(1, GREEN, "zq1.example.org")]));
+    let uuid = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
+    let _earlier = publisher.related.requested.enter([uuid].into());
+    let request = hubs.send(bundle.to_string(), PublishQuery::default());
+    tokio::time::timeout(Duration::from_secs(120), request).await.expect("it waits for the earlier request");
+    assert!(hubs.has_text("zq1.example.org", false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_background_task_leaves_a_new_document_to_its_request() {
     let mut hubs = Hubs::start().await;
     let (publisher, catalog) = (hubs.origin.services.publisher.clone(), hubs.origin.services.catalog.clone());
