@@ -140,7 +140,7 @@ fn leaves_of(
     let mut granted = Vec::new();
     let mut views = Vec::new();
     let schema = service.catalog.formats.schema(&object.media_type);
-    for (number, view) in planned.plan.views.iter().enumerate() {
+    let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
         let payload = tree.view_attributes(&view.payload_filter_in(schema, object))?;
         if payload.bytes() > OBJECT_BYTES_MAX {
             return Err(PublishError::TooLarge(payload.bytes()));
@@ -163,7 +163,10 @@ fn leaves_of(
         views.push(PublishedViewLeaf { view: number, position: leaves.len(), bytes });
         let key = publish_key(object, view);
         leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
-    }
+        Ok(())
+    });
+    // Their grants never reach the log, and must not count against the hourly limit.
+    added.inspect_err(|_| granted.iter().for_each(|key| service.log.audiences.forget(key)))?;
     Ok(Made { leaves, views, granted })
 }
 
