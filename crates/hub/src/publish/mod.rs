@@ -69,7 +69,7 @@ pub use related::MarkingAnswers;
 pub use rounds::execute;
 pub(crate) use rounds::{check_quality, check_second_person};
 pub(crate) use supersede::preview;
-pub use under_way::UnderWay;
+pub use under_way::{Passage, UnderWay};
 
 /// Plans, holds and releases the objects of this hub.
 pub struct Publisher {

@@ -1,4 +1,4 @@
-//! Locks the objects that are being published, so that no version gets two contents.
+//! Locks on single objects. Publishing takes them so that no version gets two contents.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +13,14 @@ pub struct UnderWay {
 }
 
 /// Holds the lock on some objects until it is dropped.
-pub(super) struct Passage<'w> {
+pub struct Passage<'w> {
     under_way: &'w UnderWay,
     objects: BTreeSet<ObjectUuid>,
 }
 
 impl UnderWay {
     /// Waits until all of these are free, and locks them at once to avoid deadlock.
-    pub(super) fn enter(&self, objects: BTreeSet<ObjectUuid>) -> Passage<'_> {
+    pub fn enter(&self, objects: BTreeSet<ObjectUuid>) -> Passage<'_> {
         let is_busy = |taken: &mut BTreeSet<ObjectUuid>| !taken.is_disjoint(&objects);
         let mut taken = self.objects.lock();
         self.ended.wait_while(&mut taken, is_busy);
@@ -35,7 +35,8 @@ impl UnderWay {
         Passage { under_way: self, objects: objects.filter(|object| taken.insert(*object)).collect() }
     }
 
-    pub(super) fn is_locked(&self, object: &ObjectUuid) -> bool {
+    /// Whether [`Self::enter`] would wait for this object.
+    pub fn is_locked(&self, object: &ObjectUuid) -> bool {
         self.objects.lock().contains(object)
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
+use cresset_hub::access::Reader;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::Semaphore;
@@ -52,7 +53,8 @@ impl Server {
         found.ok_or_else(|| not_found("collection"))
     }
 
-    /// Reads a page, and makes something of it while still on the blocking thread.
+    /// Reads a page, and makes something of it while still on the blocking thread. The documents of the next pages are opened while the
+    /// client takes this one.
     async fn read<T: Send + 'static>(
         &self,
         caller: Caller,
@@ -60,9 +62,16 @@ impl Server {
         filter: Filter,
         make: impl FnOnce(Page) -> T + Send + 'static,
     ) -> Result<T, HttpError> {
-        let library = self.library.clone();
+        let (library, account) = (self.library.clone(), caller.clone());
         read_as(&self.library.access, caller, Surface::Taxii, move |reader| {
-            Ok(make(Session::new(&library, reader)?.page(&collection, &filter)?))
+            let page = Session::new(&library, reader)?.page(&collection, &filter)?;
+            for &slot in &page.ahead {
+                let (library, access, account) = (library.clone(), library.access.clone(), account.clone());
+                let open = move |reader: &Reader<'_>| Ok(Session::new(&library, reader)?.read_ahead(slot)?);
+                // A failure shows when a page reaches that document.
+                tokio::spawn(async move { read_as(&access, account, Surface::Taxii, open).await });
+            }
+            Ok(make(page))
         })
         .await
     }

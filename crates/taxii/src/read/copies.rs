@@ -67,6 +67,7 @@ impl<'a> Session<'a> {
         if let Some(document) = self.open.get(&holder.slot.document) {
             return Ok(Some(document.clone()));
         }
+        let _opening = self.library.opening.enter([holder.slot.document].into());
         let document = self.reader.derive(&holder.handle, |shown| Document::of(&self.library.formats, shown.view()))?;
         if let Some(document) = &document {
             if self.open_bytes > OPEN_BYTES_MAX {
@@ -79,27 +80,17 @@ impl<'a> Session<'a> {
         Ok(document)
     }
 
-    /// Opens a large document and, on a second thread, the one after it, which this page or the next needs.
-    pub(super) fn read_ahead(&mut self, holder: &Holder, next: Slot) -> Result<(), StoreError> {
-        let next = if self.is_worth_a_thread(holder)? { self.holder(next)? } else { None };
-        let Some(next) = next else { return Ok(()) };
-        if !self.is_worth_a_thread(&next)? {
-            return Ok(());
+    /// Opens a document into the hub's cache, for a page that the client has yet to ask for.
+    pub(crate) fn read_ahead(&mut self, slot: Slot) -> Result<(), StoreError> {
+        match self.holder(slot)? {
+            Some(holder) if self.is_worth_a_thread(&holder)? => self.open(&holder).map(drop),
+            _ => Ok(()),
         }
-        let (reader, library, handle) = (self.reader, self.library, &next.handle);
-        // A failure shows when a page reaches that document.
-        let ahead = move || drop(reader.derive(handle, |shown| Document::of(&library.formats, shown.view())));
-        std::thread::scope(|scope| {
-            if let Err(error) = std::thread::Builder::new().spawn_scoped(scope, ahead) {
-                tracing::debug!(%error, "cannot read ahead");
-            }
-            self.open(holder).map(drop)
-        })
     }
 
     /// Never for TLP:RED: the access log must show only what was served.
-    fn is_worth_a_thread(&self, holder: &Holder) -> Result<bool, StoreError> {
-        if !READ_AHEAD_UNITS.contains(&holder.handle.units) {
+    pub(super) fn is_worth_a_thread(&self, holder: &Holder) -> Result<bool, StoreError> {
+        if !READ_AHEAD_UNITS.contains(&holder.handle.units) || self.library.opening.is_locked(&holder.slot.document) {
             return Ok(false);
         }
         let grant = self.reader.visibility(&holder.handle)?.grant();

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Access, AccountId};
 use cresset_hub::catalog::Catalog;
+use cresset_hub::publish::UnderWay;
 use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -39,6 +40,8 @@ pub(crate) struct Library {
     /// are keyed hashes, and a hint is followed only through a reader.
     hints: moka::sync::Cache<u64, ObjectUuid>,
     hasher: RandomState,
+    /// Documents that are being opened, so that a page waits for one that is read ahead.
+    opening: UnderWay,
 }
 
 impl Library {
@@ -53,6 +56,7 @@ impl Library {
                 .eviction_policy(moka::policy::EvictionPolicy::lru())
                 .build(),
             hasher: RandomState::new(),
+            opening: UnderWay::default(),
         }
     }
 

@@ -14,6 +14,7 @@ use super::collection::Collection;
 use super::copies::{COMPARED_MAX, HOLDERS_MAX, Holder, Holders, Session};
 use super::document::{Document, Object};
 use super::filter::Filter;
+use super::timeline::Slot;
 use crate::time::Micros;
 
 /// A page ends after the object that exceeds this.
@@ -24,6 +25,8 @@ const PAGE_TIME_MAX: Duration = Duration::from_secs(20);
 const LOOKUPS_MIN: usize = 16;
 /// A client that asks for shorter pages may not want the next one.
 const READ_AHEAD_LIMIT_MIN: usize = 100;
+/// Opening a document takes about twice as long as serving it.
+const READ_AHEAD_DOCUMENTS: usize = 2;
 
 /// An object in a page.
 pub(crate) struct Found<'p> {
@@ -44,6 +47,8 @@ pub(crate) struct Page {
     objects: Vec<(Arc<Document>, usize, Micros)>,
     /// If there are more: the time after which they were added. It is that of something that the reader sees.
     pub(crate) next: Option<Micros>,
+    /// Documents that the next pages will need, for [`Session::read_ahead`].
+    pub(crate) ahead: Vec<Slot>,
     /// Hashes of the objects' texts: documents repeat marking definitions and identities.
     texts: HashSet<u64>,
     bytes: usize,
@@ -104,16 +109,24 @@ impl Session<'_> {
             for (number, slot) in slots.iter().enumerate() {
                 let Some(holder) = self.holder(*slot)? else { continue };
                 if self.may_have_types(&holder, search.filter)? {
-                    if let Some(next) = slots.get(number + 1).filter(|_| search.filter.limit >= READ_AHEAD_LIMIT_MIN) {
-                        self.read_ahead(&holder, *next)?;
-                    }
                     self.add_document(&holder, search)?;
                 }
                 if search.page.next.is_some() {
-                    return Ok(());
+                    return self.note_ahead(slots.get(number + 1..).unwrap_or_default(), search);
                 }
             }
         }
+    }
+
+    fn note_ahead(&self, following: &[Slot], search: &mut Search<'_>) -> Result<(), StoreError> {
+        let count = if search.filter.limit >= READ_AHEAD_LIMIT_MIN { READ_AHEAD_DOCUMENTS } else { 0 };
+        for slot in following.iter().take(count) {
+            let Some(holder) = self.holder(*slot)? else { continue };
+            if self.is_worth_a_thread(&holder)? && self.may_have_types(&holder, search.filter)? {
+                search.page.ahead.push(*slot);
+            }
+        }
+        Ok(())
     }
 
     fn look_up_ids(&mut self, search: &mut Search<'_>) -> Result<(), StoreError> {

@@ -39,7 +39,7 @@ const GAP_MICROS: u64 = 256;
 /// The place of a document.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     #[n(0)]
     pub(super) document: ObjectUuid,
     #[n(1)]
