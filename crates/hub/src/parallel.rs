@@ -51,7 +51,7 @@ fn threads(name: &'static str) -> Option<ThreadPool> {
 }
 
 /// Only Linux has a nice value for each thread.
-fn lower_priority() {
+pub(crate) fn lower_priority() {
     if cfg!(target_os = "linux")
         && let Err(error) = rustix::process::nice(NICE)
     {

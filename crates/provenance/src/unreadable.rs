@@ -57,6 +57,18 @@ impl Store {
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys, the database's, I/O errors.
     pub fn find_unreadable(&self, go_on: impl Fn() -> bool) -> Result<Unreadable> {
+        self.find_unreadable_in_passes(go_on, || {})
+    }
+
+    /// [`Store::find_unreadable`], which calls `keys_checked` before it looks for the payloads. That takes most of the time.
+    ///
+    /// # Errors
+    /// As [`Store::find_unreadable`].
+    pub fn find_unreadable_in_passes(
+        &self,
+        go_on: impl Fn() -> bool,
+        keys_checked: impl FnOnce(),
+    ) -> Result<Unreadable> {
         let keys = self.keys.data_keys()?;
         let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
@@ -64,33 +76,21 @@ impl Store {
         let mut intact = HashMap::new();
         let mut is_intact = |DataKeyId(id)| {
             let (segment, slot) = (id / SLOTS_PER_SEGMENT, (id % SLOTS_PER_SEGMENT) as usize);
-            was_verified && intact.entry(segment).or_insert_with(|| keys.intact_slots(segment)).get(slot) == Some(&true)
+            intact.entry(segment).or_insert_with(|| keys.intact_slots(segment)).get(slot) == Some(&true)
         };
-        let mut keyed = self.keyed_objects().chain(self.keyed_documents()).peekable();
-        while keyed.peek().is_some() {
-            let batch = keyed.by_ref().take(BATCH).collect::<Result<Vec<_>>>()?;
-            let (mut unsure, mut payloads) = (Vec::new(), Vec::new());
-            for (item, id) in batch {
-                keys.reserve(id);
-                match item {
-                    _ if !is_intact(id) => unsure.push(item),
-                    Item::Object(object) => payloads.push((item, self.logs.object_key(&object)?)),
-                    // Its key's number and its content are one row.
-                    Item::Document(..) => {}
-                }
-            }
-            let (items, payloads): (Vec<Item>, Vec<_>) = payloads.into_iter().unzip();
-            for (item, (key, has_row)) in
-                items.into_iter().zip(payloads.iter().zip(self.db.contains_many(Cf::Payload, &payloads)?))
-            {
-                if !has_row && !self.db.holds(Cf::Payload, key)? {
-                    unsure.push(item);
-                }
-            }
-            unsure.into_iter().take_while(|_| go_on()).try_for_each(|item| self.check_item(item))?;
+        for keyed in self.keyed_objects().chain(self.keyed_documents()) {
             if !go_on() {
                 return Ok(self.unreadable());
             }
+            let (item, id) = keyed?;
+            keys.reserve(id);
+            if !(was_verified && is_intact(id)) {
+                self.check_item(item)?;
+            }
+        }
+        keys_checked();
+        if was_verified {
+            self.check_payloads(go_on)?;
         }
         let found = self.unreadable();
         let is_verified = found == Unreadable::default();
@@ -166,6 +166,25 @@ impl Store {
             Err(error) if !error.is_of_one_payload() => Err(error),
             _ => Ok(()),
         }
+    }
+
+    /// Documents need no such check: a key's number and the content are one row.
+    fn check_payloads(&self, go_on: impl Fn() -> bool) -> Result<()> {
+        let mut keyed = self.keyed_objects().peekable();
+        while keyed.peek().is_some() && go_on() {
+            let (mut items, mut keys) = (Vec::new(), Vec::new());
+            for keyed in keyed.by_ref().take(BATCH) {
+                let (item @ Item::Object(object), _) = keyed? else { continue };
+                items.push(item);
+                keys.push(self.logs.object_key(&object)?);
+            }
+            for ((item, key), has_row) in items.into_iter().zip(&keys).zip(self.db.contains_many(Cf::Payload, &keys)?) {
+                if !has_row && !self.db.holds(Cf::Payload, key)? {
+                    self.check_item(item)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     fn keyed_objects(&self) -> impl Iterator<Item = Result<(Item, DataKeyId)>> {

@@ -8,6 +8,8 @@ use cresset_provenance::unreadable::Unreadable;
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::oneshot;
 
+use crate::parallel::lower_priority;
+
 /// What the operator can do.
 pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset restore` a backup from before the loss; without \
                                  one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
@@ -51,7 +53,11 @@ async fn check(store: &Arc<Store>) -> Result<Unreadable, StoreError> {
     // Dropped with this task, so that a stopping node does not wait for the check.
     let running = Arc::new(());
     let (store, task) = (store.clone(), Arc::downgrade(&running));
-    let checked = tokio::task::spawn_blocking(move || store.find_unreadable(|| task.strong_count() > 0)).await;
+    // A start waits for the keys, whose check also reserves their slots. The payloads must not slow searches down.
+    let check = move || store.find_unreadable_in_passes(|| task.strong_count() > 0, lower_priority);
+    // A thread of its own, because the priority cannot be raised again.
+    let in_thread = move || std::thread::Builder::new().name("key-check".into()).spawn(check).ok()?.join().ok();
+    let checked = tokio::task::spawn_blocking(in_thread).await.ok().flatten();
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
 }
 
