@@ -61,7 +61,7 @@ async fn a_page_does_not_read_what_was_added_earlier() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_document_is_opened_together_with_the_next() {
+async fn the_next_large_document_is_opened_after_a_page_and_only_once() {
     let bench = Bench::start().await;
     for numbers in [0..120, 120..240] {
         bench.add(&green(numbers)).await;
@@ -69,7 +69,7 @@ async fn a_large_document_is_opened_together_with_the_next() {
     let catalog = &bench.hub.hub.services.catalog;
     let before = settled_counters(catalog).await.objects_opened;
     assert_eq!(bench.indicators(&bench.reader, "limit=100").await, ids(0..100));
-    assert_eq!(catalog.counters().objects_opened - before, 2);
+    assert_eq!(settled_counters(catalog).await.objects_opened - before, 2);
     assert_eq!(bench.indicators(&bench.reader, "").await, ids(0..240));
     assert_eq!(catalog.counters().objects_opened - before, 2);
 }
