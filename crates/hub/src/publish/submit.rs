@@ -173,10 +173,8 @@ impl Publisher {
             if !related::applies_to(request.format(service)) {
                 return release(service, &request);
             }
-            let (before, mut _requested) = (service.catalog.head()?, None);
-            let mut answer = release_planned(service, &request, |plans| {
-                _requested = Some(service.related.requested.enter_free(plans.iter().map(|it| it.plan.object)));
-            })?;
+            let before = service.catalog.head()?;
+            let mut answer = release(service, &request)?;
             related::after_release(service, before, &mut answer);
             Ok(answer)
         })
@@ -282,15 +280,6 @@ impl Draft {
 }
 
 pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishAnswer, ServiceError> {
-    release_planned(service, request, |_| {})
-}
-
-/// Calls `planned` before anything is stored.
-fn release_planned(
-    service: &Publisher,
-    request: &Request,
-    planned: impl FnOnce(&[Planned]),
-) -> Result<PublishAnswer, ServiceError> {
     service.first_contact.check(service.log.now())?;
     service.log.leaving.check()?;
     service.disk_takes_writes()?;
@@ -298,11 +287,7 @@ fn release_planned(
         related::note_self_marked(&service.store, &request.native.bytes())?;
     }
     let is_urgent = matches!(&request.terms, Terms::Order(order) if order.urgent);
-    parallel::with_urgency(is_urgent, || {
-        let draft = Draft::of(service, request)?;
-        planned(&draft.plans);
-        carry_out(service, request, draft)
-    })
+    parallel::with_urgency(is_urgent, || carry_out(service, request, Draft::of(service, request)?))
 }
 
 fn carry_out(service: &Publisher, request: &Request, mut draft: Draft) -> Result<PublishAnswer, ServiceError> {

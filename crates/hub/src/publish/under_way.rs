@@ -29,12 +29,6 @@ impl UnderWay {
         Passage { under_way: self, objects }
     }
 
-    /// Locks those of these that are free, without waiting.
-    pub(super) fn enter_free(&self, objects: impl Iterator<Item = ObjectUuid>) -> Passage<'_> {
-        let mut taken = self.objects.lock();
-        Passage { under_way: self, objects: objects.filter(|object| taken.insert(*object)).collect() }
-    }
-
     /// Whether [`Self::enter`] would wait for this object.
     pub fn is_locked(&self, object: &ObjectUuid) -> bool {
         self.objects.lock().contains(object)

@@ -77,15 +77,9 @@ pub(crate) async fn run(service: Arc<Publisher>) {
         // What was published before the upgrade is not recalled behind the operator's back.
         let since = service.catalog.link_earlier_documents(service.log.now())?;
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
-        let mut new = Vec::from_iter(stored.filter(|record| is_own_stix(record) && record.stored >= since));
-        new.sort_by_cached_key(|record| service.related.requested.is_locked(&record.object.uuid));
-        let follow = |record: &ObjectRecord| {
-            // Its request knows whether it has to be marked again; here it always would be.
-            drop(service.related.requested.enter([record.object.uuid].into()));
-            spread(&service, record, true)
-        };
+        let new = stored.filter(|record| is_own_stix(record) && record.stored >= since);
         // One document that has to wait must not keep the others waiting.
-        let failures = Vec::from_iter(new.into_iter().filter_map(|record| follow(record).err()));
+        let failures = Vec::from_iter(new.filter_map(|record| spread(&service, record, true).err()));
         failures.into_iter().next().map_or(Ok(()), Err)
     };
     Follower::new(service.catalog.clone(), "related").changes(handle).await;

@@ -43,8 +43,6 @@ pub(crate) struct Related {
     opened: lookup::Cache,
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
     progress: Mutex<follow::Progress>,
-    /// Documents whose request is going to pass their markings on. Only the background task waits for them.
-    pub(super) requested: UnderWay,
     /// Documents that are passing their markings on. Locked before `marking`.
     spreading: UnderWay,
     /// Documents that are being marked again.

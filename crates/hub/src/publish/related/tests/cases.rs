@@ -425,38 +425,3 @@ async fn a_request_reads_no_more_in_a_larger_store() {
     }
     assert!(costs[2].0 <= costs[1].0 + 10 && costs[2].1 <= costs[1].1, "{costs:?}");
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_request_does_not_wait_for_an_earlier_one_of_its_document() {
-    let mut hubs = Hubs::start().await;
-    let (publisher, bundle) =
-        (hubs.origin.services.publisher.clone(), hubs.bundle(&[SET.indicator(1, GREEN, "zq1.example.org")]));
-    let uuid = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
-    let _earlier = publisher.related.requested.enter([uuid].into());
-    let request = hubs.send(bundle.to_string(), PublishQuery::default());
-    tokio::time::timeout(Duration::from_secs(120), request).await.expect("it waits for the earlier request");
-    assert!(hubs.has_text("zq1.example.org", false));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_background_task_leaves_a_new_document_to_its_request() {
-    let mut hubs = Hubs::start().await;
-    let (publisher, catalog) = (hubs.origin.services.publisher.clone(), hubs.origin.services.catalog.clone());
-    let (bundle, sender) = (hubs.bundle(&[SET.indicator(1, GREEN, "zq1.example.org")]), publisher.clone());
-    let uuid = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
-    let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
-    let before = settled_counters(&catalog).await;
-    let request = block_in_place(|| {
-        // Stops the request once it has stored the document, so that the task sees that first.
-        let _progress = publisher.related.progress.lock();
-        let request =
-            tokio::spawn(async move { sender.publish(Some(1_001), bundle.to_string().into_bytes(), query).await });
-        while catalog.current(&uuid).unwrap().live().is_none() && !request.is_finished() {
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        std::thread::sleep(Duration::from_secs(1));
-        request
-    });
-    request.await.unwrap().unwrap();
-    assert_eq!(settled_counters(&catalog).await.objects_opened, before.objects_opened);
-}
