@@ -1,52 +1,86 @@
 #!/usr/bin/env python3
 """Clusters the objects of a lake into campaigns, and writes each as a MISP event for `cresset publish`.
 
-Objects belong together if they share an observable. An event carries the tags of every marking that went into it, and a hub reads
-several markings as the strictest of them. It needs DuckDB: pip install duckdb
+An event carries the tags of every marking that went into it, and a hub reads several markings as the strictest of them.
+It needs DuckDB: pip install duckdb
 """
 
 import argparse
+import heapq
 import json
 import time
 import uuid
 from collections import defaultdict
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import duckdb
+from inputs import DERIVED, opened, printable, strictest
 
-DERIVED = "derived:campaign"
 NAMESPACE = uuid.UUID("6f1c9a52-30d7-4b0e-8a55-0c2f7e9d41b3")
-TLP = ["tlp:clear", "tlp:green", "tlp:amber", "tlp:amber+strict"]
-PAP = ["PAP:CLEAR", "PAP:GREEN", "PAP:AMBER", "PAP:RED"]
 # A value in more objects than this is shared infrastructure, and would join unrelated campaigns.
-OBJECTS_PER_VALUE_MAX = 50
+OBJECTS_PER_TERM_MAX = 50
+# Groups join while their objects are at least this similar on average.
+CUT = 0.3
+METHODS = ("components", "linkage")
 
-# Left out: earlier results, exercises, anonymous sources, and limits that no tag can pass on.
-SHARED_VALUES = r"""
-SELECT observable, object_uuid, type, value, marking
-FROM read_parquet($lake || '/observables/*.parquet')
-WHERE observable IS NOT NULL AND to_detect AND hub IS NOT NULL
-  AND NOT regexp_matches(marking, '"(exercise:cresset|cresset:(sharing-groups|classification|identifier)=)')
-  AND object_uuid NOT IN (SELECT object_uuid FROM read_parquet($lake || '/objects/*.parquet') WHERE contains(tags, $derived))
-QUALIFY count(DISTINCT object_uuid) OVER (PARTITION BY observable) BETWEEN 2 AND $objects_max
-ORDER BY ALL
+MENTIONS = f"""
+CREATE TABLE mentions AS
+SELECT object_uuid, false AS is_technique, observable AS term, type, value, marking FROM observables
+WHERE observable IS NOT NULL AND to_detect
+QUALIFY count(DISTINCT object_uuid) OVER (PARTITION BY observable) <= {OBJECTS_PER_TERM_MAX}
+"""
+TECHNIQUES = "INSERT INTO mentions SELECT object_uuid, true, technique, 'text', 'shared technique ' || technique, marking FROM techniques"
+SHARING = "SELECT list(DISTINCT object_uuid) AS sharing FROM mentions GROUP BY term HAVING len(sharing) > 1"
+
+# Only rare terms make pairs, so there are fewer than 25 for each mention. A common technique adds to pairs that exist anyway.
+SIMILARITIES = f"""
+WITH counted AS (
+  SELECT *, count(*) OVER (PARTITION BY is_technique, term) AS holders FROM (SELECT DISTINCT object_uuid, is_technique, term FROM mentions)
+), weighted AS (
+  SELECT *, 1 + ln((1 + (SELECT count(DISTINCT object_uuid) FROM mentions)) / (1 + holders)) AS idf FROM counted
+), vectors AS MATERIALIZED (
+  SELECT *, idf / sqrt(sum(idf * idf) OVER (PARTITION BY object_uuid, is_technique)) AS weight FROM weighted
+), rare AS (
+  FROM vectors WHERE holders BETWEEN 2 AND {OBJECTS_PER_TERM_MAX}
+), common AS (
+  SELECT object_uuid, list(term) AS terms, list((term, weight)) AS weights FROM (FROM vectors WHERE holders > {OBJECTS_PER_TERM_MAX}) GROUP BY ALL
+), pairs AS (
+  SELECT a.object_uuid AS one, b.object_uuid AS other,
+    sum(if(is_technique, 0, a.weight * b.weight)) AS by_values, sum(if(is_technique, a.weight * b.weight, 0)) AS by_techniques
+  FROM rare a JOIN rare b USING (is_technique, term) WHERE a.object_uuid < b.object_uuid GROUP BY ALL
+)
+SELECT one, other, round((sqrt(by_values) + by_techniques + coalesce(
+  list_sum([mine[2] * b.weights[list_position(b.terms, mine[1])][2] FOR mine IN a.weights]), 0)) / 2, 9)
+FROM pairs LEFT JOIN common a ON a.object_uuid = one LEFT JOIN common b ON b.object_uuid = other
+ORDER BY one, other
+"""
+
+# Each term of a campaign's objects that two of them share, and the markings of all the others.
+CONTENTS = """
+WITH members AS (SELECT unnest(from_json($members, '[{"object_uuid": "varchar", "campaign": "integer"}]'), recursive := true)),
+terms AS (
+  SELECT campaign, is_technique, term, count(DISTINCT object_uuid) > 1 AS is_shared,
+    arg_max((type, value), (object_uuid, type, value)) AS spelling, list(DISTINCT marking) AS markings
+  FROM mentions JOIN members USING (object_uuid) GROUP BY campaign, is_technique, term
+)
+SELECT campaign, is_technique, if(is_shared, spelling, NULL), markings FROM terms WHERE is_shared OR $is_weighted ORDER BY 1, 2, term
 """
 
 
-@dataclass(frozen=True)
-class Report:
-    """An object's mention of a value that others mention too."""
+@dataclass
+class Campaign:
+    """A group of objects, what they share, and the markings of what was compared."""
 
-    observable: str
-    object_uuid: str
-    type: str
-    value: str
-    marking: str
+    sources: list[str]
+    # By type and value, whether it is for detection.
+    shared: dict[tuple[str, str], bool] = field(default_factory=dict)
+    markings: set[str] = field(default_factory=set)
 
 
-def cluster(reports: list[Report]) -> list[list[Report]]:
-    """The connected components of the graph of objects and observables."""
+def components(sharing: Iterable[list[str]]) -> list[list[str]]:
+    """The connected components of the objects, given those that share each value."""
     parent: dict[str, str] = {}
 
     def root(node: str) -> str:
@@ -55,38 +89,85 @@ def cluster(reports: list[Report]) -> list[list[Report]]:
             node = parent[node]
         return node
 
-    first_with: dict[str, str] = {}
-    for report in reports:
-        parent[root(report.object_uuid)] = root(first_with.setdefault(report.observable, report.object_uuid))
-    campaigns: dict[str, list[Report]] = defaultdict(list)
-    for report in reports:
-        campaigns[root(report.object_uuid)].append(report)
-    return list(campaigns.values())
+    for first, *others in sharing:
+        for other in others:
+            parent[root(other)] = root(first)
+    groups: dict[str, list[str]] = defaultdict(list)
+    for node in parent:
+        groups[root(node)].append(node)
+    return list(groups.values())
 
 
-def strictest(reports: list[Report]) -> list[str]:
-    """The strictest TLP and PAP, and every further condition of any input."""
-    tags: set[str] = {tag for report in reports for tag in json.loads(report.marking)}
-    labels = [max(tags.intersection(scale), key=scale.index) for scale in (TLP, PAP)]
-    return labels + sorted(tags.difference(TLP, PAP))
+def average_linkage(similarities: Iterable[tuple[str, str, float]]) -> list[list[str]]:
+    """The groups of at least two objects. A pair that is not given has the similarity 0, and costs nothing."""
+    sums: dict[str, dict[str, float]] = defaultdict(dict)
+    queue = []
+    for one, other, similarity in similarities:
+        sums[one][other] = sums[other][one] = similarity
+        if similarity >= CUT:
+            queue.append((-similarity, one, other))
+    heapq.heapify(queue)
+    groups = {name: [name] for name in sums}
+
+    def average(one: str, other: str) -> float:
+        return sums[one][other] / (len(groups[one]) * len(groups[other]))
+
+    def offer(one: str, other: str) -> None:
+        if average(one, other) >= CUT:
+            heapq.heappush(queue, (-average(one, other), one, other))
+
+    while queue:
+        negated, one, other = heapq.heappop(queue)
+        if one not in groups or other not in groups:
+            continue
+        # An average falls when a group grows. Its entry is corrected here, so that a merge need not visit the larger side's neighbours.
+        if average(one, other) < -negated:
+            offer(one, other)
+            continue
+        if len(sums[one]) < len(sums[other]):
+            one, other = other, one
+        groups[one] += groups.pop(other)
+        for neighbour, total in sums.pop(other).items():
+            del sums[neighbour][other]
+            if neighbour != one:
+                sums[one][neighbour] = sums[neighbour][one] = sums[one].get(neighbour, 0) + total
+                offer(one, neighbour)
+    return [group for group in groups.values() if len(group) > 1]
 
 
-def event(reports: list[Report]) -> tuple[uuid.UUID, dict[str, object]]:
+def find(database: duckdb.DuckDBPyConnection, method: str) -> list[Campaign]:
+    """The campaigns of a lake, by one of the METHODS."""
+    database.execute(MENTIONS)
+    if method == "linkage":
+        database.execute(TECHNIQUES)
+        groups = average_linkage(database.execute(SIMILARITIES).fetchall())
+    else:
+        groups = components(sharing for (sharing,) in database.execute(SHARING).fetchall())
+    campaigns = [Campaign(sorted(group)) for group in groups]
+    members = [{"object_uuid": source, "campaign": number} for number, group in enumerate(groups) for source in group]
+    # In a cosine, a term counts even if nobody shares it, and so does its marking.
+    rows = database.execute(CONTENTS, {"members": json.dumps(members), "is_weighted": method == "linkage"}).fetchall()
+    for number, is_technique, spelling, markings in rows:
+        campaigns[number].markings.update(markings)
+        if spelling:
+            campaigns[number].shared[spelling] = not is_technique
+    return campaigns
+
+
+def event(campaign: Campaign) -> tuple[uuid.UUID, dict[str, object]]:
     """The UUID follows from the inputs, so that the same campaign becomes a new version."""
-    sources = sorted({report.object_uuid for report in reports})
-    identity = uuid.uuid5(NAMESPACE, " ".join(sources))
-    values = {(report.type, report.value): True for report in {one.observable: one for one in reports}.values()}
-    values |= {("text", f"derived from {source}"): False for source in sources}
+    identity = uuid.uuid5(NAMESPACE, " ".join(campaign.sources))
+    values = campaign.shared | {("text", f"derived from {source}"): False for source in campaign.sources}
     attributes = [
         {"uuid": str(uuid.uuid5(identity, f"{kind} {value}")), "type": kind, "value": value, "to_ids": to_ids}
         for (kind, value), to_ids in values.items()
     ]
     return identity, {
         "uuid": str(identity),
-        "info": f"Campaign of {len(sources)} reports with shared indicators",
+        "info": f"Campaign of {len(campaign.sources)} reports with shared {'indicators' if any(values.values()) else 'techniques'}",
         "timestamp": str(int(time.time())),
         "distribution": "3",
-        "Tag": [{"name": name} for name in [*strictest(reports), DERIVED]],
+        "Tag": [{"name": name} for name in [*strictest(campaign.markings), DERIVED]],
         "Attribute": attributes,
     }
 
@@ -95,15 +176,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("lake", help="directory of the lake; training tables, if a model is to learn from the result")
     parser.add_argument("out", type=Path, help="new directory for the events")
+    methods = "components: through any shared value; linkage: by average similarity of values and techniques (default: %(default)s)"
+    parser.add_argument("--method", choices=METHODS, default="components", help=methods)
     arguments = parser.parse_args()
+    out = printable(arguments.out)
     if arguments.out.exists():
-        parser.error(f"{arguments.out} exists; events of an earlier run may hold what was withdrawn since")
-    parameters = {"lake": arguments.lake, "derived": f'"{DERIVED}"', "objects_max": OBJECTS_PER_VALUE_MAX}
-    campaigns = cluster([Report(*row) for row in duckdb.execute(SHARED_VALUES, parameters).fetchall()])
-    arguments.out.mkdir(mode=0o700, parents=True)
-    for identity, content in map(event, campaigns):
-        (arguments.out / f"{identity}.json").write_text(json.dumps({"Event": content}, indent=1))
-    print(f"{len(campaigns)} campaigns. See who would get them: cresset publish {arguments.out} --dry-run")
+        parser.error(f"{out} exists; events of an earlier run may hold what was withdrawn since. Delete it, or name another.")
+    with opened(arguments.lake) as database:
+        campaigns = find(database, arguments.method)
+    try:
+        arguments.out.mkdir(mode=0o700, parents=True)
+        for identity, content in map(event, campaigns):
+            (arguments.out / f"{identity}.json").write_text(json.dumps({"Event": content}, indent=1))
+    except OSError as error:
+        raise SystemExit(f"cannot write to {out}: {error.strerror}. Name a new directory in a place that you may write to.") from None
+    print(f"{len(campaigns)} campaigns. See who would get them: cresset publish {out} --dry-run")
 
 
 if __name__ == "__main__":
