@@ -146,7 +146,7 @@ class Check:
 
     def derive(self) -> None:
         out = self.folder / "campaigns"
-        subprocess.run([sys.executable, SHIPPED / "campaigns.py", self.target.local("tables"), out], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([sys.executable, "-B", SHIPPED / "campaigns.py", self.target.local("tables"), out], check=True, stdout=subprocess.DEVNULL)
         (file,) = out.iterdir()
         self.hub.run("publish", out, "--to", "AT", codes=(0, 3))
         self.settle()
@@ -154,6 +154,25 @@ class Check:
         names = ["amber", "both", "falling", "old", "rising"]
         assert sorted(rows) == [(f"{name}.badhost.example", "TLP:AMBER", "PAP:RED") for name in names], rows
         print("derived: one campaign under the strictest marking of its inputs", flush=True)
+
+    def analyse(self) -> None:
+        def script(name: str, *arguments: str | Path) -> str:
+            return subprocess.run([sys.executable, "-B", SHIPPED / name, lake, *arguments], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+        lake, out = self.folder / "training", self.folder / "linked"
+        tag = 'misp-galaxy:mitre-attack-pattern="Phishing - T1566"'
+        text = {"uuid": str(uuid.uuid4()), "type": "text", "value": "T1566", "Tag": [{"name": "tlp:amber"}]}
+        first, second = self.publish(self.hub, [domain("first")], "tlp:green", tag), self.publish(self.hub, [domain("second"), text])
+        self.settle()
+        self.hub.run("lake", "export", lake, "--account", ACCOUNT, "--training")
+        script("campaigns.py", out, "--method", "linkage")
+        (event,) = (json.loads(content)["Event"] for path in out.iterdir() if first in (content := path.read_text()))
+        assert {one["value"] for one in event["Attribute"]} == {"shared technique T1566", f"derived from {first}", f"derived from {second}"}
+        assert event["Tag"][0] == {"name": "tlp:amber"}, event
+        self.hub.run("publish", out / f"{event['uuid']}.json", "--to", "AT", codes=(0, 3))
+        (result,) = json.loads(script("suggest.py", first, "--top", "100"))["results"]
+        assert ["lures"] in [one["words"] for one in result["reports"] if one["id"] == second], result
+        print("analysed: a technique joins two events and marks the result, and one is proposed for the other", flush=True)
 
     def other_tables(self) -> None:
         attribute = next(report.attribute for report in self.reports() if report.value.startswith("alone"))
@@ -246,6 +265,7 @@ def main() -> None:
         if arguments.s3:
             check.pause_server(int(arguments.s3[4]))
         check.derive()
+        check.analyse()
         check.other_tables()
         check.audit_log()
         if isinstance(target, Bucket):
