@@ -107,12 +107,16 @@ docs: setup ## API documentation, warnings are errors
 deny: setup ## bans, licences, sources, advisories
 	@./.ci/deny
 
-bench: optimised ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects, TAXII="--held 100000" shortens
-	@./.ci/setup mosquitto mosquitto-clients $(if $(LOAD),,postgresql)
-	@[ -n "$(LOAD)" ] || ./.ci/bench-taxii --install
+# With LOAD, the benchmarks of TAXII and PostgreSQL run only if they are given options too.
+BENCH_TAXII := $(or $(TAXII),$(if $(LOAD),,--held 1000000))
+BENCH_POSTGRES := $(or $(POSTGRES),$(if $(LOAD),,--events 300000))
+
+bench: optimised ## real hubs beside peers and limits of the same run; LOAD="--only reads" selects, TAXII="--held 100000" and POSTGRES="--events 30000" shorten
+	@./.ci/setup mosquitto mosquitto-clients $(if $(BENCH_POSTGRES),postgresql)
+	@[ -z "$(BENCH_TAXII)" ] || ./.ci/bench-taxii --install
 	@$(WITH_OPTIMISED) ./.ci/bench $(LOAD)
-	@[ -n "$(LOAD)" ] || $(WITH_OPTIMISED) ./.ci/bench-taxii $(TAXII)
-	@[ -n "$(LOAD)" ] || $(WITH_OPTIMISED) ./.ci/bench-postgres --events 300000
+	@[ -z "$(BENCH_TAXII)" ] || $(WITH_OPTIMISED) ./.ci/bench-taxii $(BENCH_TAXII)
+	@[ -z "$(BENCH_POSTGRES)" ] || $(WITH_OPTIMISED) ./.ci/bench-postgres $(BENCH_POSTGRES)
 
 bench-postgres: optimised ## a hub on PostgreSQL beside an embedded one; LOAD="--events 100000" sets the size
 	@$(WITH_OPTIMISED) ./.ci/bench-postgres $(LOAD)
