@@ -40,6 +40,9 @@ const OFFICERS: usize = 3;
 const PUBLISHER: usize = 0;
 const AWAY: usize = 1;
 const READER: usize = 2;
+/// Parts that share three hubs. `misp` and `intelmq` begin with empty ones, because `cresset status` counts only 10,000 objects.
+const WRITES: [&[Part]; 3] =
+    [&[Part::Transfer, Part::Urgent, Part::Large], &[Part::Misp, Part::Bulk], &[Part::Intelmq]];
 
 /// What to measure, and with how much load.
 #[derive(Clone, Debug, Args)]
@@ -162,24 +165,16 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         limits,
     };
     let mut measure = || {
-        if options.only.is_empty()
-            || options.only.iter().any(|part| {
-                ![
-                    Part::Reads,
-                    Part::Lake,
-                    Part::Withdrawal,
-                    Part::Postgres,
-                    Part::Alerts,
-                    Part::Console,
-                    Part::Blocklist,
-                ]
-                .contains(part)
-            })
-        {
-            let mut programs = programs.clone();
+        for (number, parts) in WRITES.into_iter().enumerate() {
+            let only = Vec::from_iter(parts.iter().copied().filter(|part| options.wants(*part)));
+            if only.is_empty() {
+                continue;
+            }
+            let own = (number > 0).then(|| Topology::create(&directory.join(format!("writes-{number}")), 3, OFFICERS));
+            let (own, mut programs) = (own.transpose()?, programs.clone());
             programs.reports_allocations = true;
-            let mut network = start(&story, &programs, &topology)?;
-            writes(&story, &runtime, &mut network, directory, options, &mut figures)?;
+            let mut network = start(&story, &programs, own.as_ref().unwrap_or(&topology))?;
+            writes(&story, &runtime, &mut network, directory, &Options { only, ..options.clone() }, &mut figures)?;
             network.stop_all()?;
         }
         if options.wants(Part::Reads) {
