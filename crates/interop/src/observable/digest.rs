@@ -30,7 +30,7 @@ impl Display for Digest {
     }
 }
 
-/// In words, and as a MISP attribute type.
+/// The display name and the MISP attribute type of a digest with this many hexadecimal digits.
 fn algorithm(digits: usize) -> Option<(&'static str, &'static str)> {
     Some(match digits {
         32 => ("MD5 digest", "md5"),
