@@ -7,6 +7,7 @@ use axum::response::{Html, IntoResponse, Response};
 use super::assets;
 use super::error::PageError;
 use super::nav::{GROUPS, Nav};
+use super::pivot::Pivots;
 use super::viewer::{Role, Viewer};
 
 /// The label under which a session's form token is derived.
@@ -30,6 +31,7 @@ pub struct Page {
     pub(crate) nav: Option<Nav>,
     pub(crate) person: String,
     pub(crate) role: Role,
+    pub(crate) pivots: Pivots,
 }
 
 impl Page {
@@ -45,6 +47,7 @@ impl Page {
             nav,
             person: viewer.account.name.clone(),
             role: viewer.role,
+            pivots: viewer.pivots().clone(),
         }
     }
 

@@ -4,19 +4,21 @@ use axum::http::{HeaderMap, header};
 use cresset_gateway::GatewayContext;
 use data_encoding::HEXLOWER;
 
+use super::pivot::Pivots;
 use super::sessions::{Secret, Sessions};
 
 /// The hub behind a console, and its sessions.
 pub(crate) struct Site {
     pub(crate) context: GatewayContext,
     pub(crate) sessions: Sessions,
+    pub(crate) pivots: Pivots,
     /// The origin that people open, if a proxy may change the `Host` header.
     origin: Option<String>,
 }
 
 impl Site {
     pub(crate) fn new(context: &GatewayContext, origin: Option<String>) -> Self {
-        Self { context: context.clone(), sessions: Sessions::new(context), origin }
+        Self { context: context.clone(), sessions: Sessions::new(context), pivots: Pivots::open(context), origin }
     }
 
     /// Browsers share cookies between the ports of a host, so the name tells hubs apart.
