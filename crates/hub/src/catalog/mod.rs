@@ -14,6 +14,7 @@ mod terms;
 #[cfg(test)]
 mod tests;
 pub mod unreadable;
+pub(crate) mod views;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

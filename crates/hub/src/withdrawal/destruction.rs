@@ -111,7 +111,7 @@ impl Withdrawals {
         // Logged first: the leaves make a restored hub destroy its copy again.
         let mut targets = Vec::new();
         for record in &own {
-            let views = self.views_of(record)?;
+            let views = self.publisher.catalog.views_of(record)?;
             envelopes.extend(views.iter().filter_map(|view| view.envelope));
             // An ERASE is public, and must not point out a direct view.
             let announced: Vec<LeafRef> = views.iter().filter(|view| !view.is_direct).map(|view| view.leaf).collect();

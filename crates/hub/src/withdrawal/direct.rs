@@ -42,7 +42,7 @@ impl Withdrawals {
             let record = &change.record;
             match record.origin == self.log.me {
                 true => {
-                    let direct = self.views_of(record)?.into_iter().filter(|view| view.is_direct);
+                    let direct = self.publisher.catalog.views_of(record)?.into_iter().filter(|view| view.is_direct);
                     views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
                 }
                 false => views.push((record.object.log, record.object.index)),

@@ -19,7 +19,6 @@ mod suppress;
 pub(crate) mod tests;
 mod too_wide;
 mod undelivered;
-mod views;
 
 use std::sync::Arc;
 

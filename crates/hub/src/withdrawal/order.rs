@@ -15,9 +15,9 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
 
 use super::follow::Found;
-use super::views::View;
 use super::{Class, Withdrawals};
 use crate::catalog::ownership::{own_versions, versions_taken};
+use crate::catalog::views::View;
 use crate::error::ServiceError;
 use crate::log::erasures::version_at;
 use crate::log::is_kept;
@@ -57,6 +57,12 @@ pub struct Withdrawn {
 }
 
 impl Withdrawals {
+    /// The hubs that were given any version of an own object.
+    pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+        let versions = own_versions(&self.publisher.catalog, uuid)?;
+        Ok(self.publisher.catalog.views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
+    }
+
     /// Withdraws every version of an own object, and keeps its publishes on hold from going out. Only a newer version can be published afterwards.
     pub fn withdraw(&self, order: &Order) -> Result<Withdrawn, ServiceError> {
         self.withdraw_up_to(order, ObjectVersion(u64::MAX))
@@ -77,7 +83,7 @@ impl Withdrawals {
         hold::withhold(&self.publisher, |(uuid, version)| *uuid == order.uuid && *version <= last)?;
         // One of those may have gone out just now.
         let records = covered()?;
-        let views = self.views_of_all(&records)?;
+        let views = self.publisher.catalog.views_of_all(&records)?;
         let signed = self.withdraw_views(order, &views, &records)?;
         let versions = records.iter().map(|record| record.object.version).collect::<BTreeSet<_>>().len();
         let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
@@ -165,7 +171,7 @@ impl Withdrawals {
         }
         for (order, at, leaves) in orders.into_values() {
             let records = own_versions(&self.publisher.catalog, &order.uuid)?;
-            let mut views = self.views_of_all(&records)?;
+            let mut views = self.publisher.catalog.views_of_all(&records)?;
             views.retain(|view| leaves.contains(&(view.leaf.log, view.leaf.index)));
             let views = self.not_yet_recalled(&order, views)?;
             let Some(last) = views.iter().map(|view| view.version).max() else { continue };

@@ -12,8 +12,8 @@ use cresset_provenance::withdrawal::Update;
 use minicbor::{Decode, Encode};
 
 use super::class::asks_more;
-use super::views::View;
 use super::{Class, Order, Withdrawals, rows};
+use crate::catalog::views::View;
 
 /// Encrypted, because of the reason.
 const RECALL: &str = "private/withdrawal/recall/";

@@ -334,7 +334,7 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
     let owner = &hub.services;
     publish(&hub, event(1, 100, "tlp:red", "tlp:red"), Some("EE")).await;
     let record = owner.log.store.catalog.object_records(&id(1)).unwrap().remove(0);
-    let view = owner.withdrawals.views_of(&record).unwrap().remove(0);
+    let view = owner.catalog.views_of(&record).unwrap().remove(0);
     withdraw(owner, 1, Class::PersonalData);
     tokio::task::block_in_place(|| owner.withdrawals.confirm(Selection::Object(id(1)))).unwrap();
     let entries = owner.log.store.logs.entries(&owner.log.id, 0..u64::MAX).unwrap();

@@ -73,7 +73,7 @@ impl Withdrawals {
         if hubs.is_empty() {
             return Ok(());
         }
-        let mut views = self.views_of_all(&earlier)?;
+        let mut views = self.publisher.catalog.views_of_all(&earlier)?;
         views.retain(|view| !view.hubs.is_disjoint(&hubs));
         let reason = format!("version {version} has a stricter marking");
         let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };

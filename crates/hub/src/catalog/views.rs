@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, ObjectVersion};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::slot::LeafRef;
@@ -10,37 +10,31 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use minicbor::{Decode, Encode};
 
-use super::Withdrawals;
-use crate::catalog::ownership::{own_versions, release_table};
+use super::Catalog;
+use super::ownership::release_table;
 
 /// A leaf that WITHDRAW and ERASE name.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct View {
+pub(crate) struct View {
     #[n(0)]
-    pub(super) leaf: LeafRef,
+    pub(crate) leaf: LeafRef,
     #[n(1)]
-    pub(super) version: ObjectVersion,
+    pub(crate) version: ObjectVersion,
     /// Behind a PRIVATE leaf.
     #[n(2)]
-    pub(super) is_direct: bool,
+    pub(crate) is_direct: bool,
     /// Its recipients; empty also if the record of the release is lost.
     #[n(3)]
-    pub(super) hubs: BTreeSet<HubId>,
+    pub(crate) hubs: BTreeSet<HubId>,
     /// `None` for the RELEASE leaf of a version that went to nobody.
     #[n(4)]
-    pub(super) envelope: Option<HeaderDigest>,
+    pub(crate) envelope: Option<HeaderDigest>,
 }
 
-impl Withdrawals {
-    /// The hubs that were given any version of an own object.
-    pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
-        let versions = own_versions(&self.publisher.catalog, uuid)?;
-        Ok(self.views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
-    }
-
+impl Catalog {
     /// The views of these own copies, each once.
-    pub(super) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<View>, StoreError> {
+    pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<View>, StoreError> {
         let (mut views, mut seen) = (Vec::new(), BTreeSet::new());
         for record in records {
             views.extend(self.views_of(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
@@ -49,7 +43,7 @@ impl Withdrawals {
     }
 
     /// The views of an own copy, which is stored at its RELEASE leaf. A copy that came back from another hub is stored at its view.
-    pub(super) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<View>, StoreError> {
+    pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<View>, StoreError> {
         let (log, at) = (record.object.log, record.object.index);
         let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| View {
             leaf: LeafRef { log, index, leaf: leaf.hash() },
@@ -64,7 +58,7 @@ impl Withdrawals {
             return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, Vec::new())]);
         }
         // The views follow in the order of their recipients, each perhaps after the grant of its key.
-        let table = release_table(&self.publisher.catalog, record)?;
+        let table = release_table(self, record)?;
         let mut recipients: Vec<_> =
             table.iter().flat_map(|table| table.groups_of_recipients().into_values()).collect();
         recipients.sort();
