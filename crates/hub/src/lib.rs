@@ -4,7 +4,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | [`text`], [`duration`], [`http`], [`error`], [`order`], `parallel`, `counted_lock` | Small shared types and helpers |
+//! | [`text`], [`duration`], [`http`], [`error`], [`inputs`], [`order`], `parallel`, `counted_lock` | Small shared types and helpers |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
 //! | [`state`] | The data directory and the clock |
@@ -42,6 +42,7 @@ pub mod duration;
 pub mod error;
 pub mod http;
 pub mod ingest;
+pub mod inputs;
 pub mod lifecycle;
 pub mod log;
 pub mod membership;

@@ -8,6 +8,8 @@ use cresset_policy::{Addressing, Lane, Overrides};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use minicbor::{Decode, Encode};
 
+use crate::inputs::Inputs;
+
 /// What the caller asks for, resolved against the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -27,6 +29,9 @@ pub struct PublishOrder {
     /// The same as seconds after publication, from a retention class.
     #[n(4)]
     pub retain_s: Option<u64>,
+    /// What the objects are derived from. If absent, a new version keeps the inputs of the earlier one.
+    #[n(5)]
+    pub derived_from: Option<Box<Inputs>>,
     /// What the operator's options did to the document. Stored with each decision table, not with the order.
     #[cbor(skip)]
     pub amendments: Amendments,
@@ -45,7 +50,7 @@ impl PublishOrder {
     /// The part that is stored.
     pub(crate) fn without_amendments(&self) -> Self {
         let (addressing, media_type) = (self.addressing.clone(), self.media_type.clone());
-        Self { addressing, media_type, amendments: Amendments::new(), ..*self }
+        Self { addressing, media_type, derived_from: self.derived_from.clone(), amendments: Amendments::new(), ..*self }
     }
 
     pub(crate) fn amendments_of(

@@ -16,6 +16,7 @@ mod default_pap;
 mod handle;
 mod history;
 mod inventory;
+mod lineage;
 mod list;
 mod principal;
 mod reader;

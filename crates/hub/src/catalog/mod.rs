@@ -6,6 +6,7 @@ mod additions;
 mod find;
 mod follower;
 mod indexing;
+pub(crate) mod lineage;
 mod links;
 pub mod ownership;
 pub mod stored_view;

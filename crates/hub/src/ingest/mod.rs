@@ -28,7 +28,7 @@ use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{Reception, Store, StoreError};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, lineage};
 use crate::counted_lock::{CountedLock, Guard};
 use crate::log::LocalLog;
 use crate::membership::Membership;
@@ -286,6 +286,7 @@ impl<'a> Intake<'a> {
                 Disposition::Admitted
             }
             Opened::Grant(key, opening) => {
+                lineage::note_grant(&self.ingest.store, &received.log, &opening.share)?;
                 (reception.audience_key, reception.opening) = (Some(key), Some(opening));
                 self.learnt = true;
                 Disposition::KeyLearnt

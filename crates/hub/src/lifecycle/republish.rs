@@ -16,7 +16,7 @@ use super::Lifecycle;
 use crate::catalog::stored_view;
 use crate::log::is_kept;
 use crate::order::PublishOrder;
-use crate::publish::{self, Outcome, PublishError};
+use crate::publish::{self, InputError, InputFault, Outcome, PublishError};
 
 /// How often the gate is polled.
 const GATE_PERIOD: Duration = Duration::from_secs(1);
@@ -107,6 +107,7 @@ fn refused(error: PublishError) -> Refused {
     match error {
         PublishError::OldVersion { .. }
         | PublishError::Withdrawn { .. }
+        | PublishError::Input(InputError { fault: InputFault::Withdrawn | InputFault::Stricter(_), .. })
         | PublishError::ForeignObject { .. }
         | PublishError::OtherContent { .. } => Refused::ForGood(error.to_string()),
         error => Refused::ForNow(error.to_string()),

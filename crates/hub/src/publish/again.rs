@@ -8,6 +8,7 @@ use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{Changed, PlanFile, PlannedObject};
 
 use super::{Planned, PublishError, Publisher, plan, related};
+use crate::inputs::Inputs;
 use crate::order::PublishOrder;
 
 /// A plan with its publisher and approvers.
@@ -39,6 +40,9 @@ pub(crate) fn write_down(
     let objects = plans.iter().map(object).collect::<Result<_, PublishError>>()?;
     let mut file = PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects);
     file.media_type.clone_from(&order.media_type);
+    // Named inputs are the same for all objects. Inherited ones are looked up again.
+    let named = plans.first().and_then(|planned| planned.derivation.sources()).filter(|_| order.derived_from.is_some());
+    file.derived_from = named.map(|sources| sources.iter().map(|source| (source.uuid, source.version)).collect());
     Ok(file)
 }
 
@@ -74,11 +78,13 @@ fn replan(
     order.amendments =
         file.objects.iter().flat_map(|object| PublishOrder::amendments_of(&object.table, object.overrides)).collect();
     order.media_type.clone_from(&file.media_type);
+    order.derived_from = Inputs::of_plan(file).map(Box::new);
     let mut plans = plan(service, native, &order)?;
     if plans.len() != file.objects.len() {
         return Err(Changed::Document.into());
     }
     for (then, now) in file.objects.iter().zip(&mut plans) {
+        now.derivation.check()?;
         if !(markings_may_change && now.roster == file.roster && now.plan.audit.bundles == then.table.bundles) {
             then.compare(&now.plan, &now.parsed.object.native_digest)?;
         }

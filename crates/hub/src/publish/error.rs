@@ -18,9 +18,11 @@ use cresset_protocol::object::view::ViewError;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
+use super::derived::InputError;
 use super::hold::HOLDS_MAX;
 use super::make::DELIVERY_BYTES_MAX;
 use crate::error::{ErrorKind, ServiceError};
+use crate::inputs::INPUTS_MAX;
 use crate::log::audiences::AudienceError;
 use crate::policy::PolicyError;
 use crate::review::NoteError;
@@ -134,6 +136,15 @@ pub enum PublishError {
         /// In which unit, if in one.
         place: String,
     },
+    /// An input refuses a derived object.
+    Input(InputError),
+    /// A request has too many inputs.
+    TooManyInputs {
+        /// Of each object.
+        inputs: usize,
+        /// In the document.
+        objects: usize,
+    },
     /// A version below the newest.
     #[error("object `{uuid}` has version {newest} already, {offered} is older")]
     OldVersion {
@@ -216,6 +227,11 @@ impl Diagnostic for PublishError {
                 "correct it and save it again at its source, so that it gets the next version",
             ),
             Self::Suppressed { cause, place } => Problem::hinted(format!("{cause}{place}"), cause.remedy()),
+            Self::Input(error) => error.problem(),
+            Self::TooManyInputs { inputs, objects } => Problem::hinted(
+                format!("{inputs} inputs for each of {objects} objects are more than the {INPUTS_MAX} of one request"),
+                "publish each object with its own inputs, or derive it from fewer",
+            ),
             Self::Parse(..)
             | Self::Detector(..)
             | Self::Retention(..)

@@ -15,6 +15,7 @@ use super::response::PublishAnswer;
 use super::submit::take_front;
 use super::{PublishError, Publisher};
 use crate::error::ServiceError;
+use crate::inputs::Inputs;
 
 /// [`Formats::import`], which also refuses a list with a classification mark in a line that does not become part of its event.
 pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
@@ -49,6 +50,11 @@ impl Publisher {
         mut body: Vec<u8>,
         mut query: PublishQuery,
     ) -> Result<PublishAnswer, ServiceError> {
+        if let Some(length) = query.derived_from_bytes.take() {
+            let list = take_front(&mut body, length)?;
+            let inputs = String::from_utf8_lossy(&list).parse::<Inputs>().map_err(ServiceError::usage)?;
+            query.derived_from.get_or_insert_default().0.extend(inputs.0);
+        }
         let front = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
         let (mut document, notes) = self.import(body, &mut query).await?;
         document.splice(..0, front);

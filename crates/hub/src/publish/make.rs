@@ -26,6 +26,7 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStat
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{Bulk, NewLeaf, StoreError};
 
+use super::derived::{parents_of_views, share_with};
 use super::supersede::{Notice, notice_key};
 use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
 use crate::catalog::ownership::versions_taken;
@@ -140,14 +141,16 @@ fn leaves_of(
     let mut granted = Vec::new();
     let mut views = Vec::new();
     let schema = service.catalog.formats.schema(&object.media_type);
+    let parents = parents_of_views(service, planned)?;
     let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
         let payload = tree.view_attributes(&view.payload_filter_in(schema, object))?;
         if payload.bytes() > OBJECT_BYTES_MAX {
             return Err(PublishError::TooLarge(payload.bytes()));
         }
         let share = PublishShare::new(Suite::Hybrid2026, published(), view.marking.clone());
+        let share = share_with(share, parents.get(number));
         let audit = PublishAudit { release: release_commitment, strictest: strictest.clone() };
-        let content = ViewContent { share: share.to_bytes(), audit: audit.to_bytes(), payload: Sent(&payload) };
+        let content = ViewContent { share, audit: audit.to_bytes(), payload: Sent(&payload) };
         let leaf = match view.carriage {
             Carriage::Audience => {
                 let grant = service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;

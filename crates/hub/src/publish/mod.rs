@@ -2,6 +2,7 @@
 
 mod again;
 pub mod approvals;
+pub(crate) mod derived;
 mod destroy_by;
 mod document;
 pub mod embargo;
@@ -43,6 +44,7 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{AppendAnswer, Store};
 
+use self::derived::Derivation;
 use self::hold::Holds;
 use crate::benign::Benign;
 use crate::catalog::Catalog;
@@ -60,6 +62,7 @@ use crate::suppression::{Suppressed, Suppressions};
 
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
+pub use derived::{InputError, InputFault};
 pub use document::Document;
 pub use error::PublishError;
 pub use gateways::KnownVersion;
@@ -133,6 +136,8 @@ pub struct Planned {
     pub(crate) obstacle: Option<Obstacle>,
     /// Why it is refused, if it has something that was erased or withdrawn.
     pub(crate) suppressed: Option<Suppressed>,
+    /// What it is derived from.
+    pub(crate) derivation: Derivation,
     /// Store it even if it releases nothing and follows no stored version.
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
@@ -318,11 +323,14 @@ fn plan_under(
             seed: None,
             obstacle: None,
             suppressed: None,
+            derivation: Derivation::None,
             keep_at_home: false,
             earlier: Vec::new(),
         })
     });
-    planned.into_iter().collect()
+    let mut plans = planned.into_iter().collect::<Result<Vec<Planned>, PublishError>>()?;
+    derived::attach(service, &mut plans, order.derived_from.as_deref())?;
+    Ok(plans)
 }
 
 /// Every hub that could be a recipient, as policy sees it.
@@ -347,8 +355,8 @@ pub fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<Recipient> {
 fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>> {
     plans
         .iter()
-        // The queue must not keep what was erased.
-        .filter(|planned| planned.suppressed.is_none())
+        // The queue must not keep what was erased or withdrawn.
+        .filter(|planned| returning::check(planned).is_ok())
         .map(|planned| Decided {
             format: service.format(Some(&planned.parsed.object.media_type)),
             object: &planned.parsed.object,

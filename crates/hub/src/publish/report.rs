@@ -80,6 +80,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
         overridden: planned.interventions().map(|interventions| interventions.to_string()),
         not_released,
         earlier: earlier.collect(),
+        inputs: planned.derivation.sources().map(|sources| sources.len()).filter(|count| *count > 0),
     }
 }
 

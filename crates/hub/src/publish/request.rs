@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+use crate::inputs::Inputs;
+
+/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
@@ -36,6 +38,13 @@ pub struct PublishQuery {
     pub destroy_by: Option<String>,
     /// The same by a retention class: a name in `[publish.retention]`, or a period such as `90d`.
     pub retention: Option<String>,
+    /// What each object of the document is derived from; this hub withdraws it when one of them is withdrawn. If absent, a new version
+    /// keeps the inputs of the earlier one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub derived_from: Option<Inputs>,
+    /// For `publish_file`: the body starts with this many bytes of further inputs, ahead of policies. A URL has no room for a long list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub derived_from_bytes: Option<u64>,
     /// Decide and explain, release nothing.
     pub dry_run: bool,
     /// With `dry_run`: the body starts with this many bytes of Cedar text, used in place of the national policies.

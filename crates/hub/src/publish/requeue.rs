@@ -10,6 +10,7 @@ use super::intake::{self, Options};
 use super::submit::{self, Request, Terms};
 use super::{PublishError, Publisher, decided, plan};
 use crate::error::ServiceError;
+use crate::inputs::Inputs;
 use crate::order::{PublishOrder, destroy_by_of};
 use crate::review::{self, OwnCase};
 
@@ -25,7 +26,8 @@ pub(crate) fn hold(
     let (media_type, destroy_by) = (plan.media_type.clone(), tables().filter_map(destroy_by_of).min());
     let format = service.format(media_type.as_deref());
     let (native, amendments) = intake::take_in(service, format, document, Options::of_plan(plan), held.publisher)?;
-    let terms = Terms::Order(PublishOrder { media_type, destroy_by, amendments, ..order });
+    let derived_from = Inputs::of_plan(plan).map(Box::new);
+    let terms = Terms::Order(PublishOrder { media_type, destroy_by, derived_from, amendments, ..order });
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
     let request = Request { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
     submit::release(service, &request).map(drop)

@@ -87,6 +87,9 @@ pub struct PublishedObject {
     /// Hubs that hold an earlier version and get nothing of this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierVersion>,
+    /// The number of its inputs, if it is a derived object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<usize>,
 }
 
 /// Why no other hub gets any part of an object.

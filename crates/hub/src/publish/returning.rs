@@ -41,8 +41,9 @@ pub(super) fn screen_release(
     Ok(())
 }
 
-/// Fails if [`screen`] found anything.
+/// Fails if [`screen`] found anything, or an input refuses the object.
 pub(super) fn check(planned: &Planned) -> Result<(), PublishError> {
+    planned.derivation.check()?;
     let Some(Suppressed { cause, unit }) = &planned.suppressed else { return Ok(()) };
     let place = unit.as_ref().map(|(position, type_name)| format!(" (unit #{position}, {type_name})"));
     Err(PublishError::Suppressed { cause: *cause, place: place.unwrap_or_default() })

@@ -22,8 +22,10 @@ use super::intake::{self, Options, VERSION_STEP};
 use super::response::PublishedObject;
 use super::submit::{self, Request, Terms};
 use super::{PublishError, Publisher};
+use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
+use crate::inputs::{Input, Inputs};
 use crate::order::PublishOrder;
 
 /// What becomes of a unit.
@@ -85,7 +87,7 @@ pub(crate) fn prepare(
     let options = Options { label: overrides.label, ..Options::default() };
     let (document, mut amendments) = intake::take_in(service, format, document, options, overrides.user)?;
     amendments.values_mut().for_each(|amended| amended.warning = None);
-    let order = PublishOrder { amendments, ..order };
+    let mut order = PublishOrder { amendments, ..order };
     for planned in super::plan(service, &document, &order)? {
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
@@ -93,6 +95,13 @@ pub(crate) fn prepare(
         }
         floors.check(next)?;
         super::check_second_person(service, &planned)?;
+        if next.uuid != *uuid
+            && let Some(sources) = lineage::sources(&service.store, uuid, version)?
+        {
+            // Under a new UUID it inherits no inputs.
+            let inputs = sources.iter().map(|source| Input { uuid: source.uuid, version: Some(source.version) });
+            order.derived_from = Some(Box::new(inputs.collect::<Inputs>()));
+        }
     }
     Ok(Revised { document, order })
 }

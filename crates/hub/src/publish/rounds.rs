@@ -15,7 +15,7 @@ use parking_lot::MutexGuard;
 use super::make::{Made, add_notice, make, publish_key};
 use super::respelled::adopt_stored_digest;
 use super::supersede::{self, Succession};
-use super::{Outcome, Planned, PublishError, Published, Publisher};
+use super::{Outcome, Planned, PublishError, Published, Publisher, derived};
 use crate::log::audiences::Audiences;
 use crate::log::is_durable;
 use crate::membership::Snapshot;
@@ -171,6 +171,10 @@ fn prepare<'a>(
     planned.earlier = holders;
     let is_new = if releases_nothing { keep } else { before.is_none() };
     if !is_new && notices.is_empty() {
+        if before.is_some() {
+            // Inputs that were forgotten can be added by publishing the same version again.
+            derived::record(service, planned)?;
+        }
         return Ok(before.or(planned.keep_at_home.then_some(None)).map_or(Prepared::Nothing, Prepared::Before));
     }
     if is_new && !releases_nothing {
@@ -200,7 +204,8 @@ fn prepare<'a>(
         }
     }
     // Encrypting a large object takes a while.
-    if let Err(error) = check_membership(&service.membership.snapshot(), planned) {
+    let is_allowed = check_membership(&service.membership.snapshot(), planned);
+    if let Err(error) = is_allowed.and_then(|()| derived::record(service, planned)) {
         made.granted.iter().for_each(|key| audiences.forget(key));
         return Err(error);
     }

@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{DiskTrouble, StoreError};
 use data_encoding::BASE64;
 
-use super::{Document, Publisher, destroy_by, related, returning};
+use super::{Document, Publisher, derived, destroy_by, related, returning};
 use crate::error::ServiceError;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
@@ -90,6 +90,7 @@ impl Publisher {
             Some(_) if query.destroy_by.is_some() || query.retention.is_some() => {
                 return Err(ServiceError::usage("a plan has its own destroy-by time"));
             }
+            Some(_) if query.derived_from.is_some() => return Err(ServiceError::usage("a plan has its own inputs")),
             Some(length) => {
                 let plan = self.approved(user, &take_front(&mut body, length)?)?;
                 let options = Options::of_plan(&plan.file);
@@ -125,7 +126,9 @@ impl Publisher {
         self.blocking(move |service| {
             let format = service.format(order.media_type.as_deref());
             let (native, amendments) = intake::take_in(service, format, bytes, options, user)?;
-            Ok((native, PublishOrder { amendments, ..order }))
+            let pinned = order.derived_from.as_deref().map(|inputs| derived::pin(&service.catalog, inputs));
+            let derived_from = pinned.transpose()?.map(Box::new);
+            Ok((native, PublishOrder { amendments, derived_from, ..order }))
         })
         .await
     }
@@ -202,8 +205,16 @@ impl Publisher {
         let period = |class| destroy_by::period_of(&self.retention_classes, class);
         let (destroy_by, retain_s) =
             (query.destroy_by.as_deref().map(time).transpose()?, query.retention.as_deref().map(period).transpose()?);
-        let urgent = query.lane == Lane::Urgent;
-        Ok(PublishOrder { addressing, urgent, media_type, destroy_by, retain_s, ..PublishOrder::default() })
+        let (urgent, derived_from) = (query.lane == Lane::Urgent, query.derived_from.clone().map(Box::new));
+        Ok(PublishOrder {
+            addressing,
+            urgent,
+            media_type,
+            destroy_by,
+            retain_s,
+            derived_from,
+            ..PublishOrder::default()
+        })
     }
 
     /// Fails at once if the disk is full, and not after a timeout.

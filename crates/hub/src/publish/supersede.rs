@@ -15,6 +15,7 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 
+use super::derived::Derivation;
 use super::{Holders, Planned, PublishError, Publisher, plan_as_marked};
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::order::PublishOrder;
@@ -167,7 +168,7 @@ fn plan_notice(
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
     let order = PublishOrder { addressing, urgent, ..PublishOrder::default() };
     let planned = plan_as_marked(service, Parsed { object, warnings: Vec::new() }, &order)?.pop();
-    Ok(Planned { seed: Some(seed), ..planned.ok_or(PublishError::NotListed)? })
+    Ok(Planned { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
 }
 
 /// Whoever could read the earlier version learns that it is superseded, and nobody else learns that it existed.

@@ -197,6 +197,7 @@ impl Services {
             .restarting("retention", on(&Arc::new(Retention::new(publisher.clone(), recalls.clone())), Retention::run));
         tasks.restarting("erasures", on(subjects, Subjects::enforce));
         tasks.restarting("stricter versions", on(recalls, withdrawal::withdraw_too_wide));
+        tasks.restarting("derived objects", on(recalls, withdrawal::withdraw_derived));
         tasks.restarting("related objects", on(publisher, crate::publish::related::run));
         tasks.restarting("embargoes", on(publisher, embargo::run));
         tasks.restarting("sightings", on(sightings, sightings::run));

@@ -157,8 +157,10 @@ impl Withdrawals {
             for case in &mut cases {
                 case.is_confirmed = true;
                 case.save(true, &mut update);
+                self.queue_case(case, &mut update);
             }
             self.store.update(update)?;
+            self.cascading.notify_one();
             cases
         };
         self.settle(cases.clone())?;

@@ -171,11 +171,13 @@ impl Withdrawals {
         for case in cases.values_mut() {
             case.is_mass |= recent.stops(case, log_size);
             case.save(true, &mut update);
+            self.queue_case(case, &mut update);
         }
         recent.save(&origin, &mut update);
         self.store.update(update)?;
         self.publisher.suppressions.notice_pending();
         self.due.notify_one();
+        self.cascading.notify_one();
         tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
         Ok(())
     }

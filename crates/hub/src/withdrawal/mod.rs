@@ -4,6 +4,7 @@
 //! The logs are the source of truth. Everything here can be derived from them again, which is how a hub that was away or
 //! restored from a backup complies.
 
+mod cascade;
 mod case;
 mod class;
 mod destruction;
@@ -31,6 +32,7 @@ use crate::log::LocalLog;
 use crate::publish::Publisher;
 use crate::review::ReviewQueue;
 
+pub use cascade::withdraw_derived;
 pub use case::{Case, is_withdrawn};
 pub use class::{CLASSES, Class, class_name, parse_class};
 pub use destruction::{Destruction, Selection, destroy_when_due};
@@ -65,6 +67,8 @@ pub struct Withdrawals {
     pub(crate) recalled: Notify,
     /// Notified when a copy may be due for destruction.
     due: Notify,
+    /// Notified when derived objects may have to follow an input.
+    cascading: Notify,
 }
 
 impl Withdrawals {
@@ -84,6 +88,7 @@ impl Withdrawals {
             arrived: Notify::new(),
             recalled: Notify::new(),
             due: Notify::new(),
+            cascading: Notify::new(),
         }
     }
 

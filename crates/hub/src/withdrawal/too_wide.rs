@@ -9,9 +9,11 @@ use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::withdrawal::Update;
 
-use super::{Class, Order, Withdrawals};
+use super::{Class, Order, Withdrawals, cascade};
 use crate::catalog::ChangeKind;
+use crate::catalog::lineage::Source;
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::error::ServiceError;
 
@@ -75,6 +77,14 @@ impl Withdrawals {
         }
         let mut views = self.publisher.catalog.views_of_all(&earlier)?;
         views.retain(|view| !view.hubs.is_disjoint(&hubs));
+        // The own copies stay and get no case, but what is derived from them may be too wide as well.
+        let mut update = Update::default();
+        for view in &views {
+            let source = Source { uuid, version: view.version, origin: self.log.me };
+            cascade::queue(&source, Class::SourceProtection, &mut update);
+        }
+        self.store.update(update)?;
+        self.cascading.notify_one();
         let reason = format!("version {version} has a stricter marking");
         let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };
         self.withdraw_views(&order, &views, &[]).map(drop)

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::domain;
-use cresset_protocol::ids::{Country, HubId, PlanDigest, RosterDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{
+    Country, HubId, ObjectUuid, ObjectVersion, PlanDigest, RosterDigest, RosterVersion, UnixSeconds,
+};
 use cresset_protocol::object::cti::UnitKind;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -47,6 +49,9 @@ pub struct PlanFile {
     /// The media type that was stated for the document, if any. An extension.
     #[n(1000)]
     pub media_type: Option<String>,
+    /// The inputs that were named for the document's objects, if any. An extension.
+    #[n(1001)]
+    pub derived_from: Option<Vec<(ObjectUuid, ObjectVersion)>>,
 }
 
 /// The plan of one object.
@@ -93,7 +98,16 @@ impl PlanFile {
         roster: (RosterVersion, RosterDigest),
         objects: Vec<PlannedObject>,
     ) -> Self {
-        Self { layout: LAYOUT, hub, made, roster_version: roster.0, roster: roster.1, objects, media_type: None }
+        Self {
+            layout: LAYOUT,
+            hub,
+            made,
+            roster_version: roster.0,
+            roster: roster.1,
+            objects,
+            media_type: None,
+            derived_from: None,
+        }
     }
 
     /// The canonical bytes.

@@ -1,0 +1,47 @@
+//! The inputs of derived objects, as far as a principal may see them.
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::handle::ObjectHandle;
+use super::reader::Reader;
+use crate::error::ServiceError;
+use crate::inputs::{Input, Inputs};
+
+impl ObjectHandle {
+    /// This version as an input of a derived object. Name only what the author's [`Reader`] has shown.
+    pub fn as_input(&self) -> Input {
+        Input { uuid: self.object.uuid, version: Some(self.object.version) }
+    }
+}
+
+impl Reader<'_> {
+    /// The current version of each visible input of an object's current version, in UUID order. There are none if the object is hidden,
+    /// or if its origin must not be named, which they could give away.
+    pub fn inputs(&self, handle: &ObjectHandle) -> Result<Vec<ObjectHandle>, StoreError> {
+        if handle.is_draft() || self.visibility(handle)?.grant().is_none_or(|grant| grant.is_anonymous()) {
+            return Ok(Vec::new());
+        }
+        let named = self.access.catalog.inputs(handle.origin, &handle.object)?;
+        let mut uuids = Vec::from_iter(named.into_iter().map(|(uuid, _)| uuid));
+        uuids.dedup();
+        uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
+    }
+
+    /// The current versions of objects that the principal names as inputs. A hidden one is refused in the same words as an absent one.
+    pub fn named_inputs(&self, uuids: impl IntoIterator<Item = ObjectUuid>) -> Result<Inputs, ServiceError> {
+        let input = |uuid: ObjectUuid| -> Result<Input, ServiceError> {
+            let handle = self.visible_version(&uuid)?.ok_or_else(|| {
+                let message = format!("input `{}` is not an object that your account sees", uuid.hyphenated());
+                ServiceError::not_found_text(message).hint("check the UUID, and leave out what was withdrawn")
+            })?;
+            Ok(handle.as_input())
+        };
+        uuids.into_iter().map(input).collect()
+    }
+
+    fn visible_version(&self, uuid: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
+        let Some(handle) = self.current(uuid)? else { return Ok(None) };
+        Ok(self.visibility(&handle)?.grant().map(|_| handle))
+    }
+}

@@ -1,0 +1,180 @@
+//! Which versions an object is derived from (`protocol-spec/13-withdrawal.md`, 13.7).
+//!
+//! The hub keeps all inputs of its own objects as rows, in both directions. Of another hub's object it knows the parents in its share.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::codec;
+use cresset_protocol::envelope::KeyGrantShare;
+use cresset_protocol::ids::{AudienceId, HubId, LogId, ObjectUuid, ObjectVersion};
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use cresset_provenance::{Prefetch, Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use super::Catalog;
+use super::ownership::own_versions;
+use crate::log::erasures::version_at;
+
+/// For each version of an own derived object: its sources.
+const SOURCES: &str = "lineage/sources/";
+/// For each source: a [`Dependent`] for each version that is derived from it.
+const DEPENDENTS: &str = "lineage/dependents/";
+/// For each version that its owner withdrew, from all hubs or from some: the class in which derived objects follow it.
+const WITHDRAWN: &str = "lineage/withdrawn/";
+/// For each audience of another hub that this one belongs to: its members.
+const MEMBERS: &str = "lineage/members/";
+
+/// An input as this hub has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub(crate) struct Source {
+    #[n(0)]
+    pub(crate) uuid: ObjectUuid,
+    #[n(1)]
+    pub(crate) version: ObjectVersion,
+    /// Part of its name, because another hub can send an object under the same UUID and withdraw that.
+    #[n(2)]
+    pub(crate) origin: HubId,
+}
+
+/// A version of an own object, and one of its sources.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct Dependent {
+    #[n(0)]
+    pub(crate) uuid: ObjectUuid,
+    #[n(1)]
+    pub(crate) version: ObjectVersion,
+    #[n(2)]
+    pub(crate) source: Source,
+}
+
+impl Source {
+    pub(crate) fn of(record: &ObjectRecord) -> Self {
+        Self { uuid: record.object.uuid, version: record.object.version, origin: record.origin }
+    }
+
+    fn name(&self) -> String {
+        format!("{}/{:020}/{}", self.uuid, self.version.0, self.origin)
+    }
+}
+
+impl Catalog {
+    /// The inputs of a stored version, in order: all of an own one, and of another hub's those that it names to this hub.
+    pub fn inputs(
+        &self,
+        origin: HubId,
+        object: &ObjectRef,
+    ) -> Result<BTreeSet<(ObjectUuid, ObjectVersion)>, StoreError> {
+        if origin == self.me
+            && let Some(sources) = sources(&self.store, &object.uuid, object.version)?
+        {
+            return Ok(sources.iter().map(|source| (source.uuid, source.version)).collect());
+        }
+        let opening = self.store.logs.opening(&object.log, object.index)?;
+        let parents = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()?.parents);
+        let mut inputs = BTreeSet::new();
+        for parent in parents.into_iter().flatten() {
+            match self.store.logs.index_of(&parent.log, &parent.leaf) {
+                Ok(Some(index)) => inputs.extend(version_at(&self.store, &parent.log, index)?),
+                Ok(None) | Err(StoreError::UnknownLog { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(inputs)
+    }
+}
+
+/// Whether this hub has published no derived object.
+pub(crate) fn is_empty(store: &Store) -> Result<bool, StoreError> {
+    // The rows of sources may be large.
+    Ok(store.cursors.cursors_from(DEPENDENTS, "", 1)?.is_empty())
+}
+
+/// A hint before the sources and dependents of many objects are read.
+pub(crate) fn prefetch(store: &Store, uuids: impl Iterator<Item = ObjectUuid>) -> Prefetch {
+    store.prefetch_cursors(uuids.flat_map(|uuid| [format!("{SOURCES}{uuid}/"), format!("{DEPENDENTS}{uuid}/")]))
+}
+
+/// The sources of an own version; `None` if it is not derived.
+pub(crate) fn sources(
+    store: &Store,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<Option<BTreeSet<Source>>, StoreError> {
+    read(store, &sources_name(uuid, version))
+}
+
+/// The sources of a version for which none are named: those that it has, or else those of the last derived version before it.
+pub(crate) fn inherited(
+    store: &Store,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<Option<BTreeSet<Source>>, StoreError> {
+    let names = store.cursors.cursor_names(&format!("{SOURCES}{uuid}/"))?;
+    let last = names.iter().filter_map(|name| name.parse::<u64>().ok()).filter(|last| *last <= version.0).max();
+    last.map_or(Ok(None), |last| sources(store, uuid, ObjectVersion(last)))
+}
+
+/// Makes the sources of an own version durable. Once the version is stored, it can only gain sources.
+pub(crate) fn record(
+    catalog: &Catalog,
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    mut all: BTreeSet<Source>,
+) -> Result<(), StoreError> {
+    let before = sources(&catalog.store, &uuid, version)?;
+    if own_versions(catalog, &uuid)?.iter().any(|record| record.object.version == version) {
+        all.extend(before.iter().flatten());
+    }
+    if before.as_ref() == Some(&all) {
+        return Ok(());
+    }
+    let name = |source: &Source| format!("{DEPENDENTS}{}/{uuid}/{:020}", source.name(), version.0);
+    let mut rows = vec![(sources_name(&uuid, version), Some(codec::encode(&all)))];
+    rows.extend(before.unwrap_or_default().difference(&all).map(|source| (name(source), None)));
+    rows.extend(
+        all.into_iter().map(|source| (name(&source), Some(codec::encode(&Dependent { uuid, version, source })))),
+    );
+    catalog.store.cursors.change_cursors(rows)
+}
+
+/// The versions that are derived from any version of an object. One may not be stored yet, or never.
+pub(crate) fn dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
+    let rows = store.cursors.cursors_from(&format!("{DEPENDENTS}{uuid}/"), "", usize::MAX)?;
+    rows.iter().map(|(_, bytes)| decode(bytes)).collect()
+}
+
+/// The row that [`withdrawal_of`] reads.
+pub(crate) fn withdrawal_row(source: &Source, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
+    (format!("{WITHDRAWN}{}", source.name()), Some(codec::encode(&WithdrawCode(class))))
+}
+
+/// The class in which derived objects are withdrawn, if the owner of a source has withdrawn it.
+pub(crate) fn withdrawal_of(store: &Store, source: &Source) -> Result<Option<WithdrawReason>, StoreError> {
+    Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.name()))?.map(|class| class.0))
+}
+
+/// Remembers who else gets the views of an audience, from the share of its grant.
+pub(crate) fn note_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
+    let Ok(grant) = codec::decode::<KeyGrantShare>(share, KeyGrantShare::BYTES_MAX) else { return Ok(()) };
+    store.cursors.set_cursor(&format!("{MEMBERS}{log}/{}", grant.audience), &codec::encode(&grant.members))
+}
+
+/// The members of an audience; none if an earlier release took its grant.
+pub(crate) fn members(store: &Store, log: &LogId, audience: &AudienceId) -> Result<BTreeSet<HubId>, StoreError> {
+    Ok(read::<BTreeSet<HubId>>(store, &format!("{MEMBERS}{log}/{audience}"))?.unwrap_or_default())
+}
+
+fn sources_name(uuid: &ObjectUuid, version: ObjectVersion) -> String {
+    format!("{SOURCES}{uuid}/{:020}", version.0)
+}
+
+fn read<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
+    store.cursors.cursor(name)?.map(|bytes| decode(&bytes)).transpose()
+}
+
+fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, StoreError> {
+    minicbor::decode(bytes).map_err(|_| StoreError::Inconsistent { what: "lineage" })
+}

@@ -1,0 +1,122 @@
+//! What an input asks of the marking of a derived object.
+//!
+//! Containers are compared, because every unit is at least as strict as its own. A stricter unit of an input does not count: the author
+//! may never have seen it, and a refusal would show that it exists.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::MarkingClass;
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use crate::catalog::Catalog;
+use crate::text::time;
+
+/// The marking of a version as a whole. For one that cannot be read it is that of its strictest unit, if the record still has it.
+pub(crate) fn container_class(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<MarkingClass>, StoreError> {
+    let class = catalog.summary(record)?.and_then(|summary| summary.classes.get(summary.container).cloned());
+    let strictest = || codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
+    Ok(class.or_else(|| strictest().map(|marking| MarkingClass::from(&marking))))
+}
+
+/// The first restriction of an input that a derived object lacks, as the label or tag that states it.
+pub(crate) fn lacking(derived: &MarkingClass, input: &MarkingClass, now: UnixSeconds) -> Option<String> {
+    let embargo = input.not_before.filter(|end| *end > now && derived.not_before < Some(*end));
+    let destroy_by = input.destroy_by.filter(|limit| derived.destroy_by.is_none_or(|own| own > *limit));
+    // Many advisories and bundles have a copyright notice in this place, which no tag can repeat.
+    let licences = input.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
+    let lacking = [
+        (derived.tlp < input.tlp).then(|| input.tlp.to_string()),
+        (derived.pap < input.pap).then(|| input.pap.to_string()),
+        (input.exercise && !derived.exercise).then(|| "exercise:cresset".to_owned()),
+        (input.strip_attribution && !derived.strip_attribution).then(|| "tlp:ex:chr".to_owned()),
+        exceeded(derived.groups.as_ref(), input.groups.as_ref()).map(|groups| format!("the sharing group {groups}")),
+        exceeded(derived.releasable_to.as_ref(), input.releasable_to.as_ref()).map(tag("releasable-to")),
+        exceeded(derived.releasable_to_hubs.as_ref(), input.releasable_to_hubs.as_ref()).map(tag("releasable-to-hubs")),
+        not_excluded(&derived.not_releasable_to, &input.not_releasable_to).map(tag("not-releasable-to")),
+        not_excluded(&derived.not_releasable_to_hubs, &input.not_releasable_to_hubs).map(tag("not-releasable-to-hubs")),
+        embargo.map(|end| time(end.0)).map(tag("not-before")),
+        destroy_by.map(|limit| time(limit.0)).map(tag("destroy-by")),
+        missing_term(&derived.purposes, input.purposes.iter()).map(tag("purpose")),
+        missing_term(&derived.lawful_bases, input.lawful_bases.iter()).map(tag("lawful-basis")),
+        missing_term(&derived.licences, licences).map(tag("licence")),
+    ];
+    lacking.into_iter().flatten().next()
+}
+
+fn tag(predicate: &'static str) -> impl Fn(String) -> String {
+    move |value| format!("cresset:{predicate}=\"{}\"", value.escape_debug())
+}
+
+/// The input's list of permitted recipients, if the derived object permits others.
+fn exceeded<T: Ord + ToString>(derived: Option<&BTreeSet<T>>, input: Option<&BTreeSet<T>>) -> Option<String> {
+    input.filter(|input| derived.is_none_or(|derived| !derived.is_subset(input))).map(list)
+}
+
+/// The input's list of excluded recipients, if the derived object does not exclude them all.
+fn not_excluded<T: Ord + ToString>(derived: &BTreeSet<T>, input: &BTreeSet<T>) -> Option<String> {
+    (!input.is_subset(derived)).then(|| list(input))
+}
+
+/// Tags are read in lower case.
+fn missing_term<'t>(derived: &BTreeSet<String>, mut input: impl Iterator<Item = &'t String>) -> Option<String> {
+    input.find(|term| !derived.contains(term.as_str()) && !derived.contains(&term.to_lowercase())).cloned()
+}
+
+fn list<T: ToString>(items: &BTreeSet<T>) -> String {
+    Vec::from_iter(items.iter().map(ToString::to_string)).join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{Country, GroupId};
+    use cresset_protocol::object::marking::{Handling, Pap, Tlp};
+
+    use super::*;
+
+    const NOW: UnixSeconds = UnixSeconds(1_800_000_000);
+
+    fn green() -> Handling {
+        Handling::new(Tlp::Green)
+    }
+
+    fn class(marking: &Marking) -> MarkingClass {
+        MarkingClass::from(marking)
+    }
+
+    #[test]
+    fn every_restriction_is_named_and_a_merged_marking_lacks_none() {
+        let (plain, later) = (Marking::new(Tlp::Green), Some(UnixSeconds(NOW.0 + 1)));
+        let estonia = || BTreeSet::from([Country::parse("EE").unwrap()]);
+        for (handling, words) in [
+            (Handling::new(Tlp::Amber), "TLP:AMBER"),
+            (Handling { pap: Pap::Red, ..green() }, "PAP:RED"),
+            (Handling { exercise: true, ..green() }, "exercise:cresset"),
+            (Handling { strip_attribution: true, ..green() }, "tlp:ex:chr"),
+            (Handling { groups: Some([GroupId([1; 16])].into()), ..green() }, "the sharing group 0101"),
+            (Handling { releasable_to: Some(estonia()), ..green() }, "cresset:releasable-to=\"EE\""),
+            (Handling { not_releasable_to: estonia(), ..green() }, "cresset:not-releasable-to=\"EE\""),
+            (Handling { not_before: later, ..green() }, "cresset:not-before="),
+            (Handling { destroy_by: later, ..green() }, "cresset:destroy-by="),
+            (Handling { purposes: ["defence".to_owned()].into(), ..green() }, "cresset:purpose=\"defence\""),
+            (Handling { licences: ["internal-use".to_owned()].into(), ..green() }, "cresset:licence=\"internal-use\""),
+        ] {
+            let input = Marking::stated(handling).unwrap();
+            let found = lacking(&class(&plain), &class(&input), NOW).unwrap();
+            assert!(found.starts_with(words), "{found}");
+            assert_eq!(lacking(&class(&plain.merge(&input)), &class(&input), NOW), None);
+            assert_eq!(lacking(&class(&input), &class(&plain), NOW), None);
+        }
+    }
+
+    #[test]
+    fn a_past_embargo_and_a_copyright_notice_ask_nothing() {
+        let licences = ["Copyright 2027 Ferry Labs".to_owned()].into();
+        let input = Marking::stated(Handling { not_before: Some(NOW), licences, ..green() }).unwrap();
+        assert_eq!(lacking(&class(&Marking::new(Tlp::Green)), &class(&input), NOW), None);
+    }
+}

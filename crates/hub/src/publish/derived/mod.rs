@@ -1,0 +1,227 @@
+//! Derived objects: checks their inputs whenever they are planned, and records them before they are logged.
+//!
+//! A publish that waits for review, approval or its hold window is planned again before it goes out, and so cannot outlive an input.
+
+mod marking;
+mod parents;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_policy::MarkingClass;
+use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+
+use super::{Planned, PublishError, Publisher};
+use crate::catalog::Catalog;
+use crate::catalog::lineage::{self, Source};
+use crate::inputs::{INPUTS_MAX, Input, Inputs};
+
+pub(crate) use marking::{container_class, lacking};
+pub(super) use parents::{parents_of_views, share_with};
+
+/// Objects whose rows are read at a time.
+const PREFETCHED: usize = 1_024;
+
+/// What a planned object is derived from.
+#[derive(Clone, Debug)]
+pub(crate) enum Derivation {
+    /// It is no derived object.
+    None,
+    /// These sources, which permit it.
+    From(Arc<BTreeSet<Source>>),
+    /// It inherits an input that refuses it. The other objects of its document are not affected.
+    Refused(InputError),
+}
+
+/// Why an input refuses a derived object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InputError {
+    /// `None` if it is inherited: whoever sends the new version may not be allowed to know of it.
+    pub input: Option<ObjectUuid>,
+    /// What is wrong.
+    pub fault: InputFault,
+}
+
+/// What is wrong with an input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InputFault {
+    /// This hub does not have that version, or holds it for review.
+    Unknown,
+    /// It was withdrawn or destroyed.
+    Withdrawn,
+    /// It is the derived object.
+    Itself,
+    /// It has this restriction, which the derived object lacks.
+    Stricter(String),
+}
+
+/// Sources that are not withdrawn, and what they ask of a derived object.
+#[derive(Default)]
+struct Checked {
+    sources: BTreeSet<Source>,
+    /// Each distinct marking, with the first input that has it.
+    floors: BTreeMap<MarkingClass, ObjectUuid>,
+}
+
+impl Derivation {
+    /// `None` unless it is a derived object that may be published.
+    pub(super) fn sources(&self) -> Option<&BTreeSet<Source>> {
+        match self {
+            Self::From(sources) => Some(sources.as_ref()),
+            Self::None | Self::Refused(_) => None,
+        }
+    }
+
+    /// Fails if an input refuses the object.
+    pub(super) fn check(&self) -> Result<(), PublishError> {
+        match self {
+            Self::Refused(error) => Err(PublishError::Input(error.clone())),
+            Self::None | Self::From(_) => Ok(()),
+        }
+    }
+}
+
+impl InputError {
+    pub(super) fn problem(&self) -> Problem {
+        let named = |uuid: ObjectUuid| format!("input `{}`", uuid.hyphenated());
+        let input = self.input.map_or_else(|| "one of its inputs".to_owned(), named);
+        match &self.fault {
+            InputFault::Unknown => Problem::hinted(
+                format!("{input} is not here, or not in that version"),
+                "`cresset list` shows what this hub serves; an object that waits for review cannot be an input",
+            ),
+            InputFault::Withdrawn => Problem::hinted(
+                format!("{input} was withdrawn or destroyed"),
+                "make the object again without it, and name its inputs with --derived-from",
+            ),
+            InputFault::Itself => Problem::hinted(
+                format!("{input} is the object itself"),
+                "leave it out; a new version needs no link to the earlier one",
+            ),
+            InputFault::Stricter(restriction) => Problem::hinted(
+                format!("it is marked more openly than {input}, which has {restriction}"),
+                "give the whole object the strictest marking of its inputs",
+            ),
+        }
+    }
+}
+
+impl Checked {
+    /// Adds a source, given the stored versions of its object.
+    fn add(&mut self, catalog: &Catalog, source: Source, versions: &[ObjectRecord]) -> Result<(), PublishError> {
+        if lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
+            return Err(refusal(source.uuid, InputFault::Withdrawn));
+        }
+        // The owner may have restricted the object since that version.
+        let newest = versions.last().filter(|record| record.object.version != source.version);
+        let read = versions.iter().find(|record| record.object.version == source.version);
+        for record in read.into_iter().chain(newest).filter(|record| record.standing != ObjectStatus::Withdrawn) {
+            if let Some(class) = container_class(catalog, record)? {
+                self.floors.entry(class).or_insert(source.uuid);
+            }
+        }
+        self.sources.insert(source);
+        Ok(())
+    }
+
+    /// Fails unless an object may be derived from these sources.
+    fn permit(&self, planned: &Planned, now: UnixSeconds) -> Result<(), PublishError> {
+        let uuid = planned.plan.object;
+        if self.sources.iter().any(|source| source.uuid == uuid) {
+            return Err(refusal(uuid, InputFault::Itself));
+        }
+        let container = planned.plan.units.first().map_or(&planned.parsed.object.marking, |unit| &unit.marking);
+        let own = MarkingClass::from(container);
+        // The strictest TLP first, so that one correction is enough.
+        match self.floors.iter().rev().find_map(|(floor, input)| Some((*input, lacking(&own, floor, now)?))) {
+            Some((input, restriction)) => Err(refusal(input, InputFault::Stricter(restriction))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn refusal(input: ObjectUuid, fault: InputFault) -> PublishError {
+    PublishError::Input(InputError { input: Some(input), fault })
+}
+
+/// Gives each input without a version its current one, so that a publish that waits does not move on to a later version.
+pub(super) fn pin(catalog: &Catalog, inputs: &Inputs) -> Result<Inputs, StoreError> {
+    let pinned = |input: &Input| -> Result<Input, StoreError> {
+        let current = if input.version.is_none() { catalog.current(&input.uuid)?.live() } else { None };
+        Ok(Input { uuid: input.uuid, version: current.map(|record| record.object.version).or(input.version) })
+    };
+    inputs.0.iter().map(pinned).collect()
+}
+
+/// Notes in each plan what its object is derived from: the named inputs, or without any those of its earlier version.
+pub(super) fn attach(service: &Publisher, plans: &mut [Planned], named: Option<&Inputs>) -> Result<(), PublishError> {
+    match named {
+        Some(inputs) => attach_named(service, plans, inputs),
+        None if lineage::is_empty(&service.store)? => Ok(()),
+        None => attach_inherited(service, plans),
+    }
+}
+
+fn attach_named(service: &Publisher, plans: &mut [Planned], inputs: &Inputs) -> Result<(), PublishError> {
+    if inputs.0.len().saturating_mul(plans.len()) > INPUTS_MAX {
+        return Err(PublishError::TooManyInputs { inputs: inputs.0.len(), objects: plans.len() });
+    }
+    let mut checked = Checked::default();
+    for input in &inputs.0 {
+        let versions = service.catalog.versions(&input.uuid)?;
+        let read = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
+        let read = read.ok_or_else(|| refusal(input.uuid, InputFault::Unknown))?;
+        if versions.last().into_iter().chain([read]).any(|record| record.standing == ObjectStatus::Withdrawn) {
+            return Err(refusal(input.uuid, InputFault::Withdrawn));
+        }
+        checked.add(&service.catalog, Source::of(read), &versions)?;
+    }
+    plans.iter().try_for_each(|planned| checked.permit(planned, service.log.now()))?;
+    let sources = Arc::new(checked.sources);
+    for planned in plans {
+        planned.derivation = Derivation::From(sources.clone());
+    }
+    Ok(())
+}
+
+fn attach_inherited(service: &Publisher, plans: &mut [Planned]) -> Result<(), PublishError> {
+    for plans in plans.chunks_mut(PREFETCHED) {
+        let _prefetch = lineage::prefetch(&service.store, plans.iter().map(|planned| planned.plan.object));
+        for planned in plans {
+            planned.derivation = match inherited(service, planned) {
+                Err(PublishError::Input(error)) => Derivation::Refused(InputError { input: None, ..error }),
+                derivation => derivation?,
+            };
+        }
+    }
+    Ok(())
+}
+
+/// An input that has expired or was erased here does not refuse the version, which may be the one that removes what came from it.
+fn inherited(service: &Publisher, planned: &Planned) -> Result<Derivation, PublishError> {
+    let Some(sources) = lineage::inherited(&service.store, &planned.plan.object, planned.plan.version)? else {
+        return Ok(Derivation::None);
+    };
+    let mut checked = Checked::default();
+    for source in sources {
+        checked.add(&service.catalog, source, &service.catalog.versions(&source.uuid)?)?;
+    }
+    checked.permit(planned, service.log.now())?;
+    Ok(Derivation::From(Arc::new(checked.sources)))
+}
+
+/// Records the sources of an object that is about to be logged, and fails if one was withdrawn since it was planned. In this order, so
+/// that a later withdrawal finds the record.
+pub(super) fn record(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+    let Some(sources) = planned.derivation.sources() else { return Ok(()) };
+    lineage::record(&service.catalog, planned.plan.object, planned.plan.version, sources.clone())?;
+    for source in sources {
+        if lineage::withdrawal_of(&service.store, source)?.is_some() {
+            return Err(PublishError::Input(InputError { input: None, fault: InputFault::Withdrawn }));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! The parents in the share of a derived object. A view names only leaves that every one of its recipients was given.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::limits::{PARENTS_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+
+use crate::catalog::lineage::{self, Source};
+use crate::publish::{Planned, Publisher};
+
+/// A leaf of an input, and the hubs that are known to have been given it.
+struct Given {
+    leaf: ParentRef,
+    hubs: BTreeSet<HubId>,
+}
+
+/// The parents of each view, in the plan's order; no entry if the object is not derived. Inputs that a view cannot name take up no room
+/// in it.
+pub(in crate::publish) fn parents_of_views(
+    service: &Publisher,
+    planned: &Planned,
+) -> Result<Vec<BTreeSet<ParentRef>>, StoreError> {
+    let Some(sources) = planned.derivation.sources() else { return Ok(Vec::new()) };
+    let mut parents = vec![BTreeSet::<ParentRef>::new(); planned.plan.views.len()];
+    for source in sources {
+        if parents.iter().all(|named| named.len() >= PARENTS_MAX) {
+            break;
+        }
+        let leaves = leaves_of(service, source)?;
+        for (view, named) in planned.plan.views.iter().zip(&mut parents) {
+            let shared = leaves.iter().find(|given| view.hubs.iter().all(|hub| given.hubs.contains(hub)));
+            if let Some(given) = shared
+                && named.len() < PARENTS_MAX
+            {
+                named.insert(given.leaf);
+            }
+        }
+    }
+    Ok(parents)
+}
+
+/// The bytes of a share with its parents, or without them if a long marking leaves no room.
+pub(in crate::publish) fn share_with(mut share: PublishShare, parents: Option<&BTreeSet<ParentRef>>) -> Vec<u8> {
+    let without = share.to_bytes();
+    let Some(parents) = parents.filter(|parents| !parents.is_empty()) else { return without };
+    share.parents = Some(parents.iter().copied().collect());
+    Some(share.to_bytes()).filter(|with| with.len() <= SHARE_BYTES_MAX).unwrap_or(without)
+}
+
+fn leaves_of(service: &Publisher, source: &Source) -> Result<Vec<Given>, StoreError> {
+    let mut leaves = Vec::new();
+    for record in service.store.catalog.object_records(&source.uuid)? {
+        match record.standing {
+            _ if Source::of(&record) != *source => {}
+            ObjectStatus::Own => {
+                for view in service.catalog.views_of(&record)? {
+                    leaves
+                        .push(Given { leaf: ParentRef { log: view.leaf.log, leaf: view.leaf.leaf }, hubs: view.hubs });
+                }
+            }
+            ObjectStatus::Admitted => leaves.extend(received_leaf(service, &record)?),
+            ObjectStatus::Held | ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
+        }
+    }
+    Ok(leaves)
+}
+
+/// Besides its origin, only the members of its audience are known to have another hub's view.
+fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<Given>, StoreError> {
+    let log = record.object.log;
+    let entry = match service.store.logs.entry(&log, record.object.index) {
+        Ok(entry) => entry,
+        // A delivery can be ahead of the mirror.
+        Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let mut hubs = BTreeSet::from([record.origin]);
+    if let Some(wire) = &entry.header
+        && let Ok(header) = EnvelopeHeader::from_wire(wire, &service.log.consortium, &log)
+        && let Addressing::Audience { audience } = &header.terms().addressing
+    {
+        hubs.extend(lineage::members(&service.store, &log, audience)?);
+    }
+    Ok(Some(Given { leaf: ParentRef { log, leaf: entry.leaf.hash() }, hubs }))
+}

@@ -1,0 +1,162 @@
+//! Withdraws own derived objects with their inputs (`protocol-spec/13-withdrawal.md`, 13.7).
+//!
+//! The batch that applies a withdrawal also queues it here, so a restart loses none. Withdrawing a derived object queues that one in
+//! turn, which is how chains follow.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_policy::MarkingClass;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::withdrawal::Update;
+
+use super::class::asks_more;
+use super::{Case, Class, Order, Withdrawals, class_name, rows};
+use crate::catalog::lineage::{self, Source};
+use crate::catalog::ownership::own_versions;
+use crate::catalog::{ChangeKind, Cursor};
+use crate::error::ServiceError;
+use crate::publish::derived::{container_class, lacking};
+
+/// Withdrawn objects whose dependents have not followed yet. The name has the class, so that a stronger one is not lost meanwhile.
+const QUEUED: &str = "withdrawal/cascade/";
+/// The position in the change feed up to which new versions were examined.
+const FEED: &str = "withdrawal/cascade-feed";
+const FEED_PAGE: usize = 1_024;
+/// Lets changes gather, so that a bulk import is examined in pages.
+const PAUSE: Duration = Duration::from_millis(200);
+const RETRY: Duration = Duration::from_secs(10);
+/// The reasons name no input: whoever reads them may not be allowed to know of it.
+const INPUT_WITHDRAWN: &str = "an input was withdrawn";
+const INPUT_RESTRICTED: &str = "an input has a stricter marking now";
+
+/// Withdraws derived objects for as long as the node runs.
+pub async fn withdraw_derived(service: Arc<Withdrawals>) {
+    let mut changes = service.publisher.catalog.subscribe();
+    loop {
+        match tokio::task::block_in_place(|| service.cascade()) {
+            Ok(true) => tokio::task::yield_now().await,
+            Ok(false) => {
+                tokio::select! {
+                    // The catalog, which sends, lives as long as this service.
+                    _ = changes.changed() => {}
+                    () = service.cascading.notified() => {}
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "derived objects cannot be withdrawn with their inputs yet");
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+/// Notes that a version is withdrawn, and queues it.
+pub(super) fn queue(source: &Source, class: Class, update: &mut Update) {
+    let name = format!("{QUEUED}{}/{}/{}", source.uuid, source.version, class_name(class));
+    update.cursors.extend([lineage::withdrawal_row(source, class), rows::put(name, &source.uuid)]);
+}
+
+impl Withdrawals {
+    /// Queues the copy of a case. Another hub's mass withdrawal is passed on as an error until a person confirms it, so that a stolen
+    /// key cannot have copies destroyed in this hub's name.
+    pub(super) fn queue_case(&self, case: &Case, update: &mut Update) {
+        let Some(object) = case.object else { return };
+        let class = if case.origin != self.log.me && case.is_stopped() { Class::Error } else { case.class.0 };
+        queue(&Source { uuid: object.uuid, version: object.version, origin: case.origin }, class, update);
+    }
+
+    /// One round; returns whether there may be more to do.
+    pub(super) fn cascade(&self) -> Result<bool, ServiceError> {
+        // Neither keeps the other waiting.
+        let (stored, withdrawn) = (self.examine_stored(), self.examine_queued());
+        Ok(stored? | withdrawn?)
+    }
+
+    fn examine_queued(&self) -> Result<bool, ServiceError> {
+        let (names, mut fault) = (self.store.cursors.cursor_names(QUEUED)?, None);
+        for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
+            let Some(input) = rows::get::<ObjectUuid>(&self.store, &name)? else { continue };
+            match self.examine_dependents(&input) {
+                Ok(()) => self.store.cursors.remove_cursor(&name)?,
+                Err(error) => fault = Some(error),
+            }
+        }
+        fault.map_or(Ok(!names.is_empty()), Err)
+    }
+
+    /// A new version may restrict an input, or be a derived object that was waiting to be signed when its input was withdrawn.
+    fn examine_stored(&self) -> Result<bool, ServiceError> {
+        let catalog = &self.publisher.catalog;
+        let (after, head) = (self.feed_position(FEED)?.unwrap_or(Cursor::START), catalog.head()?);
+        if after == head {
+            return Ok(false);
+        }
+        if lineage::is_empty(&self.store)? {
+            self.set_feed_position(FEED, head)?;
+            return Ok(false);
+        }
+        let page = catalog.changes(after, FEED_PAGE)?;
+        let stored = page.items.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        let _prefetch = lineage::prefetch(&self.store, stored.clone().map(|record| record.object.uuid));
+        for record in stored {
+            self.examine_dependents(&record.object.uuid)?;
+            if record.origin == self.log.me
+                && let Some(sources) = lineage::sources(&self.store, &record.object.uuid, record.object.version)?
+            {
+                self.follow_sources(record, sources)?;
+            }
+        }
+        self.set_feed_position(FEED, page.next)?;
+        Ok(page.more)
+    }
+
+    fn examine_dependents(&self, input: &ObjectUuid) -> Result<(), ServiceError> {
+        // Later versions first: their withdrawal covers the earlier ones.
+        for dependent in lineage::dependents(&self.store, input)?.into_iter().rev() {
+            let versions = own_versions(&self.publisher.catalog, &dependent.uuid)?;
+            if let Some(derived) = versions.iter().find(|record| record.object.version == dependent.version) {
+                self.follow_sources(derived, [dependent.source])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Withdraws a version, and those before it, in the strongest class that one of these sources asks for.
+    fn follow_sources(
+        &self,
+        derived: &ObjectRecord,
+        sources: impl IntoIterator<Item = Source>,
+    ) -> Result<(), ServiceError> {
+        let (object, marking) = (derived.object, container_class(&self.publisher.catalog, derived)?);
+        let mut strongest = Case::get(&self.store, &object.log, object.index)?.map(|case| case.class.0);
+        let mut cause = None;
+        for source in sources {
+            let (class, reason) = match lineage::withdrawal_of(&self.store, &source)? {
+                Some(class) => (class, INPUT_WITHDRAWN),
+                None if self.is_stricter_now(&source, marking.as_ref())? => (Class::SourceProtection, INPUT_RESTRICTED),
+                None => continue,
+            };
+            if strongest.is_none_or(|first| asks_more(class, first)) {
+                strongest = Some(class);
+                cause = Some((source.uuid, class, reason));
+            }
+        }
+        let Some((input, class, reason)) = cause else { return Ok(()) };
+        let order = Order { uuid: object.uuid, class, reason: reason.to_owned(), by: "an input".to_owned() };
+        self.withdraw_up_to(&order, object.version)?;
+        tracing::warn!(object = %object.uuid.hyphenated(), input = %input.hyphenated(), reason, "a derived object is withdrawn");
+        Ok(())
+    }
+
+    /// Whether a later version of a source has a restriction that the derived object lacks.
+    fn is_stricter_now(&self, source: &Source, derived: Option<&MarkingClass>) -> Result<bool, StoreError> {
+        let catalog = &self.publisher.catalog;
+        let later = catalog.current(&source.uuid)?.live().filter(|record| record.object.version > source.version);
+        let (Some(later), Some(derived)) = (later, derived) else { return Ok(false) };
+        Ok(container_class(catalog, &later)?.is_some_and(|input| lacking(derived, &input, self.log.now()).is_some()))
+    }
+}

@@ -1,0 +1,336 @@
+//! Derived objects, from their publish to their withdrawal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_interop::Formats;
+use cresset_policy::detectors::NationalSources;
+use cresset_policy::{Client, ClientKind, Surface};
+use cresset_protocol::limits::PARENTS_MAX;
+use data_encoding::BASE64;
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+use super::{event, id, is_served, replicate, two_hubs, withdraw};
+use crate::access::{Access, AccountId, DefaultPap, Principal, Reader};
+use crate::error::ServiceError;
+use crate::publish::hold;
+use crate::publish::response::PublishAnswer;
+use crate::publish::submit::{Request, Terms};
+use crate::review;
+use crate::startup::Services;
+use crate::startup::fixture::TestHub;
+use crate::state::orders::Order as Stop;
+use crate::withdrawal::{Class, Selection};
+
+const GREEN: &str = "tlp:green";
+const AMBER: &str = "tlp:amber";
+
+fn labelled(number: u8, version: u64, label: &str) -> Vec<u8> {
+    event(number, version, label, label)
+}
+
+fn list(inputs: &[u8]) -> String {
+    Vec::from_iter(inputs.iter().map(|number| id(*number).hyphenated())).join(",")
+}
+
+async fn send(hub: &Services, document: Vec<u8>, query: Value) -> Result<PublishAnswer, ServiceError> {
+    hub.publisher.publish(Some(1_001), document, serde_json::from_value(query).unwrap()).await
+}
+
+/// Publishes the first version of an event; `inputs` may be empty.
+async fn share(hub: &Services, number: u8, label: &str, to: Option<&str>, inputs: &[u8]) {
+    let inputs = (!inputs.is_empty()).then(|| list(inputs));
+    send(hub, labelled(number, 100, label), json!({ "to": to, "hold_s": 0, "derived_from": inputs })).await.unwrap();
+}
+
+/// Publishes a TLP:GREEN event for each number in one document.
+async fn share_all(hub: &Services, numbers: &[u8]) {
+    let document = numbers.iter().flat_map(|number| labelled(*number, 100, GREEN)).collect();
+    send(hub, document, json!({ "hold_s": 0 })).await.unwrap();
+}
+
+/// Does now what the background task would do.
+fn cascade(hub: &Services) {
+    block_in_place(|| while hub.withdrawals.cascade().unwrap() {});
+}
+
+/// The numbers of the inputs that a hub knows of an object's current version.
+fn inputs(hub: &Services, number: u8) -> Vec<u8> {
+    let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
+    let named = hub.catalog.inputs(record.origin, &record.object).unwrap();
+    named.iter().map(|(uuid, _)| (0..=u8::MAX).find(|number| id(*number) == *uuid).unwrap()).collect()
+}
+
+/// The parents in the share that a hub was sent, whether it can resolve them or not.
+fn parents(hub: &Services, number: u8) -> usize {
+    hub.publisher.served_view(&id(number)).unwrap().unwrap().share().parents.as_ref().map_or(0, Vec::len)
+}
+
+fn class(hub: &Services, number: u8) -> Option<Class> {
+    hub.withdrawals.class_of(&id(number)).unwrap()
+}
+
+async fn three_hubs() -> (TestHub, Services, Services) {
+    let (hub, ee) = two_hubs().await;
+    let lu = hub.start_peer("LU", Formats::default()).await;
+    (hub, ee, lu)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_names_only_own_inputs_that_all_its_recipients_got() {
+    let (hub, ee, lu) = three_hubs().await;
+    let at = &hub.services;
+    share(at, 1, GREEN, None, &[]).await;
+    share(at, 2, AMBER, Some("EE"), &[]).await;
+    share(at, 3, "tlp:red", Some("EE"), &[]).await;
+    share(at, 10, AMBER, Some("EE,LU"), &[1, 2]).await;
+    share(at, 11, "tlp:red", Some("EE"), &[1, 2, 3]).await;
+    share(at, 12, "tlp:red", Some("LU"), &[2, 3]).await;
+    replicate(at, &ee);
+    replicate(at, &lu);
+    assert_eq!((inputs(at, 10), inputs(&ee, 10), inputs(&lu, 10)), (vec![1, 2], vec![1], vec![1]));
+    assert_eq!(inputs(&ee, 11), [1, 2, 3]);
+    assert_eq!((parents(&lu, 10), parents(&lu, 12), parents(&ee, 1)), (1, 0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_hubs_input_is_named_to_its_audience_and_its_withdrawal_names_nothing() {
+    let (hub, ee, lu) = three_hubs().await;
+    let at = &hub.services;
+    share(&ee, 1, GREEN, None, &[]).await;
+    share(&ee, 2, AMBER, Some("AT"), &[]).await;
+    replicate(&ee, at);
+    replicate(&ee, &lu);
+    share(at, 10, AMBER, Some("LU"), &[1, 2]).await;
+    share(at, 11, AMBER, Some("EE"), &[1, 2]).await;
+    share(at, 12, GREEN, None, &[1]).await;
+    replicate(at, &ee);
+    replicate(at, &lu);
+    assert_eq!((inputs(&lu, 10), parents(&lu, 10), inputs(&ee, 11)), (vec![1], 1, vec![1, 2]));
+
+    withdraw(&ee, 2, Class::PersonalData);
+    replicate(&ee, at);
+    cascade(at);
+    replicate(at, &lu);
+    assert_eq!([10, 11, 12].map(|number| is_served(at, number)), [false, false, true]);
+    assert_eq!((class(&lu, 10), is_served(&lu, 10), is_served(&lu, 12)), (Some(Class::PersonalData), false, true));
+    assert_eq!(at.withdrawals.recall(&id(10)).unwrap().unwrap().reason, "an input was withdrawn");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_input_is_refused_with_its_cause_and_nothing_is_stored() {
+    let hub = TestHub::start(|_| ()).await;
+    let at = &hub.services;
+    share_all(at, &[1, 2, 10]).await;
+    share(at, 3, AMBER, Some("EE"), &[]).await;
+    withdraw(at, 2, Class::Error);
+    for (named, words) in [
+        (list(&[1, 9]), format!("input `{}` is not here", list(&[9]))),
+        (format!("{}@99", list(&[1])), "or not in that version".to_owned()),
+        (list(&[1, 2]), format!("input `{}` was withdrawn", list(&[2]))),
+        (list(&[1, 3]), format!("more openly than input `{}`, which has TLP:AMBER", list(&[3]))),
+        (list(&[10]), "is the object itself".to_owned()),
+    ] {
+        for dry_run in [true, false] {
+            let query = json!({ "derived_from": named, "dry_run": dry_run });
+            let error = send(at, labelled(10, 200, GREEN), query).await.unwrap_err();
+            assert!(error.message.contains(&words), "{error}");
+        }
+    }
+    assert_eq!((at.catalog.versions(&id(10)).unwrap().len(), inputs(at, 10).len()), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_follows_across_hubs_and_so_does_a_stronger_class() {
+    let (hub, ee, lu) = three_hubs().await;
+    let at = &hub.services;
+    share(&ee, 1, GREEN, None, &[]).await;
+    replicate(&ee, at);
+    share(at, 10, GREEN, None, &[1]).await;
+    share(at, 11, GREEN, None, &[10]).await;
+    replicate(at, &lu);
+    share(&lu, 12, GREEN, None, &[11]).await;
+    for withdrawn in [Class::Error, Class::PersonalData] {
+        withdraw(&ee, 1, withdrawn);
+        replicate(&ee, at);
+        cascade(at);
+        replicate(at, &lu);
+        cascade(&lu);
+        assert_eq!([class(at, 10), class(at, 11), class(&lu, 12)], [Some(withdrawn); 3]);
+        assert!(!is_served(&lu, 12));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inputs_beyond_those_of_the_share_are_remembered() {
+    let (hub, ee) = two_hubs().await;
+    let (at, all) = (&hub.services, Vec::from_iter(1..=66u8));
+    share_all(at, &all).await;
+    share(at, 100, GREEN, None, &all).await;
+    replicate(at, &ee);
+    assert_eq!((inputs(at, 100), parents(&ee, 100)), (all, PARENTS_MAX));
+    assert!(!inputs(&ee, 100).contains(&66));
+    withdraw(at, 66, Class::Error);
+    cascade(at);
+    replicate(at, &ee);
+    assert!(!is_served(&ee, 100));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn() {
+    let hub = TestHub::start(|_| ()).await;
+    let at = &hub.services;
+    share_all(at, &[1, 2]).await;
+    let mut plans = Vec::new();
+    for (input, held, planned) in [(1, 10, 20), (2, 11, 21)] {
+        let named = list(&[input]);
+        send(at, labelled(held, 100, GREEN), json!({ "derived_from": named, "hold_s": 600 })).await.unwrap();
+        let query = json!({ "derived_from": named, "dry_run": true, "plan_out": true });
+        let plan = send(at, labelled(planned, 100, GREEN), query).await.unwrap().plan.unwrap();
+        plans.push((planned, BASE64.decode(plan.file.as_bytes()).unwrap()));
+    }
+    share(at, 30, "tlp:purple", None, &[1]).await;
+    withdraw(at, 1, Class::Error);
+
+    hub.pass(600);
+    block_in_place(|| hold::pass(&at.publisher)).unwrap();
+    let held = hold::list(&at.publisher).unwrap();
+    assert!(
+        matches!(held.as_slice(), [(_, one)] if one.refused.as_ref().unwrap().contains("was withdrawn")),
+        "{held:?}"
+    );
+
+    let mut refusals = Vec::new();
+    for (number, plan) in plans {
+        let query = json!({ "plan_bytes": plan.len(), "hold_s": 0 });
+        refusals.extend(send(at, [plan, labelled(number, 100, GREEN)].concat(), query).await.err());
+    }
+    let Some((_, review::Case::Own(case))) = review::cases(&at.review).unwrap().pop() else { panic!("no case") };
+    let (native, terms) = (labelled(30, 200, GREEN).into(), Terms::Order(case.order));
+    let answered = Request { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
+    refusals.extend(at.publisher.release(answered).await.err());
+
+    assert_eq!(refusals.iter().filter(|error| error.message.contains("was withdrawn")).count(), 2, "{refusals:?}");
+    assert_eq!([10, 20, 30].map(|number| is_served(at, number)), [false; 3]);
+    assert_eq!((inputs(at, 11), inputs(at, 21)), (vec![2], vec![2]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_version_keeps_its_inputs_until_others_are_named() {
+    let hub = TestHub::start(|_| ()).await;
+    let at = &hub.services;
+    share_all(at, &[1, 2, 11]).await;
+    share(at, 10, GREEN, None, &[1]).await;
+    // The same version again, with the input that was forgotten.
+    share(at, 11, GREEN, None, &[1]).await;
+    send(at, labelled(10, 200, GREEN), json!({ "hold_s": 0 })).await.unwrap();
+    assert_eq!((inputs(at, 10), inputs(at, 11)), (vec![1], vec![1]));
+    let wider = send(at, labelled(10, 300, "tlp:clear"), json!({ "hold_s": 0 })).await.unwrap_err();
+    assert!(wider.message.contains("more openly than one of its inputs"), "{wider}");
+
+    send(at, labelled(10, 300, GREEN), json!({ "derived_from": list(&[2]), "hold_s": 0 })).await.unwrap();
+    withdraw(at, 1, Class::Error);
+    cascade(at);
+    let recall = at.withdrawals.recall(&id(10)).unwrap().unwrap();
+    assert_eq!((recall.versions(), inputs(at, 10), is_served(at, 11)), (2, vec![2], false));
+
+    let batch = [labelled(11, 200, GREEN), labelled(12, 100, GREEN)].concat();
+    let answer = send(at, batch, json!({ "hold_s": 0 })).await.unwrap();
+    assert!(answer.objects[0].refused.as_ref().unwrap().contains("one of its inputs was withdrawn"));
+    assert_eq!((is_served(at, 11), is_served(at, 12)), (false, true));
+    send(at, labelled(11, 200, GREEN), json!({ "derived_from": "none", "hold_s": 0 })).await.unwrap();
+    cascade(at);
+    assert!(inputs(at, 11).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stricter_version_of_an_input_withdraws_and_an_ordinary_edit_does_not() {
+    let (hub, ee) = two_hubs().await;
+    let at = &hub.services;
+    let examine = || while block_in_place(|| at.withdrawals.examine_new_versions()).unwrap() {};
+    examine();
+    share(&ee, 1, GREEN, None, &[]).await;
+    replicate(&ee, at);
+    share_all(at, &[2, 3]).await;
+    for input in 1..=3 {
+        share(at, 10 + input, GREEN, None, &[input]).await;
+    }
+    // Every hub still gets the first, so its owner withdraws nothing.
+    send(&ee, labelled(1, 200, AMBER), json!({ "to": "AT,LU", "hold_s": 0 })).await.unwrap();
+    replicate(&ee, at);
+    send(at, event(2, 200, GREEN, "tlp:red"), json!({ "hold_s": 0 })).await.unwrap();
+    send(at, labelled(3, 200, GREEN), json!({ "hold_s": 0 })).await.unwrap();
+    examine();
+    cascade(at);
+    let restricted = Some(Class::SourceProtection);
+    assert_eq!([11, 12, 13].map(|number| class(at, number)), [restricted, restricted, None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mass_withdrawal_is_passed_on_as_an_error_until_a_person_confirms_it() {
+    let (hub, ee) = two_hubs().await;
+    let (at, all) = (&hub.services, Vec::from_iter(1..=11u8));
+    share_all(&ee, &all).await;
+    replicate(&ee, at);
+    share(at, 20, GREEN, None, &[1]).await;
+    for number in all {
+        withdraw(&ee, number, Class::PersonalData);
+    }
+    replicate(&ee, at);
+    cascade(at);
+    assert_eq!((is_served(at, 20), class(at, 20)), (false, Some(Class::Error)));
+    block_in_place(|| at.withdrawals.confirm(Selection::From(ee.log.me))).unwrap();
+    cascade(at);
+    assert_eq!(class(at, 20), Some(Class::PersonalData));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_restart_nor_the_emergency_stop_keeps_a_derived_object_served() {
+    let (mut hub, ee) = two_hubs().await;
+    share(&ee, 1, GREEN, None, &[]).await;
+    replicate(&ee, &hub.services);
+    share(&hub.services, 10, GREEN, None, &[1]).await;
+    let stop = Stop { uid: 1_000, at: ee.log.now(), reason: "odd traffic".to_owned() };
+    hub.services.log.membership.order(ee.log.now(), |brake| brake.releases = Some(stop)).unwrap();
+    hub.services.tasks.shutdown().await;
+    withdraw(&ee, 1, Class::SourceProtection);
+    replicate(&ee, &hub.services);
+    assert_eq!((is_served(&hub.services, 1), is_served(&hub.services, 10)), (false, true));
+
+    let hub = hub.restart().await;
+    let mut changes = hub.services.catalog.subscribe();
+    while is_served(&hub.services, 10) {
+        tokio::time::timeout(Duration::from_secs(60), changes.changed()).await.unwrap().unwrap();
+    }
+    assert!(hub.services.log.membership.snapshot().stopped.is_some());
+    assert_eq!(class(&hub.services, 10), Some(Class::SourceProtection));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absent_one() {
+    let hub = TestHub::start(|_| ()).await;
+    let (at, request) = (&hub.services, Arc::new(()));
+    let (sources, pap) = (NationalSources::default(), DefaultPap::default());
+    let access = Access::new(at.log.clone(), at.policy.clone(), at.catalog.clone(), sources, pap);
+    let reader_of = |kind| {
+        let account = AccountId::generate().unwrap();
+        let principal = Principal { account, organisation: id(0), client: Client::new(kind) };
+        access.reader(principal, Surface::Misp, Arc::downgrade(&request))
+    };
+    let seen = |reader: &Reader<'_>, number: u8| {
+        let inputs = reader.inputs(&reader.current(&id(number)).unwrap().unwrap()).unwrap();
+        Vec::from_iter(inputs.iter().map(|handle| handle.object.uuid))
+    };
+    let (organisation, constituent) = (reader_of(ClientKind::Organisation), reader_of(ClientKind::Constituent));
+    let absent = constituent.named_inputs([id(2)]).unwrap_err();
+
+    share(at, 1, GREEN, None, &[]).await;
+    share(at, 2, "tlp:amber+strict", Some("EE"), &[]).await;
+    share(at, 10, GREEN, None, &[1]).await;
+    share(at, 11, "tlp:amber+strict", Some("EE"), &[1, 2]).await;
+    assert_eq!((seen(&organisation, 11), seen(&constituent, 10)), (vec![id(1), id(2)], vec![id(1)]));
+    assert!(seen(&constituent, 11).is_empty());
+    assert_eq!(constituent.named_inputs([id(2)]).unwrap_err(), absent);
+    assert_eq!(organisation.named_inputs([id(2)]).unwrap().to_string(), format!("{}@100", list(&[2])));
+}
