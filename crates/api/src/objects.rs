@@ -52,6 +52,18 @@ pub struct ObjectAnswer {
     pub anchoring: Anchoring,
     /// Proof that the leaf is in the owner's log, verified just now.
     pub included: bool,
+    /// Its inputs: all of an own object, and of another hub's those that it names to this hub.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub derived_from: Vec<ObjectInput>,
+}
+
+/// A version that an object is derived from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectInput {
+    /// Hyphenated UUID.
+    pub uuid: String,
+    /// Version.
+    pub version: u64,
 }
 
 impl ObjectAnswer {

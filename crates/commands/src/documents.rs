@@ -4,13 +4,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use cresset_hub::inputs::Inputs;
 use cresset_hub::publish::file::import_with_columns;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
 use cresset_interop::{About, ColumnChoice, Formats, Layout, WithLayout, intake, misp};
 
-use crate::{CommandError, files, folder};
+use crate::{CommandError, files, folder, inputs};
 
 /// Text that is sent in one request, and kept in memory between check and request; a larger file goes alone.
 const BATCH_BYTES: usize = 16 << 20;
@@ -58,6 +59,8 @@ pub struct Document {
     pub(super) notes: Vec<String>,
     /// What became of each column and line of a list.
     pub(super) layout: Option<Layout>,
+    /// What the list beside it names.
+    inputs: Option<Inputs>,
     takes_sequence: bool,
     bytes: usize,
     /// Its text, unless it is read again when its turn comes.
@@ -83,6 +86,7 @@ impl Documents {
                 files.push(path.clone())
             }
         }
+        inputs::leave_out_lists(&mut files);
         let (mut total, mut has_misp, mut has_other) = (0, false, false);
         for path in files {
             let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
@@ -92,6 +96,7 @@ impl Documents {
             });
             match checked {
                 Ok(mut document) => {
+                    document.inputs = inputs::beside(&path)?;
                     total += document.bytes;
                     // A pipe cannot be read twice.
                     let is_kept =
@@ -189,10 +194,15 @@ impl Documents {
     pub(super) fn media_type(&self, file: usize) -> Option<&'static str> {
         self.files.get(file)?.media_type
     }
+
+    /// The inputs that are listed beside a file. The files of one request have the same.
+    pub(super) fn inputs(&self, file: usize) -> Option<&Inputs> {
+        self.files.get(file)?.inputs.as_ref()
+    }
 }
 
 fn joins(one: &Document, other: &Document) -> bool {
-    one.takes_sequence && one.media_type == other.media_type
+    one.takes_sequence && one.media_type == other.media_type && one.inputs == other.inputs
 }
 
 fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
@@ -217,6 +227,7 @@ fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, 
         objects,
         notes: imported.notes,
         layout,
+        inputs: None,
         takes_sequence: format.takes_sequence(),
         bytes: imported.document.len(),
         text: Some(imported.document),
@@ -328,6 +339,21 @@ mod tests {
         let body = check("file").unwrap().body(Vec::new(), 0..1).unwrap();
         assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
         assert!(check("yara").err().unwrap().to_string().contains("only a signed file"));
+    }
+
+    #[test]
+    fn a_file_goes_alone_with_the_inputs_beside_it_and_their_list_is_never_sent() {
+        let input = "7d0c1b52-3f0e-4b8b-9d5e-000000000001@5";
+        let event = "{\"info\":\"a\"}";
+        let events = folder(&[("a.json", event), ("a.json.inputs", input), ("b.json", event), ("c.json", event)]);
+        let documents = check(&events, None).unwrap();
+        assert_eq!(documents.batches(), [0..1, 1..3]);
+        assert_eq!((documents.inputs(0).unwrap().to_string(), documents.inputs(1)), (input.to_owned(), None));
+        assert_eq!(check(&events, Some("file")).unwrap().files.len(), 3);
+
+        fs::write(events.path().join("b.json.inputs"), "\n17").unwrap();
+        let error = check(&events, None).err().unwrap().to_string();
+        assert!(error.ends_with("b.json.inputs`: `17` is neither UUID nor UUID@VERSION (line 2)"), "{error}");
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod folder;
 pub mod gate;
 pub mod generation;
 pub mod impact;
+mod inputs;
 pub mod lake;
 pub mod leaving;
 pub mod legal_hold;

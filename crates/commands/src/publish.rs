@@ -8,6 +8,7 @@ use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
 use cresset_api::holds::UndoRequest;
 use cresset_hub::duration;
+use cresset_hub::inputs::Inputs;
 use cresset_hub::publish::response::{HoldAnswer, LeafState, PublishAnswer};
 use cresset_policy::Source;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
@@ -16,7 +17,7 @@ use serde::Serialize;
 
 use crate::documents::{Documents, FileOptions, LaneArgument};
 use crate::output::publish::FileOutcome;
-use crate::{CommandError, ExitCode, Outcome, Output, files, output, policy};
+use crate::{CommandError, ExitCode, Outcome, Output, files, inputs, output, policy};
 
 /// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -58,6 +59,9 @@ pub struct PublishArguments {
     /// The same after a period (90d, 12h), or by a retention class of the configuration.
     #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
     pub(crate) retention: Option<String>,
+    /// An object that this is derived from, as UUID or UUID@VERSION, or a file that lists them. Repeatable. The hub withdraws it when one of them is withdrawn. FILE.inputs beside a file adds inputs for that file. A new version keeps its inputs, unless you name others or `none`.
+    #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
+    pub(crate) derived_from: Vec<String>,
     /// Send only if the result still matches this plan file.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
     pub(crate) plan: Option<PathBuf>,
@@ -111,7 +115,8 @@ fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Out
     let mut batches = if is_one_plan { vec![documents.one_batch()?] } else { documents.batches() };
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
     let is_only_file = documents.files.len() == 1 && documents.failed.is_empty();
-    let sender = Sender { client, arguments, documents: &documents, plan, policies };
+    let inputs = inputs::of_arguments(&arguments.derived_from)?;
+    let sender = Sender { client, arguments, documents: &documents, plan, policies, inputs };
     if is_all_or_nothing && batches.len() > 1 && !arguments.dry_run {
         // The hub checks a request as a whole; across requests it takes a dry run.
         batches.iter().try_for_each(|batch| sender.send_all(batch.clone(), true).map(drop))?;
@@ -186,28 +191,42 @@ struct Sender<'a> {
     documents: &'a Documents,
     plan: Option<Vec<u8>>,
     policies: Option<Source>,
+    /// Of every file.
+    inputs: Option<Inputs>,
 }
 
 impl Sender<'_> {
     fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
+        let inputs = self.inputs_of(batch.start).map(String::from);
         let query = self
             .query(dry_run)
+            .with("derived_from_bytes", inputs.as_ref().map(String::len))
             .with("media_type", self.documents.media_type(batch.start))
             .with("hold_s", self.arguments.hold)
             .with("policy_bytes", self.policies.as_ref().map(|policies| policies.text().len()))
             .with("plan_out", Some(self.arguments.plan_out.is_some()))
             .with("plan_bytes", self.plan.as_ref().map(Vec::len));
-        let body = self.documents.body(front.unwrap_or_default(), batch)?;
+        let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
+        let body = self.documents.body(front, batch)?;
         self.client
             .upload("/v1/publish", query, body)
             .map_err(CommandError::from)
             .inspect_err(|_| self.policies.iter().for_each(|source| policy::check::point_out(self.client, source)))
     }
 
+    /// The inputs of a request that begins with this file. A plan has its own.
+    fn inputs_of(&self, file: usize) -> Option<Inputs> {
+        let own = self.documents.inputs(file).filter(|_| self.plan.is_none());
+        inputs::union(self.inputs.iter().chain(own).cloned())
+    }
+
     /// As [`Self::send`], and an error names the first of several files that the hub refuses by itself.
     fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
         self.send(batch.clone(), dry_run).map_err(|error| {
+            if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
+                return self.of_file(batch.start, error);
+            }
             let mut files = if batch.len() > 1 && self.is_fault_of_a_file(&error) { batch } else { 0..0 };
             let refusal = |file: usize| {
                 let body = self.documents.body(Vec::new(), file..file + 1).ok()?;
@@ -270,6 +289,7 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
         ];
         let given = given.into_iter().filter(|(option, _)| !suggested.contains(option));
         words.extend(given.filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
+        words.extend(arguments.derived_from.iter().map(|input| format!("--derived-from {}", quoted(input))));
         words.extend(arguments.only.then(|| "--only".to_owned()));
     }
     let is_repeated = suggested.starts_with("cresset publish ") && arguments.options.not_inspected;
@@ -331,6 +351,7 @@ mod tests {
                 overridden: None,
                 not_released: None,
                 earlier: Vec::new(),
+                inputs: None,
             }],
             plan: None,
             hold: None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use cresset_api::objects::{ObjectAnswer, ObjectQuery, ObjectSummary};
+use cresset_api::objects::{ObjectAnswer, ObjectInput, ObjectQuery, ObjectSummary};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
@@ -59,12 +59,15 @@ impl Objects {
         let native = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
         let native = serde_json::from_slice(&native).map_err(ServiceError::internal)?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
+        let inputs = self.catalog.inputs(record.origin, &record.object)?.into_iter();
+        let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
         Ok(ObjectAnswer {
             summary: self.summary(&record),
             units,
             native,
             anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
+            derived_from: inputs.collect(),
         })
     }
 

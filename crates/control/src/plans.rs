@@ -14,6 +14,7 @@ use cresset_hub::policy::Policy;
 use cresset_hub::publish::approvals::{PlanApproval, approvers, read_approval, until};
 use cresset_hub::publish::intake::{self, Options};
 use cresset_hub::publish::report::drawn_answer;
+use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{self, ApprovedPlan, PublishError, Publisher};
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{PLAN_FILE_BYTES_MAX, PlanFile};
@@ -141,12 +142,14 @@ impl Plans {
 
     fn plan_answer(&self, plan: &PlanFile, approvals: &[PlanApproval]) -> PlanAnswer {
         let word = |said: &PlanApproval| GateWord { uid: said.by.user, reason: said.reason.clone(), at: said.by.at.0 };
+        let inputs = plan.derived_from.as_ref().map(Vec::len).filter(|count| *count > 0);
+        let drawn = plan.objects.iter().map(|object| drawn_answer(&self.publisher, object));
         PlanAnswer {
             digest: plan.digest().to_string(),
             made: plan.made.0,
             until: until(plan).0,
             roster_version: plan.roster_version.0,
-            objects: plan.objects.iter().map(|object| drawn_answer(&self.publisher, object)).collect(),
+            objects: drawn.map(|object| PublishedObject { inputs, ..object }).collect(),
             approved_by: approvals.iter().map(word).collect(),
             fits: false,
             outdated: self.outdated(plan),

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use cresset_hub::error::ServiceError;
+use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
@@ -34,7 +35,9 @@ pub async fn publish(
     let document_bytes_max = usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX);
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
     let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
-    let body = read(body, document_bytes_max.saturating_add(plan_bytes_max + policy_bytes_max)).await?;
+    let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
+    let body =
+        read(body, document_bytes_max.saturating_add(plan_bytes_max + policy_bytes_max + list_bytes_max)).await?;
     Ok(Json(control.publish(caller, body, query).await?))
 }
 

@@ -153,6 +153,7 @@ fn consequences(object: &PublishedObject) -> String {
         }));
     }
     lines.extend(object.overridden.iter().map(|overridden| format!("For the auditor: {overridden}.")));
+    lines.extend(object.inputs.map(|count| format!("Derived from {}.", counted(count, "object"))));
     for earlier in &object.earlier {
         let outcome = match (earlier.notified, object.release.is_some()) {
             (true, true) => "told that it is superseded",
@@ -351,6 +352,7 @@ mod tests {
             overridden: None,
             not_released: None,
             earlier: Vec::new(),
+            inputs: None,
         };
         PublishAnswer { objects: vec![object], plan: None, hold: None }
     }

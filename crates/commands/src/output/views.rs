@@ -12,6 +12,9 @@ use cresset_protocol::diagnostic::Problem;
 use super::publish::leaf;
 use super::table::Table;
 
+/// Inputs that the text lists.
+const INPUTS_SHOWN_MAX: usize = 64;
+
 /// One object: where it stands, its units, its native form.
 pub fn object(answer: &ObjectAnswer) -> String {
     let summary = &answer.summary;
@@ -28,6 +31,13 @@ pub fn object(answer: &ObjectAnswer) -> String {
     facts.row(["leaf", &format!("{}, {}", leaf(&summary.leaf), anchoring(&answer.anchoring))]);
     let included = if answer.included { "verified just now" } else { "NOT VERIFIED" };
     facts.row(["inclusion", included]);
+    for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
+        let label = if position == 0 { "derived from" } else { "" };
+        facts.row([label, &format!("{} version {}", input.uuid, input.version)]);
+    }
+    if answer.derived_from.len() > INPUTS_SHOWN_MAX {
+        facts.row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
+    }
     let mut units = Table::headed(0, &["unit", "tlp", "what"]);
     for unit in &answer.units {
         units.row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);

@@ -185,6 +185,7 @@ impl Planner {
             only: case.order.addressing.only,
             destroy_by: case.order.destroy_by.map(|limit| time(limit.0)),
             retention: case.order.retain_s.map(|seconds| format!("{seconds}s")),
+            derived_from: case.order.derived_from.as_deref().cloned(),
             ..PublishQuery::default()
         };
         Ok(Input {
