@@ -2,21 +2,29 @@
 """Clusters the objects of a lake into campaigns, and writes each as a MISP event for `cresset publish`.
 
 An event carries the tags of every marking that went into it, and a hub reads several markings as the strictest of them.
+The hub withdraws a published event when one of its inputs is withdrawn.
 It needs DuckDB: pip install duckdb
 """
 
 import argparse
 import heapq
 import json
-import time
 import uuid
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import duckdb
-from inputs import DERIVED, opened, printable, strictest
+from inputs import (
+    CAMPAIGN,
+    Derived,
+    new_directory,
+    opened,
+    printable,
+    strictest,
+    versioned,
+    write,
+)
 
 NAMESPACE = uuid.UUID("6f1c9a52-30d7-4b0e-8a55-0c2f7e9d41b3")
 # A value in more objects than this is shared infrastructure, and would join unrelated campaigns.
@@ -154,43 +162,25 @@ def find(database: duckdb.DuckDBPyConnection, method: str) -> list[Campaign]:
     return campaigns
 
 
-def event(campaign: Campaign) -> tuple[uuid.UUID, dict[str, object]]:
+def derived(campaign: Campaign, inputs: dict[str, str]) -> Derived:
     """The UUID follows from the inputs, so that the same campaign becomes a new version."""
     identity = uuid.uuid5(NAMESPACE, " ".join(campaign.sources))
-    values = campaign.shared | {("text", f"derived from {source}"): False for source in campaign.sources}
-    attributes = [
-        {"uuid": str(uuid.uuid5(identity, f"{kind} {value}")), "type": kind, "value": value, "to_ids": to_ids}
-        for (kind, value), to_ids in values.items()
-    ]
-    return identity, {
-        "uuid": str(identity),
-        "info": f"Campaign of {len(campaign.sources)} reports with shared {'indicators' if any(values.values()) else 'techniques'}",
-        "timestamp": str(int(time.time())),
-        "distribution": "3",
-        "Tag": [{"name": name} for name in [*strictest(campaign.markings), DERIVED]],
-        "Attribute": attributes,
-    }
+    title = f"Campaign of {len(campaign.sources)} reports with shared {'indicators' if any(campaign.shared.values()) else 'techniques'}"
+    return Derived(identity, title, [*strictest(campaign.markings), CAMPAIGN], campaign.shared, [inputs[name] for name in campaign.sources])
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("lake", help="directory of the lake; training tables, if a model is to learn from the result")
-    parser.add_argument("out", type=Path, help="new directory for the events")
+    parser.add_argument("out", type=new_directory, help="new directory for the events and the lists of their inputs")
     methods = "components: through any shared value; linkage: by average similarity of values and techniques (default: %(default)s)"
     parser.add_argument("--method", choices=METHODS, default="components", help=methods)
     arguments = parser.parse_args()
-    out = printable(arguments.out)
-    if arguments.out.exists():
-        parser.error(f"{out} exists; events of an earlier run may hold what was withdrawn since. Delete it, or name another.")
     with opened(arguments.lake) as database:
         campaigns = find(database, arguments.method)
-    try:
-        arguments.out.mkdir(mode=0o700, parents=True)
-        for identity, content in map(event, campaigns):
-            (arguments.out / f"{identity}.json").write_text(json.dumps({"Event": content}, indent=1))
-    except OSError as error:
-        raise SystemExit(f"cannot write to {out}: {error.strerror}. Name a new directory in a place that you may write to.") from None
-    print(f"{len(campaigns)} campaigns. See who would get them: cresset publish {out} --dry-run")
+        inputs = versioned(database, (name for campaign in campaigns for name in campaign.sources))
+    write(arguments.out, (derived(campaign, inputs) for campaign in campaigns))
+    print(f"{len(campaigns)} campaigns. See who would get them: cresset publish {printable(arguments.out)} --dry-run")
 
 
 if __name__ == "__main__":

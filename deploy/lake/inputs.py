@@ -1,12 +1,17 @@
-"""What the scripts of this folder may read from a lake, and the marking of what they derive from it."""
+"""What the scripts of this folder may read from a lake, and how they write what they derive from it."""
 
+import argparse
 import json
+import time
+import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
 
 import duckdb
 
-DERIVED = "derived:campaign"
+CAMPAIGN, SUGGESTION = "derived:campaign", "derived:suggestion"
 TLP = ["tlp:clear", "tlp:green", "tlp:amber", "tlp:amber+strict"]
 PAP = ["PAP:CLEAR", "PAP:GREEN", "PAP:AMBER", "PAP:RED"]
 
@@ -17,7 +22,7 @@ CREATE MACRO is_usable(hub, marking) AS
   hub IS NOT NULL AND NOT regexp_matches(marking, '"(exercise:cresset|cresset:(sharing-groups|classification|identifier)=)');
 CREATE MACRO technique_in(text) AS replace(upper(regexp_extract(
   text, '(?i)^(?:|.* - |attack\.|https?://attack\.mitre\.org/(?:wiki/)?techniques?/)(T[01]\d\d\d(?:[./]\d\d\d)?)["/]?$', 1)), '/', '.');
-CREATE VIEW derived AS SELECT object_uuid FROM all_objects WHERE contains(tags, '"{DERIVED}"');
+CREATE VIEW derived AS SELECT object_uuid FROM all_objects WHERE regexp_matches(tags, '"({CAMPAIGN}|{SUGGESTION})"');
 CREATE VIEW objects AS FROM all_objects ANTI JOIN derived USING (object_uuid) WHERE is_usable(hub, marking);
 CREATE VIEW observables AS FROM all_observables ANTI JOIN derived USING (object_uuid) WHERE is_usable(hub, marking);
 CREATE VIEW techniques AS
@@ -26,6 +31,24 @@ SELECT object_uuid, technique_in(text) AS technique, marking FROM (
   UNION ALL SELECT object_uuid, value, marking FROM observables WHERE type IN ('text', 'comment', 'other', 'link')
 ) WHERE technique <> '';
 """
+VERSIONS = """
+SELECT object_uuid, min(object_version) FROM (
+  SELECT object_uuid, object_version FROM all_objects UNION SELECT object_uuid, object_version FROM all_observables
+) SEMI JOIN (SELECT unnest(from_json(?, '["varchar"]')) AS object_uuid) USING (object_uuid) GROUP BY ALL
+"""
+
+
+@dataclass(frozen=True)
+class Derived:
+    """A result, to be published as a MISP event."""
+
+    identity: uuid.UUID
+    title: str
+    tags: list[str]
+    # By type and value, whether it is for detection.
+    values: dict[tuple[str, str], bool]
+    # As UUID@VERSION. They stay out of the event: the hub names each only to those who have it.
+    inputs: list[str]
 
 
 def printable(text: object) -> str:
@@ -57,3 +80,41 @@ def strictest(markings: Iterable[str]) -> list[str]:
     tags: set[str] = {tag for marking in set(markings) for tag in json.loads(marking)}
     labels = [max(tags.intersection(scale), key=scale.index) for scale in (TLP, PAP)]
     return labels + sorted(tags.difference(TLP, PAP))
+
+
+def versioned(database: duckdb.DuckDBPyConnection, objects: Iterable[str]) -> dict[str, str]:
+    """Each object as UUID@VERSION, so that the hub refuses a result from a version that was withdrawn after the export."""
+    return {name: f"{name}@{version}" for name, version in database.execute(VERSIONS, [json.dumps(list(objects))]).fetchall()}
+
+
+def new_directory(text: str) -> Path:
+    """The type of an argument that names where results go."""
+    if Path(text).exists():
+        advice = "Delete it, or name another."
+        raise argparse.ArgumentTypeError(f"{printable(text)} exists; events of an earlier run may hold what was withdrawn since. {advice}")
+    return Path(text)
+
+
+def write(out: Path, results: Iterable[Derived]) -> None:
+    """Writes each event, and beside it the list of its inputs, where `cresset publish` looks for it."""
+    try:
+        out.mkdir(mode=0o700, parents=True)
+        for result in results:
+            attributes = [
+                {"uuid": str(uuid.uuid5(result.identity, f"{kind} {value}")), "type": kind, "value": value, "to_ids": to_ids}
+                for (kind, value), to_ids in result.values.items()
+            ]
+            event = {
+                "uuid": str(result.identity),
+                "info": result.title,
+                "timestamp": str(int(time.time())),
+                "distribution": "3",
+                "Tag": [{"name": name} for name in result.tags],
+                "Attribute": attributes,
+            }
+            # The list first, so that a full disk leaves no event without one.
+            (out / f"{result.identity}.json.inputs").write_text("".join(f"{name}\n" for name in result.inputs))
+            (out / f"{result.identity}.json").write_text(json.dumps({"Event": event}, indent=1))
+    except OSError as error:
+        advice = "Name a new directory in a place that you may write to."
+        raise SystemExit(f"cannot write to {printable(out)}: {error.strerror}. {advice}") from None

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Proposes ATT&CK techniques and similar reports for objects of a lake, as JSON. It stores and publishes nothing.
+"""Proposes ATT&CK techniques and similar reports for objects of a lake, as JSON. It publishes nothing.
 
 Give it a lake from `cresset lake export --training`. It needs DuckDB and scikit-learn: pip install duckdb scikit-learn
 """
@@ -15,9 +15,19 @@ from typing import Any
 
 import duckdb
 import numpy
-from inputs import opened, printable, strictest
+from inputs import (
+    SUGGESTION,
+    Derived,
+    new_directory,
+    opened,
+    printable,
+    strictest,
+    versioned,
+    write,
+)
 from sklearn.feature_extraction.text import TfidfVectorizer
 
+NAMESPACE = uuid.UUID("b7d2e4c8-5a19-4f63-9c07-3e81a6f05d24")
 # Of one report. With --newest, this bounds the memory that the vectors take.
 CHARACTERS_MAX = 4000
 REASONS_MAX = 5
@@ -144,6 +154,13 @@ def reports(database: duckdb.DuckDBPyConnection, newest: int, asked: list[str]) 
     return [Document(*row) for row in database.execute(REPORTS, {"newest": newest, "asked": asked}).fetchall()]
 
 
+def derived(result: dict[str, Any]) -> Derived:
+    """The proposed techniques of a result. Its similar reports are inputs only, which a recipient may not have."""
+    values = {("text", f"proposed technique {one['id']}: {one['title']}"): False for one in result["techniques"]}
+    title = f"Suggestions for: {result['title'] or 'an untitled report'}"
+    return Derived(uuid.uuid5(NAMESPACE, result["id"]), title, [*result["marking"], SUGGESTION], values, result["inputs"])
+
+
 def positive(text: str) -> int:
     if not text.isdecimal() or not 0 < int(text) < 10**9:
         raise argparse.ArgumentTypeError(f"give a whole number from 1 to 999999999, not {text!r}")
@@ -158,6 +175,7 @@ def main() -> None:
     parser.add_argument("--top", type=positive, default=5, metavar="N", help="proposals of each kind (default: %(default)s)")
     parser.add_argument("--newest", type=positive, default=10_000, metavar="N", help="reports to compare with (default: %(default)s)")
     parser.add_argument("--model", type=Path, metavar="FOLDER", help="also rank by this ONNX model for sentence embeddings")
+    parser.add_argument("--out", type=new_directory, metavar="DIRECTORY", help="also write each result as an event for `cresset publish`")
     arguments = parser.parse_args()
     model = Model(arguments.model) if arguments.model else None
     asked = list(dict.fromkeys(map(str, arguments.objects)))
@@ -165,19 +183,24 @@ def main() -> None:
     with opened(arguments.lake) as database:
         known = {report.id: report for report in reports(database, arguments.newest, asked)}
         stated = {name: database.execute(STATED, [name]).fetchall() for name in asked}
+        versions = versioned(database, known)
     if missing := [name for name in asked if name not in known]:
         raise SystemExit(
             f"the lake has no usable text of {', '.join(missing)}. Check the UUID, and export again if the object is new. "
             "Exercises, anonymous sources, derived events, and objects with a sharing group or classification are left out."
         )
     similar = Index(list(known.values()), model)
-    results = []
+    results: list[dict[str, Any]] = []
     for name in asked:
         report, ids, markings = known[name], {row[0] for row in stated[name]}, [row[1] for row in stated[name]]
         proposed = techniques.propose(report, ids, markings, arguments.top) if techniques else []
         others = similar.propose(report, {name}, [], arguments.top)
         markings += report.markings + [json.dumps(other["marking"]) for other in others]
-        results.append({"id": name, "title": report.title, "marking": strictest(markings), "techniques": proposed, "reports": others})
+        inputs = [versions[name], *(versions[str(other["id"])] for other in others)]
+        about: dict[str, Any] = {"id": name, "title": report.title, "marking": strictest(markings), "inputs": inputs}
+        results.append(about | {"techniques": proposed, "reports": others})
+    if arguments.out:
+        write(arguments.out, map(derived, results))
     # All but printable ASCII is escaped, so no report can control a terminal.
     print(json.dumps({"compared": len(known), "results": results}, indent=1, ensure_ascii=True))
 

@@ -47,7 +47,7 @@ class Campaigns(Case):
     def events(self, method: str) -> list[dict]:
         out = self.folder / str(uuid.uuid4())
         self.call(campaigns, self.written(), out, "--method", method)
-        return [json.loads(path.read_text())["Event"] for path in out.iterdir()]
+        return [json.loads(path.read_text())["Event"] for path in out.glob("*.json")]
 
     def test_one_value_does_not_chain_two_campaigns(self) -> None:
         for values in ("abc", "abcx", "defx", "def"):
@@ -55,6 +55,17 @@ class Campaigns(Case):
         shared = ["".join(one["value"] for one in event["Attribute"] if one["to_ids"]) for event in self.events("linkage")]
         self.assertEqual(sorted(shared), ["abc", "def"])
         self.assertEqual(len(self.events("components")), 1)
+
+    def test_inputs_stand_beside_the_event_and_not_in_it(self) -> None:
+        first, second, out = self.lake.add("ab"), self.lake.add("bc", object_version=1790000000), self.folder / "out"
+        self.lake.add("z")
+        self.call(campaigns, self.written(), out)
+        event, inputs = sorted(out.iterdir())
+        self.assertEqual((inputs.name, inputs.read_text()), (f"{event.name}.inputs", f"{first}@1\n{second}@1790000000\n"))
+        self.assertNotIn(first, event.read_text())
+        with self.assertRaises(SystemExit), contextlib.redirect_stderr(io.StringIO()) as error:
+            self.call(campaigns, self.written(), out)
+        self.assertIn("Delete it", error.getvalue())
 
     def test_linkage_agrees_with_scipy(self) -> None:
         for chance in map(random.Random, range(50)):
@@ -100,6 +111,7 @@ class Campaigns(Case):
         for cells in [{}, *LEFT_OUT]:
             self.lake.add("ab", ["T1566"], **cells)
         self.lake.add("ab", ["T1566", "derived:campaign"])
+        self.lake.add("ab", ["T1566", "derived:suggestion"])
         self.assertEqual([self.events(method) for method in campaigns.METHODS], [[], []])
 
     def test_empty_and_missing_lakes(self) -> None:
@@ -133,6 +145,16 @@ class Suggestions(Case):
         self.assertEqual([(one["id"], one["words"][0], one["marking"][0]) for one in result["techniques"]], [("T1566", "phishing", "tlp:green")])
         self.assertEqual([(one["id"], one["marking"]) for one in result["reports"]], [(other, ["tlp:amber", "PAP:GREEN"])])
         self.assertEqual(result["marking"], ["tlp:amber", "PAP:GREEN"])
+
+    def test_a_result_is_written_with_its_inputs(self) -> None:
+        other, out = self.lake.add(title="Phishing at banks", object_version=7, marking=marked("tlp:amber")), self.folder / "out"
+        self.assertEqual(self.result("--out", str(out))["inputs"], [f"{self.asked}@1", f"{other}@7"])
+        file, inputs = sorted(out.iterdir())
+        event = json.loads(file.read_text())["Event"]
+        self.assertEqual(inputs.read_text().split(), [f"{self.asked}@1", f"{other}@7"])
+        self.assertEqual([tag["name"] for tag in event["Tag"]], ["tlp:amber", "PAP:GREEN", "derived:suggestion"])
+        self.assertEqual([one["value"] for one in event["Attribute"]], [f"proposed technique T1566: {TECHNIQUES['T1566']}"])
+        self.assertNotIn(other, file.read_text())
 
     def test_a_stated_technique_is_not_proposed(self) -> None:
         self.lake.attribute(self.asked, "text", "T1566", "PAP:RED")

@@ -9,7 +9,7 @@ import duckdb
 
 SHIPPED = Path(__file__).resolve().parents[2] / "deploy" / "lake"
 sys.path.insert(0, str(SHIPPED))
-COMMON = {"object_uuid": "varchar", "hub": "varchar", "marking": "varchar", "shared_at": "timestamp"}
+COMMON = {"object_uuid": "varchar", "object_version": "bigint", "hub": "varchar", "marking": "varchar", "shared_at": "timestamp"}
 COLUMNS = {
     "objects": COMMON | {"title": "varchar", "tags": "varchar"},
     "observables": COMMON | {"type": "varchar", "value": "varchar", "observable": "varchar", "to_detect": "boolean"},
@@ -27,7 +27,7 @@ class Fixture:
     def add(self, values=(), tags=(), title: str = "", **cells) -> str:
         """Adds an object with values for detection, and returns its UUID."""
         name = str(uuid.UUID(int=len(self.rows["objects"]) + 1))
-        common = {"object_uuid": name, "hub": "hub.example", "marking": marked()} | cells
+        common = {"object_uuid": name, "object_version": 1, "hub": "hub.example", "marking": marked()} | cells
         self.rows["objects"].append(common | {"title": title, "tags": json.dumps(list(tags))})
         self.rows["observables"] += [common | {"type": "domain", "value": one, "observable": one, "to_detect": True} for one in values]
         return name

@@ -147,7 +147,7 @@ class Check:
     def derive(self) -> None:
         out = self.folder / "campaigns"
         subprocess.run([sys.executable, "-B", SHIPPED / "campaigns.py", self.target.local("tables"), out], check=True, stdout=subprocess.DEVNULL)
-        (file,) = out.iterdir()
+        (file,) = out.glob("*.json")
         self.hub.run("publish", out, "--to", "AT", codes=(0, 3))
         self.settle()
         rows = self.engines[-1].query(f"SELECT observable, tlp, pap FROM observables WHERE object_uuid = '{file.stem}' AND to_detect")
@@ -166,10 +166,12 @@ class Check:
         self.settle()
         self.hub.run("lake", "export", lake, "--account", ACCOUNT, "--training")
         script("campaigns.py", out, "--method", "linkage")
-        (event,) = (json.loads(content)["Event"] for path in out.iterdir() if first in (content := path.read_text()))
-        assert {one["value"] for one in event["Attribute"]} == {"shared technique T1566", f"derived from {first}", f"derived from {second}"}
+        (file,) = (path.with_suffix("") for path in out.glob("*.inputs") if first in path.read_text())
+        event = json.loads(file.read_text())["Event"]
+        assert [one["value"] for one in event["Attribute"]] == ["shared technique T1566"], event
         assert event["Tag"][0] == {"name": "tlp:amber"}, event
-        self.hub.run("publish", out / f"{event['uuid']}.json", "--to", "AT", codes=(0, 3))
+        self.hub.run("publish", file, "--to", "AT", codes=(0, 3))
+        assert {one["uuid"] for one in self.hub.run("show", event["uuid"])["derived_from"]} == {first, second}
         (result,) = json.loads(script("suggest.py", first, "--top", "100"))["results"]
         assert ["lures"] in [one["words"] for one in result["reports"] if one["id"] == second], result
         print("analysed: a technique joins two events and marks the result, and one is proposed for the other", flush=True)
