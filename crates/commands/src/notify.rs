@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use cresset_api::client::{Client, percent_encode};
 use cresset_api::notify::ChannelList;
-use cresset_hub::text::clean;
+use cresset_hub::text::{clean, time};
 use cresset_notify::ChannelStatus;
 
 use crate::output::views;
@@ -45,6 +45,20 @@ fn text(channel: &ChannelStatus) -> String {
     let topics: Vec<String> = channel.topics.iter().map(ToString::to_string).collect();
     let mut table = Table::new(2);
     table.row(["reports", &topics.join(", ")]);
+    if let Some(severity) = channel.severity {
+        table.row(["severity", &format!("{severity} and above")]);
+    }
+    if !channel.sectors.is_empty() {
+        table.row(["sectors", &channel.sectors.join(", ")]);
+    }
+    if channel.watched > 0 {
+        table.row(["watched values", &channel.watched.to_string()]);
+    }
+    if let Some(change) = &channel.changed {
+        let (at, account) = (time(change.at), &change.account);
+        table
+            .row(["changed", &format!("in the console at {at} by account {account}; this replaces the configuration")]);
+    }
     table.row(["content", &format!("up to {}", channel.ceiling)]);
     table.row(["delivery", &views::target(&channel.target)]);
     for (name, text) in views::problem_rows(channel.target.error.as_ref()) {

@@ -114,6 +114,18 @@ pub struct ConfigError {
     reason: Problem,
 }
 
+impl ConfigError {
+    /// The key of the setting.
+    pub fn key(&self) -> &'static str {
+        self.key
+    }
+
+    /// What is wrong with it.
+    pub fn reason(&self) -> &Problem {
+        &self.reason
+    }
+}
+
 impl Diagnostic for ConfigError {
     fn problem(&self) -> Problem {
         self.reason.clone().context(format!("[[notify]] `{}`: `{}`", self.channel, self.key))
@@ -169,7 +181,7 @@ impl ChannelConfig {
         if holds { Ok(()) } else { Err(self.error(key, reason)) }
     }
 
-    fn validate_subscriptions(&self) -> Result<(), ConfigError> {
+    pub(crate) fn validate_subscriptions(&self) -> Result<(), ConfigError> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let is_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
         self.require(is_name, "name", format!("use 1 to {NAME_BYTES_MAX} letters, digits, `-`, `_` or `.`"))?;

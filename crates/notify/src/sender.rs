@@ -13,10 +13,11 @@ use crate::channel::{Channel, DEFERRAL_S};
 use crate::compose::compose;
 use crate::notice::Notice;
 use crate::outbox::{Entry, delivery_id};
+use crate::slot::Slot;
 use crate::transport::{Failure, Transport};
 
 pub(crate) struct Sender {
-    channel: Arc<Channel>,
+    slot: Arc<Slot>,
     /// `None` after a failure: the next step reads password and certificates again, which the operator may have corrected.
     transport: Option<Transport>,
     /// Rejected entries are not tried again earlier.
@@ -30,13 +31,14 @@ impl Connector for Sender {
 }
 
 impl Sender {
-    pub(crate) fn new(channel: Arc<Channel>) -> Self {
-        Self { channel, transport: None, requeue_at: Instant::now() }
+    pub(crate) fn new(slot: Arc<Slot>) -> Self {
+        Self { slot, transport: None, requeue_at: Instant::now() }
     }
 
     /// One entry at a time, so that an alert overtakes whatever still waits.
     async fn send_next(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
-        let channel = &*self.channel;
+        let current = self.slot.current();
+        let channel = &*current;
         let transport = match self.transport.take() {
             Some(transport) => transport,
             None => block_in_place(|| Transport::open(&channel.config))?,

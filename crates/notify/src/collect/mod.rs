@@ -15,22 +15,26 @@ use tokio_util::sync::CancellationToken;
 
 use crate::channel::Channel;
 use crate::config::Topic;
+use crate::slot::Slot;
 
 /// Between looks at the change feed. Alerts do not wait for it: it keeps the part of the feed before them short.
 const FEED_PERIOD: Duration = Duration::from_secs(1);
 const STATE_PERIOD: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 10 });
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
-/// Runs the collectors of all channels until `stop` is cancelled, or until one panics, which stops the node.
-pub(crate) async fn run(channels: &[Arc<Channel>], stop: &CancellationToken) {
+/// Runs the collectors of a channel until `stop` is cancelled, or until one panics, which stops the node.
+pub(crate) async fn run(slot: &Slot, stop: &CancellationToken) {
+    while run_until_replaced(slot.current(), stop).await {}
+}
+
+/// Whether the channel has a successor. All tasks have ended by then, so no two work on the same state.
+async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
-    for channel in channels {
-        tasks.spawn(arrivals(channel.clone()));
-        tasks.spawn(watched_values(channel.clone()));
-        tasks.spawn(overdue(channel.clone()));
-        for topic in [Topic::Reviews, Topic::Expiry, Topic::Peers] {
-            tasks.spawn(conditions(channel.clone(), topic));
-        }
+    tasks.spawn(arrivals(channel.clone()));
+    tasks.spawn(watched_values(channel.clone()));
+    tasks.spawn(overdue(channel.clone()));
+    for topic in [Topic::Reviews, Topic::Expiry, Topic::Peers] {
+        tasks.spawn(conditions(channel.clone(), topic));
     }
     // Tasks of topics that a channel does not subscribe to end at once.
     let failure = async {
@@ -41,8 +45,9 @@ pub(crate) async fn run(channels: &[Arc<Channel>], stop: &CancellationToken) {
         }
         std::future::pending().await
     };
-    stop.run_until_cancelled(failure).await;
+    let ended = stop.run_until_cancelled(channel.replaced.run_until_cancelled(failure)).await;
     tasks.shutdown().await;
+    matches!(ended, Some(None))
 }
 
 /// Alerts, early warnings and requests, as soon as they are stored.
@@ -88,6 +93,9 @@ async fn conditions(channel: Arc<Channel>, topic: Topic) {
 
 /// Whether there is more to do at once. A failed step changes nothing, so the next one repeats it.
 async fn step(channel: &Channel, collect: impl Fn(&Channel) -> Result<bool, ServiceError>) -> bool {
+    if channel.replaced.is_cancelled() {
+        return false;
+    }
     match block_in_place(|| collect(channel)) {
         Ok(more) => {
             tokio::task::yield_now().await;

@@ -1,6 +1,7 @@
 //! A notifier on a real hub, with a webhook receiver.
 
 mod alerts;
+mod changes;
 mod config;
 mod mail;
 mod subscriptions;

@@ -1,0 +1,91 @@
+//! What a channel reports, as operators change it while the hub runs. Its destination and ceiling come from the configuration alone.
+
+use std::collections::BTreeSet;
+
+use cresset_alerts::Severity;
+use cresset_hub::error::ServiceError;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::config::{ChannelConfig, ConfigError, Topic};
+
+/// All watched values of a changed subscription together. They are stored as one row.
+const WATCHED_BYTES_MAX: usize = 4 << 20;
+
+/// The settings `subscribe`, `severity`, `sectors` and `watch` of a channel.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    /// What it reports.
+    pub topics: BTreeSet<Topic>,
+    /// The lowest severity of alerts.
+    pub severity: Option<Severity>,
+    /// Alerts that name sectors must name one of these, unless it is empty.
+    pub sectors: Vec<String>,
+    /// Values to look for in arriving objects.
+    pub watch: Vec<String>,
+}
+
+/// Who replaced the configured subscription, and when.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The pseudonym of the account.
+    pub account: String,
+    /// In POSIX seconds.
+    pub at: u64,
+}
+
+/// A changed subscription as it is stored.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Stored {
+    pub(crate) subscription: Subscription,
+    pub(crate) change: Change,
+}
+
+/// Why a subscription was not changed.
+#[derive(Debug, Error)]
+pub enum SubscribeError {
+    /// The configuration would refuse it too, or only the configuration may say it.
+    #[error(transparent)]
+    Invalid(#[from] ConfigError),
+    /// There is no such channel, or the change cannot be stored.
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+}
+
+impl Topic {
+    /// Those that can be turned on and off while the hub runs. The others go outside its organisation.
+    pub const ADJUSTABLE: [Self; 7] =
+        [Self::Alerts, Self::Overdue, Self::Requests, Self::Watch, Self::Reviews, Self::Expiry, Self::Peers];
+}
+
+impl Subscription {
+    /// Whether all its topics stay within the hub's organisation.
+    pub fn is_adjustable(&self) -> bool {
+        self.topics.iter().all(|topic| Topic::ADJUSTABLE.contains(topic))
+    }
+}
+
+impl ChannelConfig {
+    pub(crate) fn subscription(&self) -> Subscription {
+        Subscription {
+            topics: self.subscribe.clone(),
+            severity: self.severity,
+            sectors: self.sectors.clone(),
+            watch: self.watch.clone(),
+        }
+    }
+
+    /// The same destination and ceiling with another subscription.
+    pub(crate) fn subscribed_to(&self, subscription: Subscription) -> Result<Self, ConfigError> {
+        if !self.subscription().is_adjustable() || !subscription.is_adjustable() {
+            return Err(self.error("subscribe", "only the configuration file sets what leaves your organisation"));
+        }
+        let Subscription { topics, severity, sectors, watch } = subscription;
+        if watch.iter().map(String::len).sum::<usize>() > WATCHED_BYTES_MAX {
+            return Err(self.error("watch", format!("at most {} MiB of values", WATCHED_BYTES_MAX >> 20)));
+        }
+        let changed = Self { subscribe: topics, severity, sectors, watch, ..self.clone() };
+        changed.validate_subscriptions()?;
+        Ok(changed)
+    }
+}

@@ -1,0 +1,69 @@
+//! Subscriptions that are changed while the hub runs.
+
+use cresset_alerts::Severity;
+use cresset_hub::access::AccountId;
+
+use super::*;
+use crate::Subscription;
+
+fn of(topics: &[Topic]) -> Subscription {
+    Subscription { topics: topics.iter().copied().collect(), ..Subscription::default() }
+}
+
+fn critical(title: &str) -> AlertForm {
+    AlertForm { severity: "critical".into(), ..alert(title, "green") }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
+    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let (settings, by) = (receiver.channel("chat", "subscribe = ['peers']"), AccountId::of_connector("anna"));
+    let running = Running::start(&hub.context, &settings);
+    running.send(critical("before")).await;
+    let wanted = Subscription { severity: Some(Severity::Critical), ..of(&[Topic::Alerts]) };
+    running.notifier.subscribe("chat", wanted.clone(), &by).unwrap();
+    running.send(alert("too low", "green")).await;
+    running.send(critical("after")).await;
+    assert_eq!(titles(&receiver.accepted(1).await), ["after"]);
+    running.until(|target| target.backlog == 0).await;
+    running.stop().await;
+
+    let running = Running::start(&hub.context, &settings);
+    assert_eq!(running.notifier.subscription("chat").unwrap(), wanted);
+    assert_eq!(running.notifier.status().remove(0).changed.unwrap().account, by.to_string());
+    running.send(critical("restarted")).await;
+    assert_eq!(titles(&receiver.accepted(2).await), ["after", "restarted"]);
+    running.notifier.reset("chat", &by).unwrap();
+    running.stop().await;
+
+    let running = Running::start(&hub.context, &settings);
+    assert_eq!(running.notifier.subscription("chat").unwrap(), of(&[Topic::Peers]));
+    assert_eq!(running.notifier.status().remove(0).changed, None);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
+    let (hub, receiver, by) = (TestGateway::start().await, Receiver::start(), AccountId::of_connector("anna"));
+    let outside = |name| receiver.channel(name, "subscribe = ['early-warning']");
+    let running = Running::start(&hub.context, &(receiver.channel("chat", "") + &outside("network")));
+    let before = running.notifier.subscription("chat").unwrap();
+    for (name, subscription, reason) in [
+        ("chat", of(&[]), "at least one topic"),
+        ("chat", of(&[Topic::Watch]), "list values"),
+        ("chat", Subscription { sectors: vec!["magic".into()], ..of(&[Topic::Alerts]) }, "unknown sector"),
+        ("chat", of(&[Topic::EarlyWarning]), "only the configuration file"),
+        ("network", of(&[Topic::Alerts]), "only the configuration file"),
+        ("other", of(&[Topic::Alerts]), "no [[notify]] entry"),
+    ] {
+        let error = running.notifier.subscribe(name, subscription, &by).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+    assert_eq!(running.notifier.subscription("chat").unwrap(), before);
+    running.notifier.subscribe("chat", of(&[Topic::Alerts]), &by).unwrap();
+    running.stop().await;
+
+    let running = Running::start(&hub.context, &outside("chat"));
+    assert_eq!(running.notifier.subscription("chat").unwrap(), of(&[Topic::EarlyWarning]));
+    running.stop().await;
+}
