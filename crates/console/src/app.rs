@@ -11,6 +11,7 @@ use cresset_api::console::{Link, LinkRequest};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
+use cresset_notify::Notifier;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
@@ -34,6 +35,7 @@ pub struct Console {
     alerts: Arc<Alerts>,
     /// `None` in a process that has only a [`GatewayContext`].
     operations: Option<Operations>,
+    notifier: Option<Arc<Notifier>>,
     listener: Mutex<Option<Listener>>,
     /// Ends the streams of open pages.
     closing: CancellationToken,
@@ -51,6 +53,7 @@ impl Console {
             activity: Arc::new(Activity::new(context)),
             alerts,
             operations: None,
+            notifier: None,
             listener: Mutex::default(),
             closing: CancellationToken::new(),
         })
@@ -59,6 +62,11 @@ impl Console {
     /// With the pages that need the node's own services.
     pub fn with_operations(self, operations: Operations) -> Self {
         Self { operations: Some(operations), ..self }
+    }
+
+    /// With the hub's notification channels.
+    pub fn with_notifier(self, notifier: Option<Arc<Notifier>>) -> Self {
+        Self { notifier, ..self }
     }
 
     /// With the listener that it serves when it runs.
@@ -117,6 +125,8 @@ impl Console {
                 .merge(release::routes(operations))
                 .merge(operate::routes(operations))
         });
+
+        let pages = pages.merge(crate::subscriptions::routes(self.notifier.clone()));
 
         pages.merge(participation::routes(self.activity.clone()))
     }

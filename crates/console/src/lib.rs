@@ -29,6 +29,7 @@ mod release;
 pub mod server;
 mod signin;
 mod situation;
+mod subscriptions;
 pub mod ui;
 
 pub use app::Console;

@@ -36,7 +36,8 @@ impl Gateways {
             return Ok(self);
         };
         let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;
-        let console = Console::new(&self.context, &config.console, self.alerts.clone())?;
+        let console =
+            Console::new(&self.context, &config.console, self.alerts.clone())?.with_notifier(self.notify.clone());
         Ok(Self { console: Some(Arc::new(console.with_operations(operations).listening(listener))), ..self })
     }
 }

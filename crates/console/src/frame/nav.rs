@@ -15,6 +15,7 @@ pub enum Nav {
     Participation,
     Health,
     Connections,
+    Subscriptions,
     Policy,
     Log,
 }
@@ -23,7 +24,7 @@ pub enum Nav {
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
     ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts]),
     ("Share", &[Nav::Search, Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
-    ("Operate", &[Nav::Health, Nav::Connections, Nav::Policy, Nav::Log]),
+    ("Operate", &[Nav::Health, Nav::Connections, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
 
 impl Nav {
@@ -54,6 +55,7 @@ impl Nav {
             Self::Participation => ("Participation", "/participation", "chart-column"),
             Self::Health => ("Health", "/health", "activity"),
             Self::Connections => ("Connections", "/connections", "plug"),
+            Self::Subscriptions => ("Subscriptions", "/subscriptions", "bell"),
             Self::Policy => ("Policy", "/policy", "scale"),
             Self::Log => ("Log", "/log", "scroll-text"),
         }
