@@ -14,6 +14,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod alert;
+pub mod assets;
 pub mod benign;
 pub mod blocklist;
 mod builtin;
@@ -49,6 +50,6 @@ pub use builtin::{check, rebuild};
 pub use correction::{CorrectError, Corrected, Correction};
 pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, short_name};
 pub use import::{About, Imported, WithLayout};
-pub use list::{ColumnChoice, ColumnUse, Layout, LineOutcome, LineRun};
+pub use list::{ColumnChoice, ColumnUse, Layout, LineOutcome, LineRun, Row, Rows, read_rows};
 pub use misp::warninglist;
 pub use registry::Formats;

@@ -1,4 +1,4 @@
-//! CSV that is safe to open in a spreadsheet.
+//! Cells of CSV: safe to open in a spreadsheet, and with lists in them.
 
 /// A text as a cell (RFC 4180). No cell begins as a formula, which spreadsheets would run.
 pub fn quote(text: &str) -> String {
@@ -7,4 +7,26 @@ pub fn quote(text: &str) -> String {
         return text.to_owned();
     }
     format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}
+
+/// A heading without case, spaces and punctuation: `E-Mail` and `e_mail` are `email`.
+pub fn heading_key(heading: &str) -> String {
+    heading.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+/// The items of a list in one cell. Semicolons, bars or line breaks separate them; commas do only in a cell without these, so that an
+/// item can have one.
+pub fn list_items(cell: &str) -> impl Iterator<Item = &str> {
+    const SEPARATORS: [char; 3] = [';', '|', '\n'];
+    let by_commas = !cell.contains(SEPARATORS);
+    let items = cell.split(move |c: char| SEPARATORS.contains(&c) || (by_commas && c == ','));
+    items.map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// The cell from which [`list_items`] reads these items.
+pub fn list_cell(items: &[String]) -> String {
+    match items {
+        [only] if only.contains(',') => format!("{only};"),
+        _ => items.join("; "),
+    }
 }

@@ -267,7 +267,7 @@ fn wildcard_parent(type_name: &str, value: &str) -> Option<Observable> {
 }
 
 /// The length of a name's public suffix; more than that of the name if all its subdomains are public suffixes.
-fn suffix_len(name: &str) -> usize {
+pub(crate) fn suffix_len(name: &str) -> usize {
     // Amazon's machines in one region are directly below a wildcard rule, and each is one tenant's.
     if name.starts_with("ec2-") && name.ends_with(".compute-1.amazonaws.com") {
         return "compute-1.amazonaws.com".len();

@@ -13,6 +13,7 @@ use super::harmonization::{FEED, HUB, OBJECT, TAGS, TYPE};
 use super::labels::write_labels;
 use super::line::{Line, extra_key};
 use super::schema::INTELMQ_MEDIA_TYPE;
+use super::victims::is_notification;
 use crate::fields::texts;
 use crate::format::RebuildError;
 use crate::indicator::{Indicator, indicators};
@@ -54,8 +55,7 @@ pub fn export_identified(
     let (schema, container) =
         (formats.schema(&view.share().media_type), view.units().of_kind(UnitKind::Container).next());
     if view.share().media_type == INTELMQ_MEDIA_TYPE {
-        let notify = [PathStep::Key("notify".into())];
-        let is_notification = container.is_some_and(|unit| unit.attributes.iter().any(|field| field.path == notify));
+        let is_notification = container.as_deref().is_some_and(is_notification);
         let visit = |member: Member| {
             let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
             of_member(&member, is_notification).map(|event| finish(uuid, event))

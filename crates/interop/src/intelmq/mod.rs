@@ -11,6 +11,7 @@ mod schema;
 #[cfg(test)]
 mod tests;
 mod units;
+mod victims;
 
 pub use batch::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch};
 pub use events::{EVENT_BYTES_MAX, Event, read_events};
@@ -19,3 +20,4 @@ pub use format::IntelMqFormat;
 pub use labels::{SAYABLE, read_labels, write_labels};
 pub(crate) use labels::{is_intelmq, is_lines, read_document, read_lines};
 pub use schema::INTELMQ_MEDIA_TYPE;
+pub(crate) use victims::{endpoint, is_notification, is_of_event};

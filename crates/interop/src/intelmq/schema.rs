@@ -62,7 +62,7 @@ impl Schema for IntelMqSchema {
 }
 
 /// The key of a field within its event.
-fn event_key(field: &Attribute) -> Option<&str> {
+pub(super) fn event_key(field: &Attribute) -> Option<&str> {
     match field.path.as_slice() {
         [PathStep::Key(list), _, PathStep::Key(key), ..] if list == EVENTS => Some(key),
         _ => None,

@@ -17,6 +17,7 @@ mod range;
 mod reader;
 mod record;
 mod report;
+mod rows;
 mod section;
 mod table;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use std::collections::HashSet;
 
 pub use column::ColumnChoice;
 pub use layout::{ColumnUse, Layout, LineOutcome, LineRun};
+pub use rows::{Row, Rows, read_rows};
 pub(crate) use workbook::is_workbook;
 
 use crate::extract::{Piece, Place, windows_1252};

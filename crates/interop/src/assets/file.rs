@@ -1,0 +1,56 @@
+//! A file with the assets of one organisation.
+
+use super::product::Notation;
+use super::{Asset, AssetKind, Assets, network};
+use crate::intake::{IntakeError, Position};
+use crate::list::{Row, read_rows};
+use crate::spreadsheet::{list_cell, list_items};
+
+/// Largest file.
+pub const ASSET_FILE_BYTES_MAX: usize = 4 << 20;
+
+/// Reads a list with assets of any kind on each line, or a table. Of a table, the columns headed `networks`, `domains` and `products`
+/// count; the others hold remarks.
+///
+/// # Errors
+/// The first entry that is invalid, with its line and column.
+pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
+    let table = read_rows(file, ASSET_FILE_BYTES_MAX, |heading| AssetKind::of_heading(heading).is_some())?;
+    let columns: Option<Vec<Option<AssetKind>>> =
+        table.header.map(|header| header.cells.iter().map(|heading| AssetKind::of_heading(heading)).collect());
+    let mut assets = Vec::new();
+    for Row { line, cells } in &table.rows {
+        let entries: Vec<(Option<AssetKind>, String)> = match &columns {
+            Some(kinds) => kinds.iter().copied().zip(cells.iter().cloned()).collect(),
+            None => cells.iter().flat_map(|cell| list_items(without_remark(cell))).map(with_kind).collect(),
+        };
+        for (column, (kind, text)) in (1..).zip(entries) {
+            let Some(kind) = kind else { continue };
+            assets.extend(Asset::read_list(kind, &text).map_err(|error| {
+                let mut error = IntakeError::new(error.to_string(), "correct or remove the entry");
+                error.position = Some(Position { line: *line, column });
+                error
+            })?);
+        }
+    }
+    Ok(assets.into_iter().collect())
+}
+
+fn without_remark(line: &str) -> &str {
+    // A package URL can have a `#` inside.
+    let is_remark =
+        |at: &usize| line.get(..*at).is_some_and(|before| before.is_empty() || before.ends_with([' ', '\t']));
+    line.match_indices('#').map(|(at, _)| at).find(is_remark).and_then(|at| line.get(..at)).unwrap_or(line)
+}
+
+/// By its first word, so that a mistyped network or domain gets an error and does not become a product.
+fn with_kind(text: &str) -> (Option<AssetKind>, String) {
+    let text = text.trim_matches('"');
+    let first = text.split_whitespace().next().unwrap_or_default();
+    let kind = match Notation::of(text) {
+        Notation::Name if network::is_like(first) || network::is_like(text) => AssetKind::Network,
+        Notation::Name if first.trim_end_matches('.').contains('.') => AssetKind::Domain,
+        _ => AssetKind::Product,
+    };
+    (Some(kind), list_cell(&[text.to_owned()]))
+}

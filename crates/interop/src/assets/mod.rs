@@ -1,0 +1,260 @@
+//! The networks, domains and products of an organisation, and which victims lie inside them.
+
+mod domain;
+mod file;
+mod network;
+mod product;
+#[cfg(test)]
+mod tests;
+mod victims;
+
+use std::cmp::Ordering;
+use std::fmt::{self, Display, Formatter};
+
+use ipnet::IpNet;
+use sha2::{Digest, Sha256};
+use thiserror::Error;
+
+use crate::observable::Observable;
+use crate::spreadsheet::{heading_key, list_items};
+
+pub use file::{ASSET_FILE_BYTES_MAX, read_file};
+pub use network::AddressRange;
+pub use product::{Notation, Product};
+pub use victims::{Exposure, VictimUnits};
+
+/// Longest entry.
+const ENTRY_BYTES_MAX: usize = 512;
+/// Characters of an entry that an error repeats.
+const QUOTED_CHARS_MAX: usize = 80;
+
+/// The three lists in which assets are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AssetKind {
+    /// Addresses, networks, ranges and autonomous systems.
+    Network,
+    /// Domains.
+    Domain,
+    /// Products.
+    Product,
+}
+
+/// One asset. It displays in its canonical form.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Asset {
+    /// Consecutive addresses.
+    Network(AddressRange),
+    /// The number of an autonomous system.
+    AutonomousSystem(u32),
+    /// A domain with its subdomains, in A-labels.
+    Domain(String),
+    /// A text that [`Product::read`] takes.
+    Product(String),
+}
+
+/// A set of assets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Assets {
+    /// Ascending and distinct.
+    entries: Vec<Asset>,
+    /// The first and last [number](AddressRange::numbers) of its networks, ascending, and joined where they touch.
+    covered: Vec<(u128, u128)>,
+}
+
+/// Why a text is not an asset.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("`{entry}` {reason}")]
+pub struct AssetError {
+    entry: String,
+    reason: String,
+}
+
+impl AssetError {
+    fn new(entry: &str, reason: impl Into<String>) -> Self {
+        let entry: String = entry.chars().take(QUOTED_CHARS_MAX).collect();
+        Self { entry: entry.escape_debug().to_string(), reason: reason.into() }
+    }
+}
+
+impl AssetKind {
+    /// Its name in messages.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Network => "network",
+            Self::Domain => "domain",
+            Self::Product => "product",
+        }
+    }
+
+    /// The kind that the heading of a column names.
+    pub fn of_heading(heading: &str) -> Option<Self> {
+        let key = heading_key(heading);
+        match key.strip_suffix('s').unwrap_or(&key) {
+            "network" | "cidr" | "iprange" | "ip" | "ipv4" | "ipv6" | "asn" => Some(Self::Network),
+            "domain" => Some(Self::Domain),
+            "product" | "cpe" | "purl" => Some(Self::Product),
+            _ => None,
+        }
+    }
+}
+
+impl Asset {
+    /// Reads one entry as people write it.
+    ///
+    /// # Errors
+    /// A text that is no such asset, or that names what no single organisation has, such as a private network or a public suffix.
+    pub fn read(kind: AssetKind, text: &str) -> Result<Self, AssetError> {
+        let text = text.trim();
+        let asset = match kind {
+            _ if text.len() > ENTRY_BYTES_MAX => Err(format!("has more than {ENTRY_BYTES_MAX} bytes")),
+            AssetKind::Network => match Observable::read(text) {
+                Observable::AutonomousSystem(number) => network::public_system(number).map(Self::AutonomousSystem),
+                _ => AddressRange::read(text).and_then(AddressRange::registrable).map(Self::Network),
+            },
+            AssetKind::Domain => domain::read(text).map(Self::Domain),
+            AssetKind::Product => product::canonical(text).map(Self::Product),
+        };
+        asset.map_err(|reason| AssetError::new(text, reason))
+    }
+
+    /// Reads a cell with any number of entries.
+    ///
+    /// # Errors
+    /// The first entry that [`Self::read`] refuses.
+    pub fn read_list(kind: AssetKind, cell: &str) -> Result<Vec<Self>, AssetError> {
+        let mut assets = Vec::new();
+        let items = list_items(cell).flat_map(|item| item.split(move |c| c == ',' && kind != AssetKind::Product));
+        for item in items.map(str::trim).filter(|item| !item.is_empty()) {
+            // Spaces separate entries, unless they are part of a range or of a product's name.
+            let is_one = match kind {
+                AssetKind::Network => {
+                    AddressRange::read(item).is_ok() || !item.split_whitespace().all(network::is_like)
+                }
+                AssetKind::Domain => !item.split_whitespace().all(|word| word.contains('.')),
+                AssetKind::Product => Notation::of(item) == Notation::Name,
+            };
+            let entries: Vec<&str> = if is_one { vec![item] } else { item.split_whitespace().collect() };
+            for entry in entries {
+                assets.push(Self::read(kind, entry)?);
+            }
+        }
+        Ok(assets)
+    }
+
+    /// Reads what [`Display`] wrote. It is not judged again: a newer list of public suffixes must not refuse a stored domain.
+    pub fn from_canonical(kind: AssetKind, text: String) -> Option<Self> {
+        match (kind, text.strip_prefix("AS")) {
+            (AssetKind::Network, Some(number)) => number.parse().ok().map(Self::AutonomousSystem),
+            (AssetKind::Network, None) => AddressRange::read(&text).ok().map(Self::Network),
+            (AssetKind::Domain, _) => Some(Self::Domain(text)),
+            (AssetKind::Product, _) => Some(Self::Product(text)),
+        }
+    }
+
+    /// The list that it belongs in.
+    pub const fn kind(&self) -> AssetKind {
+        match self {
+            Self::Network(_) | Self::AutonomousSystem(_) => AssetKind::Network,
+            Self::Domain(_) => AssetKind::Domain,
+            Self::Product(_) => AssetKind::Product,
+        }
+    }
+}
+
+impl Display for Asset {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Network(range) => range.fmt(f),
+            Self::AutonomousSystem(number) => write!(f, "AS{number}"),
+            Self::Domain(text) | Self::Product(text) => f.write_str(text),
+        }
+    }
+}
+
+impl FromIterator<Asset> for Assets {
+    fn from_iter<T: IntoIterator<Item = Asset>>(assets: T) -> Self {
+        let mut entries = Vec::from_iter(assets);
+        entries.sort_unstable();
+        entries.dedup();
+        entries.shrink_to_fit();
+        let numbers = |asset: &Asset| if let Asset::Network(range) = asset { Some(range.numbers()) } else { None };
+        let mut covered: Vec<(u128, u128)> = entries.iter().filter_map(numbers).collect();
+        covered.sort_unstable();
+        covered.dedup_by(|later, earlier| {
+            let touches = later.0 <= earlier.1.saturating_add(1);
+            if touches {
+                earlier.1 = earlier.1.max(later.1);
+            }
+            touches
+        });
+        Self { entries, covered }
+    }
+}
+
+impl Assets {
+    /// Networks, autonomous systems, domains and products, each in ascending order.
+    pub fn entries(&self) -> &[Asset] {
+        &self.entries
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Whether it has exactly this entry.
+    pub fn has(&self, asset: &Asset) -> bool {
+        self.entries.binary_search(asset).is_ok()
+    }
+
+    /// Its domains, in A-labels.
+    pub fn domains(&self) -> impl Iterator<Item = &str> {
+        self.entries.iter().filter_map(|asset| if let Asset::Domain(name) = asset { Some(name.as_str()) } else { None })
+    }
+
+    /// Its products.
+    pub fn products(&self) -> impl Iterator<Item = Product> {
+        self.entries
+            .iter()
+            .filter_map(|asset| if let Asset::Product(text) = asset { Product::read(text) } else { None })
+    }
+
+    /// Whether a value lies inside: all addresses of a network, a name at or below a domain, the host of a URL, the domain of a mailbox.
+    pub fn covers(&self, value: &Observable) -> bool {
+        match value {
+            Observable::Address(address) => self.covers_network(IpNet::from(*address)),
+            Observable::Network(network) => self.covers_network(*network),
+            Observable::AutonomousSystem(number) => self.has(&Asset::AutonomousSystem(*number)),
+            Observable::Domain(name) => {
+                let name = name.as_str();
+                let parents = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
+                std::iter::once(name).chain(parents).any(|domain| self.has_domain(domain))
+            }
+            Observable::Service(..) | Observable::Url(_) | Observable::Mailbox(_) => {
+                value.parts().iter().any(|part| self.covers(part))
+            }
+            _ => false,
+        }
+    }
+
+    /// Changes with every entry, for caches.
+    pub fn digest(&self) -> [u8; 32] {
+        let add = |sum: Sha256, asset: &Asset| sum.chain_update(format!("{} {asset}\n", asset.kind().name()));
+        self.entries.iter().fold(Sha256::new(), add).finalize().into()
+    }
+
+    fn covers_network(&self, network: IpNet) -> bool {
+        let (first, last) = AddressRange::from(network).numbers();
+        let before = self.covered.partition_point(|(start, _)| *start <= first).checked_sub(1);
+        before.and_then(|at| self.covered.get(at)).is_some_and(|(_, end)| last <= *end)
+    }
+
+    fn has_domain(&self, name: &str) -> bool {
+        let order = |asset: &Asset| match asset {
+            Asset::Network(_) | Asset::AutonomousSystem(_) => Ordering::Less,
+            Asset::Domain(domain) => domain.as_str().cmp(name),
+            Asset::Product(_) => Ordering::Greater,
+        };
+        self.entries.binary_search_by(order).is_ok()
+    }
+}

@@ -1,0 +1,129 @@
+//! Products by CPE name, package URL or plain name.
+
+/// How a product is named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notation {
+    /// CPE 2.2 or 2.3.
+    Cpe,
+    /// A package URL.
+    Purl,
+    /// Words, as in `Fortinet FortiOS 7.2.4`.
+    Name,
+}
+
+/// A product, in lower case and without the escapes of its notation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Product {
+    /// How it was named.
+    pub notation: Notation,
+    /// The type of a package, such as `maven`.
+    pub package_type: Option<String>,
+    /// The vendor of a CPE name, or the namespace of a package. In words, nothing says where the vendor ends: it is part of `name`.
+    pub vendor: Option<String>,
+    /// Its name.
+    pub name: String,
+    /// Its version; `None` stands for all.
+    pub version: Option<String>,
+}
+
+impl Notation {
+    pub(super) fn of(text: &str) -> Self {
+        match text.get(..4) {
+            Some(start) if start.eq_ignore_ascii_case("cpe:") => Self::Cpe,
+            Some(start) if start.eq_ignore_ascii_case("pkg:") => Self::Purl,
+            _ => Self::Name,
+        }
+    }
+}
+
+impl Product {
+    /// `None` for a text that names no product. In words, the version is what follows `@`, or a last word such as `7.2` or `v7.2`.
+    pub fn read(text: &str) -> Option<Self> {
+        let text = text.trim().to_lowercase();
+        match Notation::of(&text) {
+            Notation::Cpe => Self::of_cpe(&text),
+            Notation::Purl => Self::of_purl(&text),
+            Notation::Name => Self::of_words(&text),
+        }
+    }
+
+    fn of_cpe(text: &str) -> Option<Self> {
+        let fields: Vec<String> = match text.strip_prefix("cpe:2.3:") {
+            Some(formatted) => unquoted_fields(formatted),
+            None => text.strip_prefix("cpe:/")?.split(':').map(percent_decoded).collect(),
+        };
+        let stated = |at: usize| fields.get(at).filter(|field| !matches!(field.as_str(), "" | "*" | "-")).cloned();
+        let has_part = stated(0).is_none_or(|part| matches!(part.as_str(), "a" | "h" | "o"));
+        let name = stated(2).filter(|_| has_part && !text.contains(char::is_whitespace))?;
+        Some(Self { notation: Notation::Cpe, package_type: None, vendor: stated(1), name, version: stated(3) })
+    }
+
+    fn of_purl(text: &str) -> Option<Self> {
+        let path = text.strip_prefix("pkg:")?.split(['?', '#']).next()?.trim_matches('/');
+        let (package_type, rest) = path.split_once('/').filter(|_| !text.contains(char::is_whitespace))?;
+        let (namespace, last) = rest.rsplit_once('/').unwrap_or(("", rest));
+        let (name, version) = last.split_once('@').unwrap_or((last, ""));
+        let stated = |part: &str| (!part.is_empty()).then(|| percent_decoded(part));
+        Some(Self {
+            notation: Notation::Purl,
+            package_type: stated(package_type),
+            vendor: stated(namespace),
+            name: stated(name)?,
+            version: stated(version),
+        })
+    }
+
+    fn of_words(text: &str) -> Option<Self> {
+        let is_number = |word: &str| word.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit());
+        // `Windows 10` and `Office 365` are names.
+        let last_word = || text.rsplit_once(' ').filter(|(_, last)| is_number(last) && last.contains('.'));
+        let parts = text.rsplit_once('@').filter(|(_, last)| is_number(last.trim())).or_else(last_word);
+        let name = parts.map_or(text, |(name, _)| name).split_whitespace().collect::<Vec<_>>().join(" ");
+        let version = parts.map(|(_, version)| version.trim().trim_start_matches('v').to_owned());
+        let is_name = name.contains(char::is_alphabetic);
+        is_name.then_some(Self { notation: Notation::Name, package_type: None, vendor: None, name, version })
+    }
+}
+
+/// The text under which a product is registered. Only package URLs tell letter case apart.
+pub(super) fn canonical(text: &str) -> Result<String, String> {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    if text.contains(|c: char| c.is_control() || matches!(c, ';' | '|')) {
+        return Err("is not one product: give each by itself".to_owned());
+    }
+    let reason = match (Notation::of(&text), Product::read(&text)) {
+        (Notation::Purl, Some(_)) => return Ok(text),
+        (_, Some(_)) => return Ok(text.to_lowercase()),
+        (Notation::Cpe, None) => "is not the CPE name of a product: write it like cpe:2.3:o:fortinet:fortios:7.2.4",
+        (Notation::Purl, None) => "is not a package URL: write it like pkg:pypi/django@5.1",
+        (Notation::Name, None) => "is not a product: give a CPE name, a package URL, or vendor and product in words",
+    };
+    Err(reason.to_owned())
+}
+
+/// The fields of a CPE 2.3 name, in which a backslash quotes the next character.
+fn unquoted_fields(text: &str) -> Vec<String> {
+    let (mut fields, mut field, mut characters) = (Vec::new(), String::new(), text.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' => field.extend(characters.next()),
+            ':' => fields.push(std::mem::take(&mut field)),
+            other => field.push(other),
+        }
+    }
+    fields.push(field);
+    fields
+}
+
+fn percent_decoded(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let escape = part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
+        let (byte, rest) = escape.unwrap_or((b'%', part));
+        bytes.push(byte);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

@@ -1,0 +1,189 @@
+//! Which units about victims lie inside an organisation's assets.
+//!
+//! A unit that has an address, a name or an autonomous system of its own is judged by these. Any other unit, such as a victim's name,
+//! follows the innermost element around it that has some: a MISP object, a STIX object, an IntelMQ event. If there is none, it is hidden.
+
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
+use cresset_protocol::object::view::VerifiedView;
+use ipnet::IpNet;
+
+use super::{AddressRange, Assets, domain};
+use crate::fields::{text, texts};
+use crate::intelmq::{self, INTELMQ_MEDIA_TYPE};
+use crate::labelling::Label;
+use crate::observable::{Observable, in_text, of_unit_in};
+
+/// Estimated memory of an identifier, with its text.
+const IDENTIFIER_BYTES: usize = 80;
+
+/// The UUID of an element; `None` for the object as a whole.
+type Element = Option<[u8; 16]>;
+
+/// How much of a unit an organisation sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exposure {
+    /// Nothing.
+    Hidden,
+    /// What identifies nobody: the unit holds its victims together with those of others.
+    Structure,
+    /// All but the texts that mention a victim which is hidden.
+    Whole,
+}
+
+/// The units of a view that are about victims, bystanders or unknown persons. It is the same for all organisations.
+#[derive(Debug)]
+pub struct VictimUnits {
+    /// In the order of the view.
+    entries: Vec<Entry>,
+    /// How many elements have identifiers.
+    elements: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    number: usize,
+    identifiers: Vec<Observable>,
+    /// With identifiers, all elements around it. Without, the one that it follows, if any.
+    elements: Vec<usize>,
+    /// What is left of it in an element with victims both inside and outside.
+    if_mixed: Exposure,
+}
+
+impl VictimUnits {
+    /// Looks only at the fields that `is_shown`, which gets a unit's position: what policy hides must not decide anything.
+    pub fn of(schema: &dyn Schema, view: &VerifiedView, is_shown: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
+        let is_protected = |unit: &Unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker);
+        let container = view.units().of_kind(UnitKind::Container).next();
+        let is_all_protected = container.as_deref().is_some_and(is_protected);
+        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+        // Its events lack the victim's role, which would keep them from the victims' country.
+        let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
+        let (mut numbers, mut found) = (HashMap::<Element, usize>::new(), Vec::new());
+        for (number, unit) in view.units().iter().enumerate() {
+            let unit: &Unit = &unit;
+            if !(is_all_protected || is_protected(unit) || (is_notification && intelmq::is_of_event(unit))) {
+                continue;
+            }
+            let mut shown = Cow::Borrowed(unit);
+            if !unit.attributes.iter().all(|field| is_shown(number, unit, field)) {
+                shown.to_mut().attributes.retain(|field| is_shown(number, unit, field));
+            }
+            let Some(first) = shown.attributes.first() else { continue };
+            let uuids =
+                first.path.iter().filter_map(|step| if let PathStep::Uuid(id) = step { Some(*id) } else { None });
+            let mut around: Vec<Element> =
+                is_all_protected.then_some(None).into_iter().chain(uuids.map(Some)).collect();
+            // What somebody proposes or quotes inside an element need not be about the same victim.
+            if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
+                around.clear();
+            }
+            let (identifiers, mut elements) = (identifiers(schema, &shown, is_batch), Vec::new());
+            if !identifiers.is_empty() {
+                for element in std::mem::take(&mut around) {
+                    let next = numbers.len();
+                    elements.push(*numbers.entry(element).or_insert(next));
+                }
+            }
+            found.push((Entry { number, identifiers, elements, if_mixed: if_mixed(schema, &shown) }, around));
+        }
+        let follow = |(mut entry, around): (Entry, Vec<Element>)| {
+            entry.elements.extend(around.iter().rev().find_map(|element| numbers.get(element).copied()));
+            entry
+        };
+        Self { entries: found.into_iter().map(follow).collect(), elements: numbers.len() }
+    }
+
+    /// The position of each unit in the view, ascending, with the addresses, networks, names and autonomous systems by which it lies
+    /// inside an organisation's assets.
+    pub fn units(&self) -> impl Iterator<Item = (usize, &[Observable])> {
+        self.entries.iter().map(|entry| (entry.number, entry.identifiers.as_slice()))
+    }
+
+    /// About the memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let of_entry = |entry: &Entry| entry.identifiers.len() * IDENTIFIER_BYTES + size_of_val(&*entry.elements);
+        size_of_val(&*self.entries) + self.entries.iter().map(of_entry).sum::<usize>()
+    }
+
+    /// How much an organisation sees of each of the [units](Self::units).
+    pub fn select(&self, assets: &Assets) -> Vec<Exposure> {
+        let is_inside = |entry: &Entry| entry.identifiers.iter().any(|value| assets.covers(value));
+        let inside: Vec<bool> = self.entries.iter().map(is_inside).collect();
+        // For each element, whether it has a victim inside, and one outside.
+        let mut sides = vec![(false, false); self.elements];
+        for (entry, is_inside) in self.entries.iter().zip(&inside).filter(|(entry, _)| !entry.identifiers.is_empty()) {
+            for element in &entry.elements {
+                if let Some((has_inside, has_outside)) = sides.get_mut(*element) {
+                    *has_inside |= *is_inside;
+                    *has_outside |= !*is_inside;
+                }
+            }
+        }
+        let exposure = |(entry, is_inside): (&Entry, bool)| {
+            let followed = entry.elements.first().filter(|_| entry.identifiers.is_empty());
+            match (is_inside, followed.and_then(|element| sides.get(*element).copied())) {
+                (true, _) | (false, Some((true, false))) => Exposure::Whole,
+                (false, Some((true, true))) => entry.if_mixed,
+                (false, _) => Exposure::Hidden,
+            }
+        };
+        self.entries.iter().zip(inside).map(exposure).collect()
+    }
+
+    /// Says whether a field of the unit at a position stays, under what [`Self::select`] gave.
+    pub fn filter<'a>(
+        &'a self,
+        schema: &'a dyn Schema,
+        exposures: &'a [Exposure],
+    ) -> impl Fn(usize, &Unit, &Attribute) -> bool {
+        let hidden = self.entries.iter().zip(exposures).filter(|(_, exposure)| **exposure == Exposure::Hidden);
+        let is_host = |value: &&Observable| matches!(value, Observable::Address(_) | Observable::Domain(_));
+        let foreign: HashSet<&Observable> = hidden.flat_map(|(entry, _)| &entry.identifiers).filter(is_host).collect();
+        move |number: usize, unit: &Unit, field: &Attribute| {
+            let Ok(at) = self.entries.binary_search_by_key(&number, |entry| entry.number) else { return true };
+            let has = |roles: FieldRoles| schema.roles(unit, field).has(roles);
+            match self.entries.get(at).zip(exposures.get(at)) {
+                Some((entry, Exposure::Whole)) => {
+                    let is_foreign =
+                        |value: Observable| foreign.contains(&value) && !entry.identifiers.contains(&value);
+                    let is_text = has(FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE);
+                    !(is_text && text(field).is_some_and(|text| in_text(&text).any(is_foreign)))
+                }
+                Some((_, Exposure::Structure)) => has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY),
+                Some((_, Exposure::Hidden)) | None => false,
+            }
+        }
+    }
+}
+
+/// A private address or an internal name does not say whose it is.
+fn identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
+    let mut values = of_unit_in(schema, unit);
+    if is_batch {
+        values.extend(intelmq::endpoint(unit));
+    }
+    let has_holder = |value: &Observable| match value {
+        Observable::Address(address) => AddressRange::from(IpNet::from(*address)).is_public(),
+        Observable::Network(network) => AddressRange::from(*network).is_public(),
+        Observable::Domain(name) => domain::is_public(name),
+        Observable::AutonomousSystem(_) => true,
+        _ => false,
+    };
+    values.into_iter().filter(has_holder).collect()
+}
+
+/// The victim inside must keep the element around it, and its handling labels.
+fn if_mixed(schema: &dyn Schema, unit: &Unit) -> Exposure {
+    let is_handling =
+        |tag: &str| matches!(Label::of_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise);
+    match unit.kind {
+        UnitKind::Container | UnitKind::Object => Exposure::Structure,
+        UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| is_handling(&tag)) => Exposure::Whole,
+        _ => Exposure::Hidden,
+    }
+}

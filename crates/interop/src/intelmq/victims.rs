@@ -1,0 +1,42 @@
+//! Whom the units of a batch are about.
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+
+use super::harmonization::integer;
+use super::schema::event_key;
+use crate::fields::text;
+use crate::observable::Observable;
+
+/// The fields of `source` and `destination` that say whose system or account it is.
+const IDENTIFYING: [&str; 7] = ["ip", "network", "asn", "fqdn", "reverse_dns", "url", "account"];
+
+/// Whether the container of a batch says that it notifies a country of its victims.
+pub(crate) fn is_notification(container: &Unit) -> bool {
+    container.attributes.iter().any(|field| matches!(field.path.as_slice(), [PathStep::Key(key)] if key == "notify"))
+}
+
+/// Whether a unit is part of an event, and not of the batch around it.
+pub(crate) fn is_of_event(unit: &Unit) -> bool {
+    unit.attributes.first().is_some_and(|field| event_key(field).is_some())
+}
+
+/// What identifies the endpoint that a unit is about. That is the source if it has one: an infected system's destination is the
+/// attacker's server. The target of an attack has a unit of its own.
+pub(crate) fn endpoint(unit: &Unit) -> Vec<Observable> {
+    let has_source = unit.attributes.iter().any(|field| identifying(field, "source.").is_some());
+    let side = if has_source { "source." } else { "destination." };
+    let read = |field: &Attribute| {
+        let (name, written) = (identifying(field, side)?, text(field).filter(|_| field.coarser_of().is_none())?);
+        match name {
+            "asn" => u32::try_from(integer(&written)?).ok().map(Observable::AutonomousSystem),
+            // A user name can look like a domain.
+            "account" => written.contains('@').then(|| Observable::read(&written)),
+            _ => Some(Observable::read(&written)),
+        }
+    };
+    unit.attributes.iter().filter_map(read).flat_map(|value| value.parts().into_iter().chain([value])).collect()
+}
+
+fn identifying<'f>(field: &'f Attribute, side: &str) -> Option<&'f str> {
+    event_key(field)?.strip_prefix(side).filter(|name| IDENTIFYING.contains(name))
+}

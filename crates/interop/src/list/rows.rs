@@ -1,0 +1,114 @@
+//! Reads the rows of a table whose headings the caller knows.
+
+use super::record::Separator;
+use super::workbook;
+use crate::extract::windows_1252;
+use crate::intake::{IntakeError, decode};
+
+const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
+/// Lines with text among which the header is looked for: a title may stand above it.
+const HEADER_LINES_MAX: usize = 10;
+/// Lines of a file.
+const LINES_MAX: usize = 2_000_000;
+
+/// A table, or the lines of a file without a header.
+#[derive(Debug)]
+pub struct Rows {
+    /// The headings. Without them, each row has its whole line as one cell.
+    pub header: Option<Row>,
+    /// The rows that are neither empty nor begin with `# `. None has more cells than the header.
+    pub rows: Vec<Row>,
+}
+
+/// One row.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Row {
+    /// The line on which it begins, from 1.
+    pub line: usize,
+    /// Its cells, without spaces around them.
+    pub cells: Vec<String>,
+}
+
+/// Reads CSV as spreadsheets save it, in UTF-8, UTF-16 or Windows-1252, or the first sheet of an Excel or OpenDocument file.
+///
+/// # Errors
+/// A file beyond the limits or in another encoding, a stray quotation mark, and a row that is wider than the header.
+pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> bool) -> Result<Rows, IntakeError> {
+    let text = text_of(file, bytes_max)?;
+    let lines: Vec<&str> = text.split('\n').take(LINES_MAX + 1).collect();
+    if lines.len() > LINES_MAX {
+        return Err(IntakeError::new(format!("it has more than {LINES_MAX} lines"), "split the file"));
+    }
+    let is_blank = |line: &str| line.trim().is_empty() || line.starts_with("# ");
+    let filled = (1..).zip(lines.iter().copied()).filter(|(_, line)| !is_blank(line));
+    let Some((separator, header)) = find_header(filled.clone(), is_heading) else {
+        let rows = filled.map(|(line, text)| Row { line, cells: vec![text.trim().to_owned()] });
+        return Ok(Rows { header: None, rows: rows.collect() });
+    };
+    let (mut rows, mut done, width) = (Vec::new(), header.line, header.cells.len());
+    while let Some(rest @ [first, ..]) = lines.get(done..) {
+        let line = done + 1;
+        if is_blank(first) {
+            done += 1;
+            continue;
+        }
+        let record = Separator::Character(separator).record(rest, line, width)?;
+        done += record.lines;
+        let mut cells: Vec<String> = record.cells.into_iter().map(without_guard).collect();
+        while cells.pop_if(|cell| cell.is_empty()).is_some() {}
+        if cells.len() > width {
+            let cause = format!("line {line} has {} cells, and the header {width}", cells.len());
+            return Err(IntakeError::new(cause, "put quotation marks around a cell that holds a list"));
+        }
+        if !cells.is_empty() {
+            rows.push(Row { line, cells });
+        }
+    }
+    Ok(Rows { header: Some(header), rows })
+}
+
+fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
+    if file.len() > bytes_max {
+        return Err(IntakeError::new(format!("it has more than {} MiB", bytes_max >> 20), "split the file"));
+    }
+    let with_hint = |mut error: IntakeError| {
+        error.hint = "save it as CSV in UTF-8";
+        error
+    };
+    if workbook::is_workbook(&file) {
+        let sheets = workbook::read(&file).map_err(with_hint)?.sheets;
+        return Ok(sheets.into_iter().find(|sheet| !sheet.is_hidden).map(|sheet| sheet.text).unwrap_or_default());
+    }
+    let bytes = decode(file, bytes_max).map_err(with_hint)?;
+    let text = String::from_utf8(bytes).unwrap_or_else(|error| windows_1252(error.as_bytes()).into_owned());
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// The first line with the most known headings. One heading alone makes only the first line a header, so that no entry of a plain
+/// list is taken for a title.
+fn find_header<'t>(
+    lines: impl Iterator<Item = (usize, &'t str)>,
+    is_heading: impl Fn(&str) -> bool,
+) -> Option<(char, Row)> {
+    let (mut best, mut most) = (None, 0);
+    // Excel reads the separator from a line `sep=;`.
+    for (line, text) in lines.filter(|(_, text)| !text.starts_with("sep=")).take(HEADER_LINES_MAX) {
+        for separator in SEPARATORS {
+            let cells = Separator::Character(separator).split(text);
+            let known = cells.iter().filter(|cell| is_heading(cell.as_str())).count();
+            if known > most {
+                (best, most) = (Some((separator, Row { line, cells })), known);
+            }
+        }
+        most = most.max(1);
+    }
+    best
+}
+
+/// Undoes what keeps a spreadsheet from running a cell as a formula.
+fn without_guard(cell: String) -> String {
+    match cell.strip_prefix('\'') {
+        Some(rest) if rest.starts_with(['=', '+', '-', '@']) => rest.to_owned(),
+        _ => cell,
+    }
+}
