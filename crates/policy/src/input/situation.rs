@@ -173,11 +173,14 @@ pub enum Surface {
     /// An IntelMQ pipeline.
     #[n(8)]
     Intelmq,
+    /// An assistant, which passes what it reads to a language model.
+    #[n(9)]
+    Assistant,
 }
 
 impl Surface {
     /// Every surface.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::BlockList,
         Self::IdsRules,
         Self::Enrichment,
@@ -187,5 +190,6 @@ impl Surface {
         Self::Taxii,
         Self::Csaf,
         Self::Intelmq,
+        Self::Assistant,
     ];
 }

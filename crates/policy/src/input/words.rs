@@ -58,7 +58,7 @@ words! {
     Anchoring { Pending "pending" Signed "signed" Any "any" Majority "majority" Full "full" }
     Surface {
         BlockList "block-list" IdsRules "ids-rules" Enrichment "enrichment" Csv "csv" Feed "feed"
-        Misp "misp" Taxii "taxii" Csaf "csaf" Intelmq "intelmq"
+        Misp "misp" Taxii "taxii" Csaf "csaf" Intelmq "intelmq" Assistant "assistant"
     }
     PersonalData {
         EmailAddress "email-address" IpAddress "ip-address" Telephone "telephone" Name "name" Account "account"

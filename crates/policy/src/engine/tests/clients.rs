@@ -39,7 +39,7 @@ fn what_may_not_be_served_is_not_exported_or_learnt_either() {
         let kinds = [ClientKind::Organisation, ClientKind::Constituent, ClientKind::Anyone, ClientKind::Person];
         let client = Client { cleared: seed % 3 == 0, ..Client::new(kinds[seed as usize % 4]) };
         let (marking, situation) = (case.marking, case.situation);
-        let surface = Surface::ALL[seed as usize % 9];
+        let surface = Surface::ALL[seed as usize % Surface::ALL.len()];
         let export = DecisionInput::export(marking.clone(), client.clone(), surface, situation.clone());
         let train = DecisionInput::train(marking.clone(), client.clone(), situation.clone());
         let served = engine.decide(&DecisionInput::serve(marking, client, situation));
@@ -85,4 +85,18 @@ fn an_auditor_reads_what_the_audit_is_about() {
     assert!(ask(&Marking::new(Tlp::AmberStrict), &auditor) && !ask(&Marking::new(Tlp::Clear), &Client::ORGANISATION));
     assert!(ask(&Marking::new(Tlp::Red), &cleared) && !ask(&Marking::new(Tlp::Red), &auditor));
     assert!(ask(&grouped, &of_the_group) && !ask(&grouped, &auditor));
+}
+
+#[test]
+fn a_national_rule_excludes_assistants_and_no_other_surface() {
+    let rule = r#"@id("no-assistants") @words("x")
+        forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
+    let (baseline, law) = (Engine::baseline().unwrap(), national(rule).unwrap());
+    let class = MarkingClass::from(&Marking::new(Tlp::Green));
+    let ask = |engine: &Engine, surface| {
+        engine.decide(&DecisionInput::export(class.clone(), Client::ORGANISATION, surface, situation()))
+    };
+    assert!(ask(&baseline, Surface::Assistant).is_permit());
+    assert_eq!(ask(&law, Surface::Assistant).rule().unwrap().id, "no-assistants");
+    assert!(ask(&law, Surface::Misp).is_permit());
 }
