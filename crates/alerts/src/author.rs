@@ -52,7 +52,8 @@ impl Author {
 
     fn cleared(name: &str) -> Self {
         let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
-        let principal = Principal { account: AccountId::of_connector(name), organisation: NO_ORGANISATION, client };
+        let principal =
+            Principal { account: AccountId::of_connector(name), organisation: NO_ORGANISATION, client, assets: None };
         Self { principal, publishes: true, handles_alerts: true, is_operator: true }
     }
 

@@ -93,7 +93,7 @@ impl Listing {
         let Some(name) = account else {
             let client = Client { need_to_know: true, ..Client::new(ClientKind::Organisation) };
             let account = AccountId::of_connector("search --explain");
-            return Ok(Principal { account, organisation: ObjectUuid([0; 16]), client });
+            return Ok(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None });
         };
         let accounts = self.context.accounts.snapshot();
         let mut named = accounts.all().filter(|account| account.name == name || account.id.to_string() == name);

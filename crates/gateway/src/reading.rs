@@ -30,5 +30,5 @@ pub async fn read_as<T: Send + 'static>(
 
 fn anybody() -> Principal {
     let account = AccountId::of_connector("the public");
-    Principal { account, organisation: ObjectUuid([0; 16]), client: Client::new(ClientKind::Anyone) }
+    Principal { account, organisation: ObjectUuid([0; 16]), client: Client::new(ClientKind::Anyone), assets: None }
 }

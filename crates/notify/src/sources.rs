@@ -45,7 +45,7 @@ impl Sources {
             alerts,
             conditions,
             watched: config.watch.iter().map(|value| (value.clone(), Sought::read(value))).collect(),
-            principal: Principal { account, organisation: ObjectUuid([0; 16]), client },
+            principal: Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None },
             alive: Arc::default(),
         }
     }

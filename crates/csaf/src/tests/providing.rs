@@ -33,7 +33,8 @@ fn ids(feed: &Value) -> Vec<&str> {
 /// Every advisory that another hub holds, as a person cleared for TLP:RED reads it.
 fn held_by(peer: &GatewayContext) -> String {
     let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
-    let principal = Principal { account: AccountId::of_connector("test"), organisation: ObjectUuid([1; 16]), client };
+    let principal =
+        Principal { account: AccountId::of_connector("test"), organisation: ObjectUuid([1; 16]), client, assets: None };
     let request = Arc::new(());
     let reader = peer.access.reader(principal, Surface::Misp, Arc::downgrade(&request));
     let shown = reader.scan(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());

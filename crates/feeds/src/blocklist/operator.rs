@@ -193,7 +193,7 @@ impl BlockLists {
 
     fn own_reader(&self, request: Weak<()>) -> Reader<'_> {
         let (account, organisation) = (AccountId::of_connector("block lists"), ObjectUuid([0; 16]));
-        let principal = Principal { account, organisation, client: Client::ORGANISATION };
+        let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
         self.context.access.reader(principal, Surface::BlockList, request)
     }
 

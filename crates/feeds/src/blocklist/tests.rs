@@ -162,7 +162,7 @@ async fn a_false_positive_leaves_a_cached_list_whoever_else_reports_it() {
     hub.publish(MISP_MEDIA_TYPE, event(2, 1, "wrong.example", GREEN)).await;
     assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\nwrong.example\n");
     let (account, seen) = (AccountId::of_connector("a sensor"), UnixSeconds(hub.context.hub.now().0));
-    let reporter = Principal { account, organisation: uuid(200), client: Client::ORGANISATION };
+    let reporter = Principal { account, organisation: uuid(200), client: Client::ORGANISATION, assets: None };
     let sighting =
         Sighting { uuid: uuid(101), event: uuid(1), attribute: uuid(100), seen, kind: SightingKind::FalsePositive };
     hub.context.sightings.report(&reporter, vec![(sighting, String::new())]).unwrap();

@@ -18,8 +18,9 @@ impl Reader<'_> {
         let opened = self.access.catalog.open_small(&records, |number, summary, is_small| {
             let (at, handle) = *stored.get(number)?;
             let profile = self.access.new_profile(handle, summary);
-            let grant =
-                self.grant(handle, profile.clone()).filter(|grant| is_small && grant.strictest_tlp() != Tlp::Red);
+            // An error comes again with the call of `open`.
+            let grant = is_small.then(|| self.decide(handle, profile.clone(), None).ok()?.grant()).flatten();
+            let grant = grant.filter(|grant| grant.strictest_tlp() != Tlp::Red);
             if grant.is_none() && self.access.cache.get(handle).is_none() {
                 // For the call of `open` that follows.
                 self.access.cache.insert(&profile);

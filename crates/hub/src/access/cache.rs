@@ -27,6 +27,9 @@ const MEMOS_MAX: usize = 16;
 /// For each marking class of an object, the obligations under which it is shown; `None` if it is hidden.
 pub(super) type Verdict = Vec<Option<BTreeSet<Obligation>>>;
 
+/// What a grant shows: policy's verdict, and the digest of what assets leave of it.
+pub(super) type Shown = (Verdict, Option<[u8; 32]>);
+
 /// A value that is derived from the visible part of an object and cached with it.
 pub trait Memo: Any + Send + Sync {
     /// Heap memory that it takes.
@@ -43,7 +46,7 @@ pub(super) struct Profile {
     pub(super) kind: ObjectKind,
     /// The operator's replacement for an assumed PAP:AMBER.
     pub(super) default_pap: Option<Pap>,
-    memos: parking_lot::Mutex<Vec<(Verdict, Arc<dyn Memo>)>>,
+    memos: parking_lot::Mutex<Vec<(Shown, Arc<dyn Memo>)>>,
 }
 
 /// The profile of one published version and one draft of each object, as far as there is room.
@@ -85,18 +88,20 @@ impl Profile {
         Self { object, is_draft, redaction, summary, kind, default_pap, memos: parking_lot::Mutex::default() }
     }
 
-    pub(super) fn memo<T: Memo>(&self, verdict: &Verdict) -> Option<Arc<T>> {
+    pub(super) fn memo<T: Memo>(&self, verdict: &Verdict, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {
         let memos = self.memos.lock();
-        let mut found = memos.iter().filter(|(of, _)| of == verdict);
+        let mut found = memos.iter().filter(|(shown, _)| shown.0 == *verdict && shown.1 == narrowing);
         found.find_map(|(_, memo)| (memo.clone() as Arc<dyn Any + Send + Sync>).downcast().ok())
     }
 
-    pub(super) fn add_memo(&self, verdict: Verdict, memo: Arc<dyn Memo>) {
+    pub(super) fn add_memo(&self, shown: Shown, memo: Arc<dyn Memo>) {
         let mut memos = self.memos.lock();
         if memos.len() >= MEMOS_MAX {
-            memos.remove(0);
+            // What single constituents see must not push out what many share.
+            let oldest = memos.iter().position(|(known, _)| known.1.is_some()).unwrap_or(0);
+            memos.remove(oldest);
         }
-        memos.push((verdict, memo));
+        memos.push((shown, memo));
     }
 
     fn bytes(&self) -> usize {
@@ -104,7 +109,7 @@ impl Profile {
         let texts = title.len() + source_name.len() + source.as_ref().map_or(0, String::len);
         let tags: usize = tags.iter().map(|tag| ITEM_BYTES + tag.name.len()).sum();
         let memos = self.memos.lock();
-        let memos = memos.iter().map(|(verdict, memo)| ITEM_BYTES + size_of_val(verdict.as_slice()) + memo.bytes());
+        let memos = memos.iter().map(|(shown, memo)| ITEM_BYTES + size_of_val(shown.0.as_slice()) + memo.bytes());
         ENTRY_BYTES + classes.len() * CLASS_BYTES + texts + tags + memos.sum::<usize>()
     }
 }

@@ -4,23 +4,28 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use cresset_interop::assets::{Assets, VictimUnits};
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{
     Client, ClientKind, DecisionInput, Engine, MarkingClass, ObjectFacts, Obligation, Situation, Surface,
 };
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
-use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::cti::{Attribute, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::ObjectRef;
 
-use super::cache::{Profile, Verdict};
+use super::cache::{Memo, Profile, Verdict};
 use super::handle::ObjectHandle;
+use super::narrowing::{Narrowing, VictimIndex};
 use crate::catalog::Classification;
 use crate::log::LocalLog;
 use crate::log::anchoring::Confirmations;
+
+/// The strictest TLP that an assistant reads, whatever policy says: what it reads goes to whoever runs its model.
+const ASSISTANT_TLP_MAX: Tlp = Tlp::Amber;
 
 /// Whether a principal sees an object.
 pub enum Visibility {
@@ -37,6 +42,8 @@ pub enum Visibility {
 pub struct Grant {
     pub(super) profile: Arc<Profile>,
     pub(super) verdict: Verdict,
+    /// `None` unless the principal's assets hide some of the victims that policy shows.
+    narrowing: Option<Arc<Narrowing>>,
 }
 
 /// Decides for one principal and surface, under one state of the policy.
@@ -51,6 +58,8 @@ pub(crate) struct Decider<'a> {
     pub(super) hides_embargoed: bool,
     /// Whether `train` has to permit, too.
     pub(super) is_training: bool,
+    /// Whether an export to [`Surface::Assistant`] has to be permitted, too.
+    pub(super) is_assistant: bool,
     /// Each log is looked up once for a request.
     pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
     /// The earliest time at which one of its decisions may turn.
@@ -69,7 +78,7 @@ impl Visibility {
 
 impl Grant {
     pub(super) fn everything(profile: Arc<Profile>) -> Self {
-        Self { verdict: vec![Some(BTreeSet::new()); profile.summary.classes.len()], profile }
+        Self { verdict: vec![Some(BTreeSet::new()); profile.summary.classes.len()], profile, narrowing: None }
     }
 
     /// Whether the object's origin must not be named.
@@ -84,7 +93,8 @@ impl Grant {
 
     /// Whether every unit is shown unchanged.
     pub fn shows_all(&self) -> bool {
-        self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
+        self.narrowing.is_none()
+            && self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
     }
 
     /// The strictest TLP of what is shown.
@@ -93,10 +103,11 @@ impl Grant {
         shown.map(|(class, _)| class.tlp).max().unwrap_or(Tlp::Red)
     }
 
-    /// An opaque number that changes when policy shows more or less of the version.
+    /// An opaque number that changes when policy or assets show more or less of the version.
     pub fn digest(&self) -> u64 {
         let mut shown = codec::encode(&self.verdict);
         shown.extend(self.profile.redaction.into_iter().flat_map(u64::to_be_bytes));
+        shown.extend(self.narrowing_digest().into_iter().flatten());
         let digest = domain::NATIVE.digest(&[&shown]);
         digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
@@ -106,10 +117,17 @@ impl Grant {
         let classes = self.profile.summary.classes.iter().zip(&self.verdict);
         let is_timed: Vec<bool> =
             classes.map(|(class, shown)| shown.as_ref().is_some_and(|all| keeps_times(class, all))).collect();
-        let units = view.units().iter().zip(self.classes_by_unit(view, schema).unwrap_or_default());
-        let timed =
-            units.filter(|(unit, class)| unit.kind == UnitKind::Attribute && is_timed.get(*class) == Some(&true));
-        timed.filter_map(|(unit, _)| unit.uuid).collect()
+        let Some(by_unit) = self.classes_by_unit(view, schema) else { return Vec::new() };
+        let Some(stays) = self.filter(view, schema, &by_unit) else { return Vec::new() };
+        let mut timed = Vec::new();
+        for (number, (unit, class)) in view.units().iter().zip(&by_unit).enumerate() {
+            let is_shown =
+                || self.narrowing.is_none() || unit.attributes.iter().any(|field| stays(number, &unit, field));
+            if unit.kind == UnitKind::Attribute && is_timed.get(*class) == Some(&true) && is_shown() {
+                timed.extend(unit.uuid);
+            }
+        }
+        timed
     }
 
     pub(super) fn is_red(&self, class: usize) -> bool {
@@ -117,7 +135,45 @@ impl Grant {
     }
 
     pub(super) fn shows_unchanged(&self, class: usize) -> bool {
-        self.verdict.get(class).and_then(Option::as_ref).is_some_and(BTreeSet::is_empty)
+        let is_narrowed = self.narrowing.is_some() && self.profile.summary.classes.get(class).is_some_and(is_personal);
+        !is_narrowed && self.verdict.get(class).and_then(Option::as_ref).is_some_and(BTreeSet::is_empty)
+    }
+
+    /// What was derived under any grant that shows the same.
+    pub(super) fn memo<T: Memo>(&self) -> Option<Arc<T>> {
+        self.profile.memo(&self.verdict, self.narrowing_digest())
+    }
+
+    pub(super) fn add_memo(&self, memo: Arc<dyn Memo>) {
+        self.profile.add_memo((self.verdict.clone(), self.narrowing_digest()), memo);
+    }
+
+    /// Whether assets can make a difference. The events of a victims' notification are not in a class of victims.
+    pub(super) fn may_show_victims(&self) -> bool {
+        let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
+        self.profile.kind == ObjectKind::VictimNotification
+            || classes.any(|(class, shown)| shown.is_some() && is_personal(class))
+    }
+
+    /// The victims that it shows of a whole view.
+    pub(super) fn victims(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<VictimIndex> {
+        let by_unit = self.classes_by_unit(view, schema)?;
+        let victims = VictimUnits::of(schema, view, self.filter(view, schema, &by_unit)?);
+        VictimIndex::new(victims, view, &by_unit)
+    }
+
+    /// The same without the victims outside the assets. `None` if the object as a whole is about those.
+    pub(super) fn within(mut self, victims: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
+        let Some(narrowing) = Narrowing::new(victims, assets) else { return Some(self) };
+        let left: BTreeSet<usize> = narrowing.shown_classes().collect();
+        // Not even the TLP of others' victims may show.
+        for (number, (class, shown)) in self.profile.summary.classes.iter().zip(&mut self.verdict).enumerate() {
+            if is_personal(class) && !left.contains(&number) {
+                *shown = None;
+            }
+        }
+        self.verdict.get(self.profile.summary.container)?.as_ref()?;
+        Some(Self { narrowing: Some(Arc::new(narrowing)), ..self })
     }
 
     /// Drops hidden units and applies the obligations to the rest.
@@ -126,10 +182,30 @@ impl Grant {
             return Some(view);
         }
         let by_unit = self.classes_by_unit(&view, schema)?;
-        let obligations = |unit: usize| self.verdict.get(*by_unit.get(unit)?)?.as_ref();
-        Some(view.only(|number, unit, field| {
-            obligations(number).is_some_and(|all| !all.iter().any(|duty| duty.drops_in(schema, unit, field)))
-        }))
+        let stays = self.filter(&view, schema, &by_unit)?;
+        Some(view.only(stays))
+    }
+
+    /// Says whether a field of the unit at a position of a whole view is shown.
+    fn filter<'a>(
+        &'a self,
+        view: &VerifiedView,
+        schema: &'a dyn Schema,
+        by_unit: &'a [usize],
+    ) -> Option<impl Fn(usize, &Unit, &Attribute) -> bool + use<'a>> {
+        let is_inside = match &self.narrowing {
+            Some(narrowing) => Some(narrowing.filter(view, schema)?),
+            None => None,
+        };
+        Some(move |number: usize, unit: &Unit, field: &Attribute| {
+            let obligations = by_unit.get(number).and_then(|class| self.verdict.get(*class)?.as_ref());
+            obligations.is_some_and(|all| !all.iter().any(|duty| duty.drops_in(schema, unit, field)))
+                && is_inside.as_ref().is_none_or(|is_inside| is_inside(number, unit, field))
+        })
+    }
+
+    fn narrowing_digest(&self) -> Option<[u8; 32]> {
+        self.narrowing.as_ref().map(|narrowing| narrowing.digest)
     }
 
     /// `None` if the view has other classes than those that policy was asked about.
@@ -154,7 +230,7 @@ impl Decider<'_> {
         let decide = |class| self.decide_with_pap(class, profile.default_pap, &situation);
         let verdict: Verdict = profile.summary.classes.iter().map(decide).collect();
         verdict.get(profile.summary.container)?.as_ref()?;
-        let mut grant = Grant { profile, verdict };
+        let mut grant = Grant { profile, verdict, narrowing: None };
         // The container names the origin, so one anonymous unit makes the whole object anonymous.
         if grant.is_anonymous() {
             grant.verdict.iter_mut().flatten().for_each(|all| all.extend([Obligation::StripAttribution]));
@@ -228,16 +304,21 @@ impl Decider<'_> {
         if self.hides_embargoed && class.not_before.is_some_and(|end| end > situation.now) {
             return None;
         }
+        if self.is_assistant && class.tlp > ASSISTANT_TLP_MAX {
+            return None;
+        }
         let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
         let training = self.is_training.then(|| DecisionInput::train(class.clone(), client.clone(), situation.clone()));
+        let assistant = || DecisionInput::export(class.clone(), client.clone(), Surface::Assistant, situation.clone());
+        let assistant = self.is_assistant.then(assistant);
         let input = match (self.client.kind, surface) {
             // A person only reads; a system acts on what it fetches and passes it on.
             (ClientKind::Person, Surface::Misp) => DecisionInput::serve(class, client, situation),
             (_, surface) => DecisionInput::export(class, client, surface, situation),
         };
         let mut obligations = self.ask(&input)?;
-        if let Some(training) = training {
-            obligations.extend(self.ask(&training)?);
+        for further in training.iter().chain(&assistant) {
+            obligations.extend(self.ask(further)?);
         }
         Some(obligations)
     }
@@ -252,6 +333,10 @@ impl Decider<'_> {
 
 /// Whether the obligations leave the time at which something was seen: a sighting is little else.
 fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
-    let is_personal = class.identifier_role > IdentifierRole::Attacker;
-    !obligations.iter().any(|one| *one == Obligation::DropTimes || (is_personal && one.forms().is_some()))
+    !obligations.iter().any(|one| *one == Obligation::DropTimes || (is_personal(class) && one.forms().is_some()))
+}
+
+/// Whether its units may identify somebody other than an attacker.
+fn is_personal(class: &MarkingClass) -> bool {
+    class.identifier_role > IdentifierRole::Attacker
 }

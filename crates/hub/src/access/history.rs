@@ -61,9 +61,10 @@ impl Reader<'_> {
         self.superseded_grant(handle)?.map_or(Ok(None), |grant| self.open_granted(handle, grant))
     }
 
-    /// Whether and how the principal could see a superseded version, without opening it.
+    /// Whether and how the principal could see a version, superseded or not. It bypasses the cache.
     pub fn superseded_grant(&self, handle: &ObjectHandle) -> Result<Option<Grant>, StoreError> {
-        Ok(self.access.uncached_profile(handle)?.and_then(|profile| self.grant(handle, profile)))
+        let Some(profile) = self.access.uncached_profile(handle)? else { return Ok(None) };
+        Ok(self.decide(handle, profile, None)?.grant())
     }
 
     /// Why the principal sees nothing of an object. `None` if it does, or if that is uncertain: the object may be damaged, under review

@@ -4,6 +4,7 @@
 //! read, and is the only source of an [`AuthorisedView`]. Gateways have no other way to an object's content.
 //!
 //! Decisions are made on the catalog's summaries: an object is opened only to be returned or to confirm a match, a hidden one never.
+//! A principal with assets is the exception: which victims it sees depends on their values.
 
 mod account_id;
 mod audit;
@@ -18,6 +19,7 @@ mod history;
 mod inventory;
 mod lineage;
 mod list;
+mod narrowing;
 mod principal;
 mod reader;
 mod service;

@@ -1,5 +1,8 @@
 //! Who reads.
 
+use std::sync::Arc;
+
+use cresset_interop::assets::Assets;
 use cresset_policy::Client;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -14,4 +17,6 @@ pub struct Principal {
     pub organisation: ObjectUuid,
     /// The attributes that policy decides on.
     pub client: Client,
+    /// With assets, it sees only those of the victims that policy shows it which lie inside them.
+    pub assets: Option<Arc<Assets>>,
 }

@@ -15,6 +15,7 @@ use super::audit::{AccessRecord, Action};
 use super::cache::{Memo, Profile};
 use super::decision::{Decider, Grant, Visibility};
 use super::handle::ObjectHandle;
+use super::narrowing::VictimIndex;
 use super::principal::Principal;
 use super::service::Access;
 
@@ -84,6 +85,7 @@ impl Access {
             ignores_pap: false,
             hides_embargoed: false,
             is_training: false,
+            is_assistant: surface == Surface::Assistant,
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),
         };
@@ -103,6 +105,12 @@ impl Reader<'_> {
         self
     }
 
+    /// Reads only what policy also lets an assistant have, and never TLP:RED or TLP:AMBER+STRICT, whatever policy says.
+    pub fn for_assistant(mut self) -> Self {
+        self.decider.is_assistant = true;
+        self
+    }
+
     /// The same for objects of every format.
     pub fn of_all_formats(&self) -> Self {
         Self { media_type: None, ..self.clone() }
@@ -112,6 +120,7 @@ impl Reader<'_> {
     pub fn refreshed(&self) -> Self {
         let mut reader = self.access.reader(self.principal.clone(), self.surface(), self.request.clone());
         reader.decider.is_training = self.decider.is_training;
+        reader.decider.is_assistant = self.decider.is_assistant;
         reader.decider.hides_embargoed = self.decider.hides_embargoed;
         Self { media_type: self.media_type, ..reader }
     }
@@ -168,7 +177,7 @@ impl Reader<'_> {
     /// Whether the principal sees the current version of an object, by its summary.
     pub fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
         let Some(profile) = self.access.profile(handle)? else { return Ok(Visibility::Unreadable) };
-        Ok(self.grant(handle, profile).map_or(Visibility::Hidden, Visibility::Visible))
+        self.decide(handle, profile, None)
     }
 
     /// Opens the current version of an object unless it is hidden, and logs the read if it shows TLP:RED.
@@ -179,7 +188,7 @@ impl Reader<'_> {
 
     /// [`Self::open`] past the cache, for exports that read every object once.
     pub fn open_uncached(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let grant = self.access.uncached_profile(handle)?.and_then(|profile| self.grant(handle, profile));
+        let grant = self.superseded_grant(handle)?;
         self.logged(grant.map_or(Ok(None), |grant| self.open_granted(handle, grant))?)
     }
 
@@ -190,7 +199,7 @@ impl Reader<'_> {
 
     /// Whether and how the principal sees a [draft](Access::draft), whose whole view the caller supplies.
     pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Grant> {
-        self.grant(handle, self.access.draft_profile(handle, whole)?)
+        self.decide(handle, self.access.draft_profile(handle, whole)?, Some(whole)).ok()?.grant()
     }
 
     /// What `make` derives from the visible part of an object, such as its line in a list; memoised, so that the object is opened once.
@@ -211,9 +220,11 @@ impl Reader<'_> {
         load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
-        if let Some(profile) = self.access.cache.get(handle) {
+        // Assets are compared with the draft itself.
+        if let Some(profile) = self.access.cache.get(handle).filter(|_| self.principal.assets.is_none()) {
             return self
-                .grant(handle, profile)
+                .decide(handle, profile, None)?
+                .grant()
                 .map_or(Ok(None), |grant| self.derive_granted(handle, &grant, load, make));
         }
         let Some(whole) = load()? else { return Ok(None) };
@@ -223,14 +234,14 @@ impl Reader<'_> {
 
     /// Whether [`Self::derive`] would find its value in the cache.
     pub fn is_memoised<T: Memo>(&self, grant: &Grant) -> bool {
-        grant.profile.memo::<T>(&grant.verdict).is_some()
+        grant.memo::<T>().is_some()
     }
 
     /// Computes a value once for all grants that show the same of a version, as long as it is cached.
     pub fn memoise<T: Memo>(&self, grant: &Grant, make: impl FnOnce() -> T) -> Arc<T> {
-        grant.profile.memo(&grant.verdict).unwrap_or_else(|| {
+        grant.memo().unwrap_or_else(|| {
             let memo = Arc::new(make());
-            grant.profile.add_memo(grant.verdict.clone(), memo.clone());
+            grant.add_memo(memo.clone());
             self.access.cache.insert(&grant.profile);
             memo
         })
@@ -257,7 +268,7 @@ impl Reader<'_> {
     /// `None` if the object is hidden or unreadable.
     pub(crate) fn timed_attributes(&self, handle: &ObjectHandle) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
-        if let Some(memo) = grant.profile.memo(&grant.verdict) {
+        if let Some(memo) = grant.memo() {
             return Ok(Some(memo));
         }
         let Some(whole) = self.access.verified(handle)? else { return Ok(None) };
@@ -271,11 +282,46 @@ impl Reader<'_> {
         self.media_type.is_none_or(|media_type| record.format == media_type)
     }
 
-    pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<Profile>) -> Option<Grant> {
-        if self.is_author && handle.origin == self.access.log.me {
-            return Some(Grant::everything(profile));
+    /// Asks policy, and narrows its answer to the principal's assets. `draft` is the whole view of a version that is not stored.
+    pub(super) fn decide(
+        &self,
+        handle: &ObjectHandle,
+        profile: Arc<Profile>,
+        draft: Option<&VerifiedView>,
+    ) -> Result<Visibility, StoreError> {
+        if self.is_author && !self.decider.is_assistant && handle.origin == self.access.log.me {
+            return Ok(Visibility::Visible(Grant::everything(profile)));
         }
-        self.decider.grant(handle, profile)
+        let Some(grant) = self.decider.grant(handle, profile) else { return Ok(Visibility::Hidden) };
+        let Some(assets) = self.principal.assets.as_deref().filter(|_| grant.may_show_victims()) else {
+            return Ok(Visibility::Visible(grant));
+        };
+        let Some(victims) = self.victims(handle, &grant, draft)? else { return Ok(Visibility::Unreadable) };
+        Ok(grant.within(victims, assets).map_or(Visibility::Hidden, Visibility::Visible))
+    }
+
+    /// The victims that policy shows of a version; `None` if it is unreadable.
+    fn victims(
+        &self,
+        handle: &ObjectHandle,
+        grant: &Grant,
+        draft: Option<&VerifiedView>,
+    ) -> Result<Option<Arc<VictimIndex>>, StoreError> {
+        if let Some(victims) = grant.memo() {
+            return Ok(Some(victims));
+        }
+        let stored = if handle.is_draft() { None } else { self.access.verified(handle)? };
+        let whole = draft.or(stored.as_ref());
+        let Some(victims) = whole.and_then(|whole| grant.victims(whole, self.access.schema_of(whole))) else {
+            return Ok(None);
+        };
+        let victims = Arc::new(victims);
+        grant.add_memo(victims.clone());
+        // Weighs it again. The profile of a superseded version must not take the place of the current one.
+        if self.access.cache.get(handle).is_some_and(|cached| Arc::ptr_eq(&cached, &grant.profile)) {
+            self.access.cache.insert(&grant.profile);
+        }
+        Ok(Some(victims))
     }
 
     /// Opens a stored version without logging the read.
@@ -311,7 +357,7 @@ impl Reader<'_> {
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
         self.record_read_if(grant.is_red(grant.profile.summary.container), handle)?;
-        if let Some(memo) = grant.profile.memo(&grant.verdict) {
+        if let Some(memo) = grant.memo() {
             return Ok(Some(memo));
         }
         let made = load()?.and_then(|whole| self.authorise(handle, grant.clone(), whole)).and_then(make);

@@ -67,7 +67,8 @@ fn access(hub: &Services) -> Access {
 
 fn reader<'a>(access: &'a Access, request: &Arc<()>) -> Reader<'a> {
     let account = AccountId::generate().unwrap();
-    let principal = Principal { account, organisation: ObjectUuid([1; 16]), client: Client::ORGANISATION };
+    let principal =
+        Principal { account, organisation: ObjectUuid([1; 16]), client: Client::ORGANISATION, assets: None };
     access.reader(principal, Surface::Taxii, Arc::downgrade(request))
 }
 

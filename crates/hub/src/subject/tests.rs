@@ -376,7 +376,7 @@ async fn a_sighting_counts_without_a_source_that_has_an_erased_value() {
         (Sighting { uuid: ObjectUuid([number; 16]), event: uuid, attribute, seen, kind }, source)
     };
     let (account, organisation) = (AccountId::generate().unwrap(), ObjectUuid([1; 16]));
-    let principal = Principal { account, organisation, client: Client::ORGANISATION };
+    let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
     let reported = vec![seen(3, format!("laptop of {NAME}")), seen(4, "sensor".to_owned())];
     assert_eq!(owner.sightings.report(&principal, reported).unwrap().len(), 2);
     assert_eq!((find(owner, NAME).items.len(), find(owner, "sensor").items.len()), (0, 1));
