@@ -18,11 +18,14 @@ use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::startup::Services;
 use cresset_hub::startup::fixture::{TestHub, replicate};
 use cresset_interop::Formats;
+use cresset_interop::assets::read_file;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tower::ServiceExt;
 
-use crate::accounts::{AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts};
+use crate::accounts::{
+    AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts, AssetChange, AssetLists, AssetRequest,
+};
 use crate::services::{Gateway, GatewayContext};
 
 /// The Unix user of the operator.
@@ -176,6 +179,19 @@ impl TestGateway {
         };
         let admin = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone());
         admin.apply(OPERATOR, request).unwrap().key.unwrap()
+    }
+
+    /// Replaces the assets of a constituent that has an account. Each entry is a network, a domain or a product; none clears them.
+    pub fn set_assets(&self, organisation: &str, entries: &[&str]) {
+        let accounts = self.context.accounts.snapshot();
+        let account = accounts.all().find(|it| it.is_constituent() && it.organisation.name == organisation).unwrap();
+        let request = AssetRequest {
+            order: if entries.is_empty() { AssetChange::Clear } else { AssetChange::Replace },
+            account: account.id.to_string(),
+            assets: AssetLists::of(Some(&read_file(entries.join("\n").into_bytes()).unwrap())),
+        };
+        let admin = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone());
+        admin.change_assets(OPERATOR, &request).unwrap();
     }
 
     /// Publishes as the operator, at once and addressed to LU.

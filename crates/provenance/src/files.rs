@@ -90,6 +90,8 @@ pub(crate) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
             files.push((name, path));
         }
     }
+    // A backup must copy the changes of accounts before the file that they continue.
+    files.sort_unstable();
     Ok(files)
 }
 

@@ -31,7 +31,7 @@ const NAMES: [&[&str]; 4] = [
         "brake.cbor",
         "leaving.cbor",
     ],
-    &["accounts.cbor", "revoked-accounts.cbor", "local-tags.cbor", CERTIFICATE, "key.pem"],
+    &["accounts.cbor", "account-changes.cbor", "revoked-accounts.cbor", "local-tags.cbor", CERTIFICATE, "key.pem"],
     &["erased-objects.cbor"],
     &[
         MANIFEST,

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::ops::Not;
+use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, Principal};
+use cresset_interop::assets::Assets;
 use cresset_policy::input::Sector;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
@@ -68,6 +70,12 @@ pub struct Account {
     /// Whether an operator has granted or revoked the alert role: see [`Account::handles_alerts`].
     #[n(15)]
     pub alerts: Option<bool>,
+    /// Where its notifications go. Erased with the account.
+    #[n(16)]
+    pub email: Option<String>,
+    /// The assets of its organisation, if that is a constituent and has any. They are stored once for all its accounts.
+    #[cbor(skip)]
+    pub assets: Option<Arc<Assets>>,
 }
 
 /// The organisation of an account.
@@ -145,6 +153,8 @@ impl Account {
             subject: None,
             contributes: false,
             alerts: None,
+            email: None,
+            assets: None,
         }
     }
 
@@ -158,7 +168,7 @@ impl Account {
             public_body: self.organisation.public_body,
             ..Client::new(self.kind)
         };
-        Principal { account: self.id, organisation: self.organisation.uuid, client }
+        Principal { account: self.id, organisation: self.organisation.uuid, client, assets: self.assets.clone() }
     }
 
     /// Whether its rights are a subset of another account's, so that the other's owner may hold its key.
@@ -181,6 +191,9 @@ impl Account {
             subject: _,
             contributes,
             alerts: _,
+            email: _,
+            // The same for all accounts of one organisation and kind.
+            assets: _,
         } = self;
         let theirs = &other.organisation;
         (uuid, sector, public_body, kind) == (&theirs.uuid, &theirs.sector, &theirs.public_body, &other.kind)
@@ -207,6 +220,11 @@ impl Account {
     /// Whether it was made by [`Account::of_connector`], so that nobody can sign in as it.
     pub fn is_connector(&self) -> bool {
         self.id == AccountId::of_connector(&self.name)
+    }
+
+    /// Whether it is of an organisation that the hub serves.
+    pub fn is_constituent(&self) -> bool {
+        self.kind == ClientKind::Constituent
     }
 
     /// Whether it may call at all.

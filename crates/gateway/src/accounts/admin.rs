@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
 use cresset_hub::membership::Snapshot;
+use cresset_interop::observable::Mailbox;
 use cresset_network::transport::spki_digest;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::hub_info::HubInfo;
 
-const DAY_S: u64 = 86_400;
+pub(super) const DAY_S: u64 = 86_400;
 /// Longest lifetime of a key.
 const KEY_DAYS_MAX: u64 = 730;
 /// How long old keys stay valid after a rotation, so that nobody is locked out while the new one is deployed.
@@ -35,13 +36,6 @@ impl AccountAdmin {
     /// The hub supplies the time and the names of sharing groups.
     pub fn new(accounts: Arc<Accounts>, hub: HubInfo) -> Self {
         Self { accounts, hub }
-    }
-
-    /// Every account.
-    pub fn list(&self) -> AccountList {
-        let snapshot = self.hub.membership();
-        let lines = self.accounts.snapshot().all().map(|account| summary(account, &snapshot)).collect();
-        AccountList { accounts: lines, key: None }
     }
 
     /// Adds or changes an account for the operator with this Unix user id.
@@ -101,9 +95,10 @@ impl AccountAdmin {
                     administers,
                     alerts: alerts.then_some(true),
                     subject,
+                    email: None,
+                    assets: None,
                 };
-                accounts.add(account.clone())?;
-                ("added", account, Some(key))
+                ("added", accounts.add(account)?, Some(key))
             }
             AccountRequest::Key { account, days, at_once, read_only } => {
                 let (key, entry) = new_key(now, days, scope(read_only))?;
@@ -116,6 +111,11 @@ impl AccountAdmin {
             AccountRequest::Revoke { account, role: AccountRole::Alerts } => {
                 ("stripped of the alert role", self.set_alert_role(&account, false)?, None)
             }
+            AccountRequest::Email { account, email } => {
+                let email = email.as_deref().map(email_address).transpose()?;
+                let change = |account: &mut Account| account.email = email;
+                ("given another e-mail address", accounts.change(&account_id(&account)?, change)?, None)
+            }
             AccountRequest::Disable { account } => {
                 let change = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
                 ("disabled", accounts.change(&account_id(&account)?, change)?, None)
@@ -127,7 +127,7 @@ impl AccountAdmin {
         };
         tracing::info!(account = %account.id, uid, "an account was {action}");
         let accounts = vec![summary(&account, &self.hub.membership())];
-        Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()) })
+        Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()), total: None })
     }
 
     fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account, AccountError> {
@@ -164,13 +164,36 @@ pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeco
 }
 
 pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey), AccountError> {
+    let (expires, key) = (key_end(now, days)?, ApiKey::generate()?);
+    let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
+    Ok((key, entry))
+}
+
+pub(super) fn key_end(now: UnixSeconds, days: u64) -> Result<UnixSeconds, AccountError> {
     if !(1..=KEY_DAYS_MAX).contains(&days) {
         return Err(AccountError::invalid(format!("a key lives 1 to {KEY_DAYS_MAX} days")));
     }
-    let key = ApiKey::generate()?;
-    let expires = UnixSeconds(now.0.saturating_add(days * DAY_S));
-    let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
-    Ok((key, entry))
+    Ok(UnixSeconds(now.0.saturating_add(days * DAY_S)))
+}
+
+/// In canonical form. It may be written with a name, as in `Grid SOC <soc@grid.example>`.
+pub(super) fn email_address(text: &str) -> Result<String, AccountError> {
+    let named = text.trim().strip_suffix('>').and_then(|rest| rest.split_once('<'));
+    let mailbox = Mailbox::read(named.map_or(text, |(_, address)| address).trim());
+    let invalid = || AccountError::invalid(format!("`{}` is not one e-mail address", text.escape_debug()));
+    mailbox.map(|mailbox| mailbox.to_string()).ok_or_else(invalid)
+}
+
+pub(super) fn organisation_uuid(text: &str) -> Result<ObjectUuid, AccountError> {
+    ObjectUuid::parse_hyphenated(text)
+        .map_err(|_| AccountError::invalid(format!("`{}` is not a UUID", text.escape_debug())))
+}
+
+pub(super) fn sector(name: &str) -> Result<Sector, AccountError> {
+    Sector::from_name(name).ok_or_else(|| {
+        let (name, known) = (name.escape_debug(), Sector::NAMES.join(", "));
+        AccountError::invalid(format!("unknown sector `{name}`: expected one of {known}"))
+    })
 }
 
 pub(super) fn account_id(text: &str) -> Result<AccountId, AccountError> {
@@ -187,21 +210,14 @@ fn organisation_of(
         account.organisation.name == request.name && is_served(account_kind(account.kind)) == is_served(kind)
     };
     let uuid = match &request.uuid {
-        Some(text) => {
-            ObjectUuid::parse_hyphenated(text).map_err(|_| AccountError::invalid(format!("`{text}` is not a UUID")))?
-        }
+        Some(text) => organisation_uuid(text)?,
         // Colleagues share their drafts, so the same name means the same organisation.
         None => match known.all().find(is_colleague) {
             Some(colleague) => colleague.organisation.uuid,
             None => ObjectUuid(uuid::Uuid::new_v4().into_bytes()),
         },
     };
-    let sector = |name: &String| {
-        let known = || Sector::NAMES.join(", ");
-        Sector::from_name(name)
-            .ok_or_else(|| AccountError::invalid(format!("unknown sector `{name}`: expected one of {}", known())))
-    };
-    let sector = request.sector.as_ref().map(sector).transpose()?;
+    let sector = request.sector.as_deref().map(sector).transpose()?;
     Ok(Organisation { uuid, name: request.name, sector, public_body: request.public_body })
 }
 
@@ -220,7 +236,7 @@ fn client_kind(kind: AccountKind) -> ClientKind {
     }
 }
 
-fn account_kind(kind: ClientKind) -> AccountKind {
+pub(super) fn account_kind(kind: ClientKind) -> AccountKind {
     match kind {
         ClientKind::Organisation => AccountKind::Organisation,
         ClientKind::Person => AccountKind::Person,
@@ -253,5 +269,7 @@ pub(super) fn summary(account: &Account, snapshot: &Snapshot) -> AccountSummary 
         alerts: account.handles_alerts(),
         subject: account.subject.clone(),
         disabled: account.disabled.map(|since| since.0),
+        email: account.email.clone(),
+        assets: account.assets.as_ref().map(|assets| assets.entries().len()),
     }
 }

@@ -1,6 +1,7 @@
 //! Account administration that is delegated to a constituent's administrator.
 //!
 //! It cannot escalate rights: a new account gets a subset of the administrator's, and only such an account gets a new key from it.
+//! It cannot change the assets, which hold for every account of the organisation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,16 +21,18 @@ impl AccountAdmin {
     pub(crate) fn colleagues(&self, administrator: &Account) -> AccountList {
         let snapshot = self.hub.membership();
         let accounts = self.accounts.snapshot();
-        let colleagues = accounts.all().filter(|account| are_colleagues(administrator, account));
+        let colleagues = accounts.of_organisation(administrator.organisation.uuid);
+        let colleagues = colleagues.filter(|account| are_colleagues(administrator, account));
         let accounts = colleagues.map(|account| summary_for(account, administrator, &snapshot)).collect();
-        AccountList { accounts, key: None }
+        AccountList { accounts, key: None, total: None }
     }
 
-    /// Every account as an auditor sees it: no names of persons or sharing groups.
+    /// Every account as an auditor sees it: no names or addresses of persons, and no sharing groups.
     pub(crate) fn pseudonyms(&self) -> AccountList {
         let mut list = self.list();
         for account in &mut list.accounts {
             (account.name, account.subject, account.groups) = (String::new(), None, BTreeSet::new());
+            account.email = None;
         }
         list
     }
@@ -41,7 +44,8 @@ impl AccountAdmin {
         request: ColleagueRequest,
     ) -> Result<AccountList, AccountError> {
         let (now, accounts) = (self.hub.now(), self.accounts.snapshot());
-        if accounts.all().filter(|account| are_colleagues(administrator, account)).count() >= COLLEAGUES_MAX {
+        let colleagues = accounts.of_organisation(administrator.organisation.uuid);
+        if colleagues.filter(|account| are_colleagues(administrator, account)).count() >= COLLEAGUES_MAX {
             return Err(AccountError::invalid(format!(
                 "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
             )));
@@ -65,6 +69,8 @@ impl AccountAdmin {
             administers: false,
             alerts: None,
             subject: None,
+            email: None,
+            assets: None,
         };
         // An unknown group gets the same error as a forbidden one, so that the administrator cannot probe for groups.
         if account.groups.len() != request.groups.iter().collect::<BTreeSet<_>>().len()
@@ -72,7 +78,7 @@ impl AccountAdmin {
         {
             return Err(AccountError::invalid("an account cannot get more rights than yours: ask the hub's operators"));
         }
-        self.accounts.add(account.clone())?;
+        let account = self.accounts.add(account)?;
         Ok(self.logged(administrator, &account, "added", Some(key.reveal().to_owned())))
     }
 
@@ -110,7 +116,7 @@ impl AccountAdmin {
 
     fn logged(&self, by: &Account, account: &Account, action: &str, key: Option<String>) -> AccountList {
         tracing::info!(account = %account.id, by = %by.id, "an account was {action}");
-        AccountList { accounts: vec![summary_for(account, by, &self.hub.membership())], key }
+        AccountList { accounts: vec![summary_for(account, by, &self.hub.membership())], key, total: None }
     }
 }
 

@@ -1,13 +1,22 @@
-//! Who may call: accounts, their credentials, and their administration.
+//! Who may call: accounts, their credentials and assets, and their administration.
 
 mod account;
 mod admin;
 mod api_key;
+mod assets;
+mod columns;
 mod delegation;
+mod edit;
 mod error;
+mod files;
+mod import;
+mod index;
+mod listing;
 mod own_names;
 mod registry;
 mod revocations;
+#[cfg(test)]
+mod tests;
 mod types;
 
 pub use account::{Account, AccountKey, KeyScope, Organisation};
@@ -15,8 +24,12 @@ pub use admin::AccountAdmin;
 #[cfg(test)]
 pub(crate) use api_key::ApiKey;
 pub use api_key::KeyDigest;
+pub use assets::{AssetChange, AssetLists, AssetRequest, OrganisationAssets};
 pub use error::AccountError;
-pub use registry::{AccountIndex, Accounts};
+pub use import::{IMPORT_BYTES_MAX, ImportOptions, ImportReport, ImportedAccount};
+pub use index::AccountIndex;
+pub use listing::AccountQuery;
+pub use registry::Accounts;
 pub use revocations::learn_revocations;
 pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary};
 pub(crate) use types::{ColleagueRequest, KeyRequest};

@@ -4,22 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Account;
 
-/// The names of organisations, of their administrators, and of the oldest account of each.
+/// The registered domains, and the names of organisations, of their administrators, and of the oldest account of each, as far as they
+/// can have a domain in them.
 ///
 /// An operator chose those names. An organisation's administrator chooses the others, and could exempt any domain with one.
+/// Registered networks are not guarded: attacks come from a provider's networks, too.
 pub(super) fn of<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
     let mut by_organisation: BTreeMap<[u8; 16], Vec<&Account>> = BTreeMap::new();
     for account in accounts {
         by_organisation.entry(account.organisation.uuid.0).or_default().push(account);
     }
-    let mut names: BTreeSet<&String> = BTreeSet::new();
+    let mut names: BTreeSet<&str> = BTreeSet::new();
     for accounts in by_organisation.values().filter(|accounts| accounts.iter().any(|account| account.is_enabled())) {
         let oldest = accounts.iter().min_by_key(|account| (account.created.0, !account.administers));
         for account in accounts.iter().filter(|account| account.administers).chain(oldest) {
-            names.extend([&account.organisation.name, &account.name]);
+            names.extend([account.organisation.name.as_str(), account.name.as_str()]);
         }
+        let assets = accounts.iter().copied().find_map(|account| account.assets.as_deref());
+        names.extend(assets.into_iter().flat_map(|assets| assets.domains()));
     }
-    names.into_iter().cloned().collect()
+    names.into_iter().filter(|name| name.contains('.')).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -43,6 +47,6 @@ mod tests {
             account("firewall", "bank.example", 1),
             Account { disabled: Some(UnixSeconds(5)), ..account("soc@former.example", "Former", 1) },
         ];
-        assert_eq!(of(accounts.iter()), ["Grid", "bank.example", "firewall", "soc@Grid.example"]);
+        assert_eq!(of(accounts.iter()), ["bank.example", "soc@Grid.example"]);
     }
 }

@@ -91,6 +91,13 @@ pub enum AccountRequest {
         /// Which.
         role: AccountRole,
     },
+    /// Set the address for its notifications.
+    Email {
+        /// Hexadecimal id.
+        account: String,
+        /// The address; `None` removes it.
+        email: Option<String>,
+    },
     /// Disable it.
     Disable {
         /// Hexadecimal id.
@@ -175,6 +182,9 @@ pub struct AccountList {
     /// A new key. It is shown only this once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// How many accounts match, if these are one page of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total: Option<usize>,
 }
 
 /// One account.
@@ -215,4 +225,10 @@ pub struct AccountSummary {
     pub subject: Option<String>,
     /// When it was disabled, in POSIX seconds.
     pub disabled: Option<u64>,
+    /// Where its notifications go.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
+    /// How many assets its organisation has, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assets: Option<usize>,
 }

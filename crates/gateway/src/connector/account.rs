@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_hub::access::AccountId;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use thiserror::Error;
 
@@ -53,11 +54,12 @@ impl Diagnostic for PinError {
 impl AccountPin {
     /// The account for `setting`, a name or an id, which is pinned from then on. The caller checks whether it is enabled.
     pub fn resolve(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, PinError> {
-        let pinned = accounts.all().find(|account| self.id == Some(account.id.to_string()));
+        let pinned = self.id.as_deref().and_then(AccountId::parse).and_then(|id| accounts.get(&id));
         if self.id.is_some() && !setting.is_empty() && self.setting == setting {
             return pinned.cloned().ok_or_else(|| PinError::Removed(setting.to_owned()));
         }
-        let is_named = |account: &Account| account.name == setting || account.id.to_string() == setting;
+        let id = AccountId::parse(setting);
+        let is_named = |account: &Account| account.name == setting || Some(account.id) == id;
         let named: Vec<&Arc<Account>> = accounts.all().filter(|account| is_named(account)).collect();
         let account = match (pinned.filter(|account| is_named(account)), named.as_slice()) {
             (Some(account), _) | (None, &[account]) => Arc::clone(account),

@@ -11,7 +11,7 @@ use cresset_policy::ClientKind;
 use governor::Quota;
 
 use super::BuiltIn;
-use crate::accounts::{Account, AccountAdmin, AccountError, AccountList, ColleagueRequest, KeyRequest};
+use crate::accounts::{Account, AccountAdmin, AccountError, AccountList, AssetLists, ColleagueRequest, KeyRequest};
 use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::quota;
@@ -31,6 +31,15 @@ pub(super) async fn list(State(state): State<Arc<BuiltIn>>, caller: Caller) -> R
     }
     check_administrator(&caller)?;
     Ok(Json(state.admin.colleagues(&caller)))
+}
+
+/// The networks, domains and products that the hub's operators have registered for the caller's organisation.
+#[utoipa::path(
+    get, path = "/accounts/assets", tag = "Accounts",
+    responses((status = 200, description = "The assets. With any, the caller sees victims only inside them.", body = AssetLists))
+)]
+pub(super) async fn assets(caller: Caller) -> Json<AssetLists> {
+    Json(AssetLists::of(caller.assets.as_deref()))
 }
 
 /// Adds an account to the caller's organisation, with a subset of the caller's rights.

@@ -50,6 +50,7 @@ pub(crate) fn public() -> OpenApiRouter<Arc<Access>> {
 pub(crate) fn authenticated() -> OpenApiRouter<Arc<BuiltIn>> {
     OpenApiRouter::new()
         .routes(routes!(accounts::list, accounts::add))
+        .routes(routes!(accounts::assets))
         .routes(routes!(accounts::key))
         .routes(routes!(accounts::disable))
         .routes(routes!(access_log::list))

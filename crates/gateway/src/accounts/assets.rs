@@ -1,0 +1,172 @@
+//! Registers a constituent's networks, domains and products.
+//!
+//! They belong to the organisation, and decide which victims all its accounts see. So only operators change them, and an account that
+//! a constituent's administrator adds has them from the start.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_interop::assets::{Asset, AssetKind, Assets};
+use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::admin::account_id;
+use super::{Account, AccountAdmin, AccountError, AccountIndex};
+
+/// Assets as texts, one entry each.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Encode, Decode)]
+#[serde(deny_unknown_fields)]
+#[cbor(map)]
+pub struct AssetLists {
+    /// Addresses, networks, ranges and autonomous systems.
+    #[serde(default)]
+    #[n(0)]
+    pub networks: Vec<String>,
+    /// Domains, each with its subdomains.
+    #[serde(default)]
+    #[n(1)]
+    pub domains: Vec<String>,
+    /// CPE names, package URLs, or vendor and product in words.
+    #[serde(default)]
+    #[n(2)]
+    pub products: Vec<String>,
+}
+
+/// What to do with the assets of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AssetChange {
+    /// Add them.
+    Add,
+    /// Remove them.
+    Remove,
+    /// Keep only them.
+    Replace,
+    /// Remove all, so that the organisation sees every victim that policy shows it. The request names none.
+    Clear,
+}
+
+/// `POST /v1/accounts/assets`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AssetRequest {
+    /// What to do.
+    pub order: AssetChange,
+    /// Hexadecimal id of any account of the organisation.
+    pub account: String,
+    /// The entries, as people write them.
+    #[serde(default)]
+    pub assets: AssetLists,
+}
+
+/// The assets of an account's organisation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OrganisationAssets {
+    /// Its name.
+    pub organisation: String,
+    /// How many accounts share them.
+    pub accounts: usize,
+    /// Whether the account has a need to know. Without one, the baseline shows it no victims at all.
+    pub need_to_know: bool,
+    /// The entries in canonical form.
+    pub assets: AssetLists,
+}
+
+impl AssetLists {
+    /// In canonical form and order.
+    pub fn of(assets: Option<&Assets>) -> Self {
+        let of_kind = |kind: AssetKind| -> Vec<String> {
+            let entries = assets.into_iter().flat_map(Assets::entries);
+            entries.filter(|asset| asset.kind() == kind).map(Asset::to_string).collect()
+        };
+        Self {
+            networks: of_kind(AssetKind::Network),
+            domains: of_kind(AssetKind::Domain),
+            products: of_kind(AssetKind::Product),
+        }
+    }
+
+    /// Each entry with its list, and its position there from 1.
+    pub fn entries(&self) -> impl Iterator<Item = (AssetKind, usize, &str)> {
+        let lists = [
+            (AssetKind::Network, &self.networks),
+            (AssetKind::Domain, &self.domains),
+            (AssetKind::Product, &self.products),
+        ];
+        lists.into_iter().flat_map(|(kind, list)| (1..).zip(list).map(move |(at, text)| (kind, at, text.as_str())))
+    }
+
+    fn read(&self) -> Result<BTreeSet<Asset>, AccountError> {
+        let read = |(kind, at, text): (AssetKind, usize, &str)| {
+            Asset::read(kind, text).map_err(|error| AccountError::invalid(format!("{} {at}: {error}", kind.name())))
+        };
+        self.entries().map(read).collect()
+    }
+}
+
+impl AccountAdmin {
+    /// The assets of the organisation of the account with this hexadecimal id.
+    pub fn assets(&self, account: &str) -> Result<OrganisationAssets, AccountError> {
+        described(&self.accounts.snapshot(), account)
+    }
+
+    /// Changes them for the operator with this Unix user id. It blocks.
+    pub fn change_assets(&self, uid: u32, request: &AssetRequest) -> Result<OrganisationAssets, AccountError> {
+        let given = request.assets.read()?;
+        let answer = self.accounts.write(|edit| {
+            let account = constituent(edit.index(), &request.account)?;
+            let organisation = account.organisation.uuid;
+            let assets = changed(account.assets.as_deref(), request.order, given)?;
+            edit.set_assets(organisation, assets)?;
+            described(edit.index(), &request.account)
+        })?;
+        tracing::info!(account = request.account, uid, "the assets of an account's organisation were changed");
+        Ok(answer)
+    }
+}
+
+/// Without assets an organisation sees all victims, so only [`AssetChange::Clear`] leaves none.
+fn changed(old: Option<&Assets>, order: AssetChange, given: BTreeSet<Asset>) -> Result<Assets, AccountError> {
+    let kept = old.into_iter().flat_map(Assets::entries).cloned();
+    let assets: Assets = match order {
+        AssetChange::Clear if given.is_empty() => return Ok(Assets::default()),
+        AssetChange::Clear => return Err(AccountError::invalid("to clear the assets, name none")),
+        _ if given.is_empty() => return Err(AccountError::invalid("no network, domain or product is given")),
+        AssetChange::Add => kept.chain(given).collect(),
+        AssetChange::Replace => given.into_iter().collect(),
+        AssetChange::Remove => {
+            if let Some(unknown) = given.iter().find(|asset| !old.is_some_and(|old| old.has(asset))) {
+                let kind = unknown.kind().name();
+                return Err(AccountError::invalid(format!(
+                    "the {kind} `{unknown}` is not registered: name an entry as it is listed"
+                )));
+            }
+            kept.filter(|asset| !given.contains(asset)).collect()
+        }
+    };
+    if assets.is_empty() {
+        return Err(AccountError::invalid(
+            "without assets the organisation would see every victim: if you want that, use --clear",
+        ));
+    }
+    Ok(assets)
+}
+
+fn constituent<'i>(index: &'i AccountIndex, id: &str) -> Result<&'i Account, AccountError> {
+    let account = index.get(&account_id(id)?).map(Arc::as_ref).ok_or(AccountError::NotFound)?;
+    if !account.is_constituent() {
+        return Err(AccountError::invalid("only constituents have assets: give the id of a constituent's account"));
+    }
+    Ok(account)
+}
+
+fn described(index: &AccountIndex, id: &str) -> Result<OrganisationAssets, AccountError> {
+    let account = constituent(index, id)?;
+    Ok(OrganisationAssets {
+        organisation: account.organisation.name.clone(),
+        accounts: index.of_organisation(account.organisation.uuid).filter(|other| other.is_constituent()).count(),
+        need_to_know: account.need_to_know,
+        assets: AssetLists::of(account.assets.as_deref()),
+    })
+}

@@ -1,0 +1,105 @@
+//! The columns of a table of constituents' accounts, and its export.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::assets::AssetKind;
+use cresset_interop::spreadsheet::{heading_key, list_cell, quote};
+
+use super::admin::summary;
+use super::{AccountAdmin, AccountKind, AccountQuery, AccountSummary, AssetLists};
+
+/// What a column holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Column {
+    Id,
+    Name,
+    Organisation,
+    OrganisationUuid,
+    Sector,
+    PublicBody,
+    NeedToKnow,
+    Groups,
+    Contributes,
+    Administers,
+    Subject,
+    Email,
+    Disabled,
+    Assets(AssetKind),
+}
+
+/// Every column with its heading, in the order of an export.
+pub(super) const COLUMNS: [(Column, &str); 16] = [
+    (Column::Id, "id"),
+    (Column::Name, "name"),
+    (Column::Organisation, "organisation"),
+    (Column::OrganisationUuid, "organisation_uuid"),
+    (Column::Sector, "sector"),
+    (Column::PublicBody, "public_body"),
+    (Column::NeedToKnow, "need_to_know"),
+    (Column::Groups, "groups"),
+    (Column::Contributes, "contributes"),
+    (Column::Administers, "administers"),
+    (Column::Subject, "subject"),
+    (Column::Email, "email"),
+    (Column::Disabled, "disabled"),
+    (Column::Assets(AssetKind::Network), "networks"),
+    (Column::Assets(AssetKind::Domain), "domains"),
+    (Column::Assets(AssetKind::Product), "products"),
+];
+
+impl Column {
+    /// Letter case, spaces and punctuation do not matter.
+    pub(super) fn of_heading(heading: &str) -> Option<Self> {
+        let key = heading_key(heading).replace("organization", "organisation");
+        match key.as_str() {
+            "accountname" => Some(Self::Name),
+            "org" | "organisationname" => Some(Self::Organisation),
+            "group" => Some(Self::Groups),
+            "mail" | "emailaddress" | "contact" | "contactemail" => Some(Self::Email),
+            _ => {
+                let named = COLUMNS.iter().find(|(_, name)| heading_key(name) == key).map(|(column, _)| *column);
+                named.or_else(|| AssetKind::of_heading(heading).map(Self::Assets))
+            }
+        }
+    }
+
+    fn cell(self, account: &AccountSummary, assets: &AssetLists) -> String {
+        let flag = |is_set: bool| String::from(if is_set { "yes" } else { "no" });
+        match self {
+            Self::Id => account.id.clone(),
+            Self::Name => account.name.clone(),
+            Self::Organisation => account.organisation.name.clone(),
+            Self::OrganisationUuid => account.organisation.uuid.clone().unwrap_or_default(),
+            Self::Sector => account.organisation.sector.clone().unwrap_or_default(),
+            Self::PublicBody => flag(account.organisation.public_body),
+            Self::NeedToKnow => flag(account.need_to_know),
+            Self::Groups => list_cell(&Vec::from_iter(account.groups.iter().cloned())),
+            Self::Contributes => flag(account.contributes),
+            Self::Administers => flag(account.administers),
+            Self::Subject => account.subject.clone().unwrap_or_default(),
+            Self::Email => account.email.clone().unwrap_or_default(),
+            Self::Disabled => flag(account.disabled.is_some()),
+            Self::Assets(AssetKind::Network) => list_cell(&assets.networks),
+            Self::Assets(AssetKind::Domain) => list_cell(&assets.domains),
+            Self::Assets(AssetKind::Product) => list_cell(&assets.products),
+        }
+    }
+}
+
+impl AccountAdmin {
+    /// The constituents' accounts as CSV that [`Self::import`] reads, without keys. An organisation's assets are in its first row.
+    /// `search` is that of [`AccountQuery`].
+    pub fn export(&self, search: Option<String>) -> String {
+        let query = AccountQuery { search, kind: Some(AccountKind::Constituent), ..AccountQuery::default() };
+        let (snapshot, mut organisations) = (self.hub.membership(), BTreeSet::new());
+        let mut table = COLUMNS.map(|(_, heading)| heading).join(",") + "\n";
+        for account in self.matching(&query) {
+            let is_first = organisations.insert(account.organisation.uuid);
+            let assets = AssetLists::of(account.assets.as_deref().filter(|_| is_first));
+            let account = summary(&account, &snapshot);
+            table.push_str(&COLUMNS.map(|(column, _)| quote(&column.cell(&account, &assets))).join(","));
+            table.push('\n');
+        }
+        table
+    }
+}

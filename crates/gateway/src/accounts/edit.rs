@@ -1,0 +1,114 @@
+//! Changes of accounts that are checked one by one, and take effect together.
+
+use std::collections::BTreeSet;
+
+use cresset_hub::access::AccountId;
+use cresset_interop::assets::Assets;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::account::{KEYS_MAX, NAME_BYTES_MAX};
+use super::{Account, AccountError, AccountIndex};
+
+/// Accounts of one hub.
+const ACCOUNTS_MAX: usize = 100_000;
+/// Assets of one organisation.
+const ASSETS_MAX: usize = 20_000;
+
+/// The accounts as they would be after some changes.
+pub(super) struct Edit {
+    index: AccountIndex,
+    changed: Changed,
+}
+
+/// What differs from an earlier state.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Changed {
+    pub(super) accounts: BTreeSet<AccountId>,
+    /// Those whose assets differ.
+    pub(super) organisations: BTreeSet<ObjectUuid>,
+    /// Whether personal data is gone, which no file may keep.
+    pub(super) erases: bool,
+}
+
+impl Changed {
+    pub(super) fn count(&self) -> usize {
+        self.accounts.len() + self.organisations.len()
+    }
+}
+
+impl Edit {
+    pub(super) fn new(index: &AccountIndex) -> Self {
+        Self { index: index.clone(), changed: Changed::default() }
+    }
+
+    /// The accounts with the changes so far.
+    pub(super) fn index(&self) -> &AccountIndex {
+        &self.index
+    }
+
+    /// Adds or replaces an account.
+    pub(super) fn put(&mut self, account: Account) -> Result<(), AccountError> {
+        check(&account)?;
+        if let Some(credential) = self.index.taken_credential(&account) {
+            return Err(AccountError::invalid(format!("another account has this {credential}")));
+        }
+        match self.index.get(&account.id) {
+            Some(old) if **old == account => return Ok(()),
+            Some(old) => {
+                let is_replaced = |old: &Option<String>, new: &Option<String>| old.is_some() && old != new;
+                self.changed.erases |= old.name != account.name
+                    || is_replaced(&old.email, &account.email)
+                    || is_replaced(&old.subject, &account.subject);
+            }
+            None if self.index.count() >= ACCOUNTS_MAX => {
+                return Err(AccountError::invalid(format!("this hub has {ACCOUNTS_MAX} accounts already")));
+            }
+            None => {}
+        }
+        self.changed.accounts.insert(account.id);
+        self.index.insert(account);
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, id: &AccountId) -> Result<Account, AccountError> {
+        let removed = self.index.remove(id).ok_or(AccountError::NotFound)?;
+        self.changed.accounts.insert(*id);
+        self.changed.erases = true;
+        Ok(Account::clone(&removed))
+    }
+
+    /// Replaces the assets of a constituent.
+    pub(super) fn set_assets(&mut self, organisation: ObjectUuid, assets: Assets) -> Result<(), AccountError> {
+        if assets.entries().len() > ASSETS_MAX {
+            return Err(AccountError::invalid(format!(
+                "an organisation has {ASSETS_MAX} assets at most: join adjacent networks, and leave out subdomains"
+            )));
+        }
+        let old = self.index.assets_of(&organisation).map(|old| old.entries()).unwrap_or_default();
+        if old != assets.entries() {
+            self.changed.organisations.insert(organisation);
+            self.index.set_assets(organisation, assets);
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> (AccountIndex, Changed) {
+        (self.index, self.changed)
+    }
+}
+
+fn check(account: &Account) -> Result<(), AccountError> {
+    let name =
+        |name: &str| !name.trim().is_empty() && name.len() <= NAME_BYTES_MAX && !name.chars().any(char::is_control);
+    if !name(&account.name) || !name(&account.organisation.name) || !account.subject.as_deref().is_none_or(name) {
+        return Err(AccountError::invalid(format!(
+            "names and subjects have 1 to {NAME_BYTES_MAX} bytes and no control characters"
+        )));
+    }
+    if account.keys.len() > KEYS_MAX {
+        return Err(AccountError::invalid(format!(
+            "an account has {KEYS_MAX} keys at most: wait until one of them ends, or end it"
+        )));
+    }
+    Ok(())
+}

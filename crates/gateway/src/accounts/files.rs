@@ -1,0 +1,179 @@
+//! The two files of the accounts: all of them, and on a large hub those that changed since.
+//!
+//! Each write replaces one file atomically. The changes name the digest of the file that they continue, and count for no other.
+//! Both hold names of people. What is removed or replaced is gone from them at once; backups must not keep it longer than it may be kept.
+
+use std::sync::Arc;
+
+use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::state::folder::Folder;
+use cresset_interop::assets::{Asset, Assets};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::postgres::FILE_BYTES_MAX;
+use minicbor::{Decode, Encode};
+
+use super::edit::Changed;
+use super::{Account, AccountError, AccountIndex, AssetLists};
+
+const ALL: &str = "accounts.cbor";
+/// It sorts before [`ALL`], so that a backup copies it first: a newer file of all accounts has the older changes in it.
+const CHANGES: &str = "account-changes.cbor";
+/// All accounts are written again once more than one in so many has changed.
+const ACCOUNTS_PER_CHANGE: usize = 64;
+/// The major type of a CBOR array.
+const ARRAY: u8 = 4;
+
+/// The content of either file. A hub without assets stores all its accounts as a plain array.
+#[derive(Default, Encode, Decode)]
+#[cbor(map)]
+struct Records {
+    #[n(0)]
+    accounts: Vec<Account>,
+    /// By organisation.
+    #[n(1)]
+    assets: Vec<(ObjectUuid, AssetLists)>,
+    /// Of the changes: the digest of the file that they continue.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    base: Vec<u8>,
+}
+
+/// What the file of all accounts holds.
+#[derive(Debug)]
+struct Base {
+    digest: [u8; 32],
+    bytes: usize,
+    index: Arc<AccountIndex>,
+}
+
+/// The files as this process last read or wrote them.
+#[derive(Debug)]
+pub(super) struct AccountFiles {
+    folder: Folder,
+    /// `None` if there is no file, or after a failed write.
+    base: Option<Base>,
+    /// What the file of changes holds.
+    changed: Changed,
+}
+
+impl AccountFiles {
+    pub(super) fn new(folder: Folder) -> Self {
+        Self { folder, base: None, changed: Changed::default() }
+    }
+
+    /// Missing files mean no accounts. The file of all accounts is decoded only if it is another than before.
+    pub(super) fn read(&mut self) -> Result<Arc<AccountIndex>, DataDirError> {
+        // In this order for the same reason as in a backup.
+        let (changes, all) = (self.bytes(CHANGES)?, self.bytes(ALL)?);
+        self.changed = Changed::default();
+        let Some(all) = all else {
+            self.base = None;
+            return Ok(Arc::default());
+        };
+        let digest = digest_of(&all);
+        let index = match self.base.take().filter(|base| base.digest == digest) {
+            Some(base) => base.index,
+            None => self.applied(ALL, self.decode(ALL, &all)?, AccountIndex::default())?,
+        };
+        self.base = Some(Base { digest, bytes: all.len(), index: index.clone() });
+        let changes = changes.map(|bytes| self.decode(CHANGES, &bytes)).transpose()?;
+        let Some(changes) = changes.filter(|changes| changes.base == digest) else { return Ok(index) };
+        self.changed.accounts.extend(changes.accounts.iter().map(|account| account.id));
+        self.changed.organisations.extend(changes.assets.iter().map(|(organisation, _)| *organisation));
+        self.applied(CHANGES, changes, AccountIndex::clone(&index))
+    }
+
+    /// Stores a state that differs by `changed` from the one that was last read or written.
+    pub(super) fn write(&mut self, index: &Arc<AccountIndex>, mut changed: Changed) -> Result<(), AccountError> {
+        changed.accounts.extend(&self.changed.accounts);
+        changed.organisations.extend(&self.changed.organisations);
+        let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
+        // Taken, so that all accounts are written after a failure, whichever content that has left.
+        if let Some(base) = self.base.take().filter(|_| is_few) {
+            let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
+            let mut records = Records::of(index, accounts, changed.organisations.iter());
+            records.base = base.digest.to_vec();
+            let bytes = codec::encode(&records);
+            // Otherwise all accounts might not fit when one is to be removed.
+            if base.bytes + bytes.len() <= FILE_BYTES_MAX {
+                self.folder.write(CHANGES, &bytes)?;
+                (self.base, self.changed) = (Some(base), changed);
+                return Ok(());
+            }
+        }
+        self.write_all(index)
+    }
+
+    fn write_all(&mut self, index: &Arc<AccountIndex>) -> Result<(), AccountError> {
+        let records = Records::of(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
+        let bytes = if records.assets.is_empty() { codec::encode(&records.accounts) } else { codec::encode(&records) };
+        if bytes.len() > FILE_BYTES_MAX || codec::check_canonical(&bytes).is_err() {
+            return Err(AccountError::invalid(format!(
+                "the accounts and their assets would take more than {} MiB: remove some",
+                FILE_BYTES_MAX >> 20
+            )));
+        }
+        self.folder.write(ALL, &bytes)?;
+        // Not deleted: a backup that has listed it would fail.
+        if self.folder.has(CHANGES)? {
+            self.folder.write(CHANGES, &codec::encode(&Records::default()))?;
+        }
+        self.base = Some(Base { digest: digest_of(&bytes), bytes: bytes.len(), index: index.clone() });
+        self.changed = Changed::default();
+        Ok(())
+    }
+
+    fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>, DataDirError> {
+        match self.folder.read(name, FILE_BYTES_MAX) {
+            Err(DataDirError::Missing { .. }) => Ok(None),
+            bytes => bytes.map(Some),
+        }
+    }
+
+    fn decode(&self, name: &str, bytes: &[u8]) -> Result<Records, DataDirError> {
+        let records = match bytes.first().map(|head| head >> 5) {
+            Some(ARRAY) => {
+                codec::decode(bytes, FILE_BYTES_MAX).map(|accounts| Records { accounts, ..Records::default() })
+            }
+            _ => codec::decode(bytes, FILE_BYTES_MAX),
+        };
+        records.map_err(|_| self.damaged(name))
+    }
+
+    fn applied(
+        &self,
+        name: &str,
+        records: Records,
+        mut index: AccountIndex,
+    ) -> Result<Arc<AccountIndex>, DataDirError> {
+        for (organisation, lists) in records.assets {
+            let entries = lists.entries().map(|(kind, _, text)| Asset::from_canonical(kind, text.to_owned()));
+            index.set_assets(organisation, entries.collect::<Option<Assets>>().ok_or_else(|| self.damaged(name))?);
+        }
+        records.accounts.into_iter().for_each(|account| index.insert(account));
+        Ok(index.finish())
+    }
+
+    fn damaged(&self, name: &str) -> DataDirError {
+        DataDirError::Damaged { path: self.folder.path(name), what: "accounts" }
+    }
+}
+
+impl Records {
+    fn of<'a>(
+        index: &AccountIndex,
+        accounts: impl Iterator<Item = &'a Arc<Account>>,
+        organisations: impl Iterator<Item = &'a ObjectUuid>,
+    ) -> Self {
+        let assets = |uuid: &ObjectUuid| (*uuid, AssetLists::of(index.assets_of(uuid).map(Arc::as_ref)));
+        Self {
+            accounts: accounts.map(|account| Account::clone(account)).collect(),
+            assets: organisations.map(assets).collect(),
+            base: Vec::new(),
+        }
+    }
+}
+
+fn digest_of(file: &[u8]) -> [u8; 32] {
+    domain::AT_REST.digest(&[b"accounts", file])
+}

@@ -1,0 +1,250 @@
+//! Applies the rows of a table to the accounts.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cresset_hub::access::AccountId;
+use cresset_interop::Row;
+use cresset_interop::assets::{Asset, Assets};
+use cresset_interop::spreadsheet::list_items;
+use cresset_policy::ClientKind;
+use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
+
+use super::table::{Cell, Fault, Table, refuse};
+use super::{ImportOptions, ImportReport, ImportedAccount};
+use crate::accounts::admin::{email_address, key_end, new_key, organisation_uuid, replace_keys, scope, sector};
+use crate::accounts::api_key::ApiKey;
+use crate::accounts::columns::Column;
+use crate::accounts::edit::Edit;
+use crate::accounts::{Account, AccountAdmin, AccountError, AccountIndex, Organisation};
+
+/// As spreadsheets write a truth value in English, German and French.
+const YES: [&str; 9] = ["yes", "y", "true", "1", "x", "ja", "wahr", "oui", "vrai"];
+const NO: [&str; 9] = ["", "no", "n", "false", "0", "nein", "falsch", "non", "faux"];
+
+pub(super) struct Plan<'a> {
+    admin: &'a AccountAdmin,
+    table: &'a Table,
+    options: &'a ImportOptions,
+    now: UnixSeconds,
+    before: AccountIndex,
+    /// The constituents by name, and their accounts by organisation and name.
+    organisations: HashMap<String, BTreeSet<ObjectUuid>>,
+    names: HashMap<(ObjectUuid, String), BTreeSet<AccountId>>,
+    listed: BTreeMap<AccountId, Listed>,
+}
+
+/// An account that the table has, in one row or in several.
+struct Listed {
+    line: usize,
+    organisation: ObjectUuid,
+    assets: BTreeSet<Asset>,
+    key: Option<ApiKey>,
+}
+
+impl<'a> Plan<'a> {
+    pub(super) fn new(admin: &'a AccountAdmin, table: &'a Table, options: &'a ImportOptions, edit: &Edit) -> Self {
+        let mut plan = Self {
+            admin,
+            table,
+            options,
+            now: admin.hub.now(),
+            before: edit.index().clone(),
+            organisations: HashMap::new(),
+            names: HashMap::new(),
+            listed: BTreeMap::new(),
+        };
+        edit.index().all().filter(|account| account.is_constituent()).for_each(|account| plan.remember(account));
+        plan
+    }
+
+    /// After an error, `edit` has to be dropped.
+    pub(super) fn apply(mut self, edit: &mut Edit) -> Result<ImportReport, AccountError> {
+        key_end(self.now, self.options.days)?;
+        let table = self.table;
+        let mut faults: Vec<Fault> = table.rows.iter().filter_map(|row| self.row(edit, row).err()).collect();
+        faults.extend(self.set_assets(edit));
+        refuse(faults)?;
+        Ok(self.report(edit.index()))
+    }
+
+    fn remember(&mut self, account: &Account) {
+        let Organisation { uuid, name, .. } = &account.organisation;
+        self.organisations.entry(name.trim().to_owned()).or_default().insert(*uuid);
+        self.names.entry((*uuid, account.name.trim().to_owned())).or_default().insert(account.id);
+    }
+
+    /// A further row of an account adds assets, and must not contradict the first.
+    fn row(&mut self, edit: &mut Edit, row: &Row) -> Result<(), Fault> {
+        let of_row = |error: AccountError| Fault { line: row.line, column: None, reason: error.to_string() };
+        let mut account = self.account_of(edit.index(), row)?;
+        let (first_line, mut assets) = (self.listed.get(&account.id).map(|listed| listed.line), Vec::new());
+        for cell in self.table.cells(row).filter(|cell| first_line.is_none() || !cell.text.is_empty()) {
+            if let Column::Assets(kind) = cell.column {
+                assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.fault(error))?);
+                continue;
+            }
+            let earlier = first_line.map(|line| (line, account.clone()));
+            self.set(&mut account, cell).map_err(|error| cell.fault(error))?;
+            if let Some((line, _)) = earlier.filter(|(_, earlier)| *earlier != account) {
+                return Err(cell.fault(format!("line {line} has the same account with another value")));
+            }
+        }
+        let mut key = None;
+        let is_new = edit.index().get(&account.id).is_none();
+        if is_new || (first_line.is_none() && self.options.new_keys && account.is_enabled()) {
+            let (secret, entry) =
+                new_key(self.now, self.options.days, scope(self.options.read_only)).map_err(of_row)?;
+            replace_keys(&mut account, entry, self.now, false);
+            key = Some(secret);
+        }
+        edit.put(account.clone()).map_err(of_row)?;
+        self.remember(&account);
+        let listed = Listed { line: row.line, organisation: account.organisation.uuid, assets: BTreeSet::new(), key };
+        self.listed.entry(account.id).or_insert(listed).assets.extend(assets);
+        Ok(())
+    }
+
+    /// The account that a row names by its id, or else by organisation and name; a new one if there is none.
+    fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, Fault> {
+        let filled = |column: Column| self.table.filled(row, column);
+        let of_row = |reason: String| Fault { line: row.line, column: None, reason };
+        let stored = |id: &AccountId| index.get(id).filter(|it| it.is_constituent()).map(|it| Account::clone(it));
+        if let Some(cell) = filled(Column::Id) {
+            return AccountId::parse(cell.text).and_then(|id| stored(&id)).ok_or_else(|| {
+                cell.fault("no constituent's account has this id: empty the cell to go by organisation and name")
+            });
+        }
+        let (name, organisation) = (filled(Column::Name), filled(Column::Organisation));
+        let Some((name, organisation)) = name.or(organisation).zip(organisation.or(name)) else {
+            return Err(of_row("the row has neither an organisation nor a name".to_owned()));
+        };
+        let uuid = match (filled(Column::OrganisationUuid), self.organisations.get(organisation.text)) {
+            (Some(cell), _) => organisation_uuid(cell.text).map_err(|error| cell.fault(error))?,
+            (None, Some(known)) if known.len() > 1 => {
+                return Err(organisation.fault("several organisations have this name: give its `organisation_uuid`"));
+            }
+            (None, known) => {
+                let known = known.and_then(|known| known.first().copied());
+                known.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes()))
+            }
+        };
+        // An earlier row may have renamed one.
+        let named = self.names.get(&(uuid, name.text.to_owned())).into_iter().flatten().filter_map(stored);
+        let mut named = named.filter(|account| account.name.trim() == name.text);
+        match (named.next(), named.next()) {
+            (Some(account), None) => Ok(account),
+            (Some(_), Some(_)) => Err(name.fault("several accounts of the organisation have this name: give the `id`")),
+            (None, _) => {
+                let id = AccountId::generate().map_err(|error| of_row(AccountError::from(error).to_string()))?;
+                let organisation =
+                    Organisation { uuid, name: organisation.text.into(), sector: None, public_body: false };
+                let blank = Account::of_connector(name.text, organisation);
+                Ok(Account { id, kind: ClientKind::Constituent, need_to_know: false, created: self.now, ..blank })
+            }
+        }
+    }
+
+    fn set(&self, account: &mut Account, cell: Cell<'_>) -> Result<(), AccountError> {
+        let (text, stated) = (cell.text, Some(cell.text).filter(|text| !text.is_empty()));
+        // Its assets and what it has sent belong to the organisation.
+        let moved =
+            || AccountError::invalid("an import neither renames an organisation nor moves an account to another");
+        match cell.column {
+            Column::Id | Column::Assets(_) => {}
+            Column::Name | Column::Organisation | Column::OrganisationUuid | Column::Disabled if stated.is_none() => {}
+            Column::Name if account.name.trim() == text => {}
+            Column::Name => text.clone_into(&mut account.name),
+            Column::Organisation if account.organisation.name.trim() == text => {}
+            Column::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
+            Column::Organisation | Column::OrganisationUuid => return Err(moved()),
+            Column::Sector => {
+                let name = stated.map(|name| name.to_lowercase().replace([' ', '_'], "-"));
+                account.organisation.sector = name.as_deref().map(sector).transpose()?;
+            }
+            Column::PublicBody => account.organisation.public_body = flag(text)?,
+            Column::NeedToKnow => account.need_to_know = flag(text)?,
+            Column::Groups => account.groups = self.groups(account, text)?,
+            Column::Contributes => account.contributes = flag(text)?,
+            Column::Administers => account.administers = flag(text)?,
+            Column::Subject => account.subject = stated.map(str::to_owned),
+            Column::Email => account.email = stated.map(email_address).transpose()?,
+            Column::Disabled => account.disabled = flag(text)?.then_some(account.disabled.unwrap_or(self.now)),
+        }
+        Ok(())
+    }
+
+    /// A group that the hub has left is exported by its id, and stays.
+    fn groups(&self, account: &Account, cell: &str) -> Result<BTreeSet<GroupId>, AccountError> {
+        let mut groups = BTreeSet::new();
+        for name in list_items(cell) {
+            match account.groups.iter().find(|id| id.to_string() == name) {
+                Some(id) => groups.extend([*id]),
+                None => groups.extend(self.admin.group_ids(&[name.to_owned()])?),
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Accounts that differ in their assets may be of two organisations with one name, so theirs are not joined.
+    fn set_assets(&self, edit: &mut Edit) -> Vec<Fault> {
+        let mut with_assets = Vec::from_iter(self.listed.values().filter(|listed| !listed.assets.is_empty()));
+        with_assets.sort_unstable_by_key(|listed| (listed.organisation, listed.line));
+        let mut faults = Vec::new();
+        for colleagues in with_assets.chunk_by(|a, b| a.organisation == b.organisation) {
+            let Some((first, others)) = colleagues.split_first() else { continue };
+            faults.extend(others.iter().filter(|other| other.assets != first.assets).map(|other| Fault {
+                line: other.line,
+                column: None,
+                reason: format!(
+                    "line {} gives this organisation other assets, and its accounts share them: give them once",
+                    first.line
+                ),
+            }));
+            let old = self.before.assets_of(&first.organisation).into_iter().flat_map(|old| old.entries());
+            let kept = old.filter(|asset| !self.table.has(Column::Assets(asset.kind())));
+            let assets: Assets = kept.chain(&first.assets).cloned().collect();
+            if let Err(error) = edit.set_assets(first.organisation, assets) {
+                faults.push(Fault { line: first.line, column: None, reason: error.to_string() });
+            }
+        }
+        faults
+    }
+
+    fn report(&self, after: &AccountIndex) -> ImportReport {
+        let dry_run = self.options.dry_run;
+        let mut report = ImportReport { dry_run, ..ImportReport::default() };
+        for (account, listed) in self.listed.iter().filter_map(|(id, listed)| Some((after.get(id)?, listed))) {
+            let old = self.before.get(&account.id);
+            report.keys += usize::from(listed.key.is_some());
+            report.without_assets +=
+                usize::from(account.need_to_know && account.assets.is_none() && account.is_enabled());
+            match old {
+                Some(old) if old == account => {
+                    report.unchanged += 1;
+                    continue;
+                }
+                Some(_) => report.updated += 1,
+                None => report.created += 1,
+            }
+            report.accounts.push(ImportedAccount {
+                line: listed.line,
+                created: old.is_none(),
+                id: (old.is_some() || !dry_run).then(|| account.id.to_string()),
+                name: account.name.clone(),
+                organisation: account.organisation.name.clone(),
+                email: account.email.clone(),
+                key: listed.key.as_ref().filter(|_| !dry_run).map(|key| key.reveal().to_owned()),
+            });
+        }
+        report.accounts.sort_unstable_by_key(|account| account.line);
+        report
+    }
+}
+
+fn flag(text: &str) -> Result<bool, AccountError> {
+    let word = text.to_lowercase();
+    match (YES.contains(&word.as_str()), NO.contains(&word.as_str())) {
+        (false, false) => Err(AccountError::invalid(format!("`{}` is neither yes nor no", text.escape_debug()))),
+        (is_yes, _) => Ok(is_yes),
+    }
+}

@@ -1,0 +1,112 @@
+//! The cells of a table of accounts, by column.
+
+use cresset_interop::spreadsheet::heading_key;
+use cresset_interop::{Row, read_rows};
+
+use super::IMPORT_BYTES_MAX;
+use crate::accounts::AccountError;
+use crate::accounts::columns::{COLUMNS, Column};
+
+/// Faults that one refusal lists.
+const FAULTS_LISTED_MAX: usize = 20;
+
+pub(super) struct Table {
+    /// `None` for a column that is left out.
+    columns: Vec<Option<Column>>,
+    pub(super) rows: Vec<Row>,
+}
+
+/// What is wrong with a row, or with one of its cells.
+pub(super) struct Fault {
+    pub(super) line: usize,
+    /// From 1.
+    pub(super) column: Option<usize>,
+    pub(super) reason: String,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Cell<'t> {
+    line: usize,
+    number: usize,
+    pub(super) column: Column,
+    /// Empty also where the table has a placeholder.
+    pub(super) text: &'t str,
+}
+
+impl Cell<'_> {
+    pub(super) fn fault(&self, reason: impl std::fmt::Display) -> Fault {
+        Fault { line: self.line, column: Some(self.number), reason: reason.to_string() }
+    }
+}
+
+impl Table {
+    /// An unknown column is refused: under a misspelt `networks`, accounts would be created that see every victim.
+    pub(super) fn read(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
+        let table = read_rows(file, IMPORT_BYTES_MAX, |heading| Column::of_heading(heading).is_some())
+            .map_err(|error| AccountError::invalid(format!("nothing was imported: {error}: {}", error.hint)))?;
+        let no_header = || {
+            let reason = "the first line must name the columns, and one of them must be `organisation`, `name` or `id`";
+            AccountError::invalid(format!("nothing was imported: {reason}"))
+        };
+        let header = table.header.ok_or_else(no_header)?;
+        let ignored: Vec<String> = ignored.split(',').map(heading_key).filter(|key| !key.is_empty()).collect();
+        let (mut columns, mut faults) = (Vec::new(), Vec::new());
+        for (at, heading) in header.cells.iter().enumerate() {
+            let is_ignored = ignored.contains(&heading_key(heading));
+            let column = Column::of_heading(heading).filter(|_| !is_ignored);
+            let is_filled = || table.rows.iter().any(|row| row.cells.get(at).is_some_and(|cell| !cell.is_empty()));
+            let quoted = heading.escape_debug();
+            let reason = match column {
+                Some(Column::Assets(_)) => None,
+                Some(_) => columns.contains(&column).then(|| format!("`{quoted}` is the second column of its kind")),
+                None if is_ignored || !is_filled() => None,
+                None if heading_key(heading).is_empty() => Some("it has no heading: name or delete it".to_owned()),
+                None => Some(format!(
+                    "unknown column `{quoted}`: leave it out with --ignore-column, or name it one of {}",
+                    COLUMNS.map(|(_, name)| name).join(", ")
+                )),
+            };
+            faults.extend(reason.map(|reason| Fault { line: header.line, column: Some(at + 1), reason }));
+            columns.push(column);
+        }
+        refuse(faults)?;
+        if ![Column::Id, Column::Name, Column::Organisation].iter().any(|column| columns.contains(&Some(*column))) {
+            return Err(no_header());
+        }
+        Ok(Self { columns, rows: table.rows })
+    }
+
+    pub(super) fn has(&self, column: Column) -> bool {
+        self.columns.contains(&Some(column))
+    }
+
+    /// A cell for each column, also beyond the end of the row.
+    pub(super) fn cells<'t>(&'t self, row: &'t Row) -> impl Iterator<Item = Cell<'t>> {
+        self.columns.iter().enumerate().filter_map(move |(at, column)| {
+            let is_placeholder = |text: &str| text == "-" || text.eq_ignore_ascii_case("n/a");
+            let text = row.cells.get(at).map(String::as_str).filter(|text| !is_placeholder(text)).unwrap_or_default();
+            Some(Cell { line: row.line, number: at + 1, column: (*column)?, text })
+        })
+    }
+
+    /// The cell of a column, unless it is missing or empty.
+    pub(super) fn filled<'t>(&'t self, row: &'t Row, column: Column) -> Option<Cell<'t>> {
+        self.cells(row).find(|cell| cell.column == column && !cell.text.is_empty())
+    }
+}
+
+/// Fails if there is any fault, and lists the first ones.
+pub(super) fn refuse(mut faults: Vec<Fault>) -> Result<(), AccountError> {
+    if faults.is_empty() {
+        return Ok(());
+    }
+    faults.sort_by_key(|fault| fault.line);
+    let mut lines = vec!["nothing was imported".to_owned()];
+    for Fault { line, column, reason } in faults.iter().take(FAULTS_LISTED_MAX) {
+        let column = column.map(|number| format!(", column {number}")).unwrap_or_default();
+        lines.push(format!("line {line}{column}: {reason}"));
+    }
+    let more = faults.len().saturating_sub(FAULTS_LISTED_MAX);
+    lines.extend((more > 0).then(|| format!("and {more} more")));
+    Err(AccountError::invalid(lines.join("\n  ")))
+}

@@ -1,0 +1,155 @@
+//! One state of all accounts, indexed by credential and organisation.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use cresset_hub::access::AccountId;
+use cresset_interop::assets::Assets;
+use cresset_protocol::ids::{ObjectUuid, SpkiDigest, UnixSeconds};
+use rustls::pki_types::CertificateDer;
+
+use super::{Account, KeyDigest, KeyScope};
+
+/// One state of the accounts. A copy shares the accounts themselves.
+#[derive(Clone, Debug, Default)]
+pub struct AccountIndex {
+    accounts: BTreeMap<AccountId, Arc<Account>>,
+    by_key: HashMap<KeyDigest, AccountId>,
+    by_certificate: HashMap<SpkiDigest, AccountId>,
+    by_subject: HashMap<String, AccountId>,
+    by_organisation: BTreeMap<ObjectUuid, BTreeSet<AccountId>>,
+    assets: BTreeMap<ObjectUuid, Arc<Assets>>,
+    own_names: Arc<[String]>,
+}
+
+impl AccountIndex {
+    /// The enabled account with this unexpired key, and the key's scope.
+    pub(crate) fn by_key(&self, digest: &KeyDigest, now: UnixSeconds) -> Option<(&Arc<Account>, KeyScope)> {
+        let account = self.enabled(self.by_key.get(digest)?)?;
+        account.keys.iter().find(|key| key.digest == *digest && now < key.expires).map(|key| (account, key.scope))
+    }
+
+    /// The enabled account with this client certificate.
+    pub(crate) fn by_certificate(&self, key: &SpkiDigest) -> Option<&Arc<Account>> {
+        self.enabled(self.by_certificate.get(key)?)
+    }
+
+    /// The same for a certificate in DER, whose key the TLS handshake has proved.
+    pub fn by_client_certificate(&self, der: &[u8]) -> Option<&Arc<Account>> {
+        self.by_certificate(&cresset_network::transport::spki_digest(&CertificateDer::from(der)).ok()?)
+    }
+
+    /// The enabled account with this subject at the identity provider.
+    pub fn by_subject(&self, subject: &str) -> Option<&Arc<Account>> {
+        self.enabled(self.by_subject.get(subject)?)
+    }
+
+    /// An account, disabled or not.
+    pub fn get(&self, id: &AccountId) -> Option<&Arc<Account>> {
+        self.accounts.get(id)
+    }
+
+    /// All accounts, by pseudonym.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Account>> {
+        self.accounts.values()
+    }
+
+    /// How many accounts there are.
+    pub fn count(&self) -> usize {
+        self.accounts.len()
+    }
+
+    /// The accounts of an organisation, disabled or not, by pseudonym.
+    pub fn of_organisation(&self, organisation: ObjectUuid) -> impl Iterator<Item = &Arc<Account>> {
+        self.by_organisation.get(&organisation).into_iter().flatten().filter_map(|id| self.accounts.get(id))
+    }
+
+    /// The assets of a constituent, if it has any.
+    pub fn assets_of(&self, organisation: &ObjectUuid) -> Option<&Arc<Assets>> {
+        self.assets.get(organisation)
+    }
+
+    /// The constituents that have assets, by UUID. An `Arc` stays the same for as long as its assets do.
+    pub fn all_assets(&self) -> impl Iterator<Item = (&ObjectUuid, &Arc<Assets>)> {
+        self.assets.iter()
+    }
+
+    /// The names of organisations and accounts, and the registered domains, that the guard protects.
+    pub(crate) fn own_names(&self) -> Arc<[String]> {
+        self.own_names.clone()
+    }
+
+    /// Which credential of an account another one has, enabled or not.
+    pub(super) fn taken_credential(&self, account: &Account) -> Option<&'static str> {
+        let is_other = |holder: Option<&AccountId>| holder.is_some_and(|id| *id != account.id);
+        if is_other(account.certificate.and_then(|key| self.by_certificate.get(&key))) {
+            return Some("client certificate");
+        }
+        is_other(account.subject.as_ref().and_then(|subject| self.by_subject.get(subject))).then_some("subject")
+    }
+
+    /// Adds or replaces an account. A constituent's gets the assets of its organisation, whatever it came with.
+    pub(super) fn insert(&mut self, mut account: Account) {
+        let (id, organisation) = (account.id, account.organisation.uuid);
+        self.unlink(&id);
+        account.assets = self.assets.get(&organisation).filter(|_| account.is_constituent()).cloned();
+        self.by_key.extend(account.keys.iter().map(|key| (key.digest, id)));
+        self.by_certificate.extend(account.certificate.map(|key| (key, id)));
+        self.by_subject.extend(account.subject.clone().map(|subject| (subject, id)));
+        self.by_organisation.entry(organisation).or_default().insert(id);
+        self.accounts.insert(id, Arc::new(account));
+    }
+
+    /// Removes an account. A constituent's assets go with its last one.
+    pub(super) fn remove(&mut self, id: &AccountId) -> Option<Arc<Account>> {
+        let removed = self.unlink(id)?;
+        let organisation = removed.organisation.uuid;
+        if !self.of_organisation(organisation).any(|account| account.is_constituent()) {
+            self.assets.remove(&organisation);
+        }
+        Some(removed)
+    }
+
+    pub(super) fn set_assets(&mut self, organisation: ObjectUuid, assets: Assets) {
+        let assets = (!assets.is_empty()).then(|| Arc::new(assets));
+        for id in self.by_organisation.get(&organisation).into_iter().flatten() {
+            if let Some(account) = self.accounts.get_mut(id).filter(|account| account.is_constituent()) {
+                Arc::make_mut(account).assets.clone_from(&assets);
+            }
+        }
+        self.assets.remove(&organisation);
+        self.assets.extend(assets.map(|assets| (organisation, assets)));
+    }
+
+    /// Call it after the last change. The guard is built again whenever the names are another allocation.
+    pub(super) fn finish(mut self) -> Arc<Self> {
+        let names = super::own_names::of(self.accounts.values().map(Arc::as_ref));
+        if *names.as_slice() != *self.own_names {
+            self.own_names = names.into();
+        }
+        Arc::new(self)
+    }
+
+    fn enabled(&self, id: &AccountId) -> Option<&Arc<Account>> {
+        self.accounts.get(id).filter(|account| account.is_enabled())
+    }
+
+    fn unlink(&mut self, id: &AccountId) -> Option<Arc<Account>> {
+        let account = self.accounts.remove(id)?;
+        for key in &account.keys {
+            self.by_key.remove(&key.digest);
+        }
+        if let Some(key) = &account.certificate {
+            self.by_certificate.remove(key);
+        }
+        if let Some(subject) = &account.subject {
+            self.by_subject.remove(subject);
+        }
+        let colleagues = self.by_organisation.entry(account.organisation.uuid).or_default();
+        colleagues.remove(id);
+        if colleagues.is_empty() {
+            self.by_organisation.remove(&account.organisation.uuid);
+        }
+        Some(account)
+    }
+}

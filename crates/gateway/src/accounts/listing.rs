@@ -1,0 +1,72 @@
+//! Finds accounts among many.
+
+use std::sync::Arc;
+
+use cresset_interop::assets::Asset;
+use cresset_interop::observable::Observable;
+use serde::Deserialize;
+
+use super::admin::{DAY_S, account_kind, summary};
+use super::{Account, AccountAdmin, AccountKind, AccountList};
+
+/// Selects accounts. The default selects all, by id; any other gives them by organisation and name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct AccountQuery {
+    /// Part of an id, name, organisation, sector, e-mail address or product, in any letter case; or a value inside the assets.
+    pub search: Option<String>,
+    /// Only accounts of this kind.
+    pub kind: Option<AccountKind>,
+    /// Only enabled accounts whose last key ends within so many days, or has ended.
+    pub expiring_days: Option<u64>,
+    /// Matches to skip.
+    pub offset: usize,
+    /// Most matches to give.
+    pub limit: Option<usize>,
+}
+
+impl AccountAdmin {
+    /// Every account.
+    pub fn list(&self) -> AccountList {
+        self.find(&AccountQuery::default())
+    }
+
+    /// The accounts that a query selects. If it asks for a page, the list also says how many match.
+    pub fn find(&self, query: &AccountQuery) -> AccountList {
+        let (snapshot, matches) = (self.hub.membership(), self.matching(query));
+        let page = matches.iter().skip(query.offset).take(query.limit.unwrap_or(usize::MAX));
+        AccountList {
+            accounts: page.map(|account| summary(account, &snapshot)).collect(),
+            key: None,
+            total: (query.offset > 0 || query.limit.is_some()).then_some(matches.len()),
+        }
+    }
+
+    /// All matches, whatever the page.
+    pub(super) fn matching(&self, query: &AccountQuery) -> Vec<Arc<Account>> {
+        let search = query.search.as_deref().map(|text| (text.trim().to_lowercase(), Observable::read(text)));
+        let deadline = query.expiring_days.map(|days| self.hub.now().0.saturating_add(days.saturating_mul(DAY_S)));
+        let is_match = |account: &&Arc<Account>| {
+            let ends_by = |time: u64| account.is_enabled() && account.keys.iter().all(|key| key.expires.0 <= time);
+            query.kind.is_none_or(|kind| account_kind(account.kind) == kind)
+                && deadline.is_none_or(ends_by)
+                && search.as_ref().is_none_or(|(text, value)| has(account, text, value))
+        };
+        let mut matches: Vec<Arc<Account>> = self.accounts.snapshot().all().filter(is_match).cloned().collect();
+        if *query != AccountQuery::default() {
+            matches
+                .sort_by_cached_key(|account| (account.organisation.name.to_lowercase(), account.name.to_lowercase()));
+        }
+        matches
+    }
+}
+
+fn has(account: &Account, text: &str, value: &Observable) -> bool {
+    let sector = account.organisation.sector.map(|sector| sector.name());
+    let names =
+        [Some(account.name.as_str()), Some(account.organisation.name.as_str()), account.email.as_deref(), sector];
+    let is_product = |asset: &Asset| matches!(asset, Asset::Product(product) if product.to_lowercase().contains(text));
+    names.into_iter().flatten().any(|name| name.to_lowercase().contains(text))
+        || account.id.to_string().starts_with(text)
+        || account.assets.as_ref().is_some_and(|assets| assets.covers(value) || assets.entries().iter().any(is_product))
+}

@@ -1,0 +1,108 @@
+//! Assets, imports and the files of many accounts, at a hub.
+
+mod importing;
+mod reading;
+mod storing;
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use cresset_interop::observable::Observable;
+use serde_json::json;
+
+use super::*;
+use crate::fixture::{Right, TestGateway};
+
+fn admin(hub: &TestGateway) -> AccountAdmin {
+    AccountAdmin::new(hub.context.accounts.clone(), hub.context.hub.clone())
+}
+
+/// Any account of an organisation.
+fn account(hub: &TestGateway, organisation: &str) -> Arc<Account> {
+    let accounts = hub.context.accounts.snapshot();
+    accounts.all().find(|account| account.organisation.name == organisation).unwrap().clone()
+}
+
+fn import(hub: &TestGateway, file: impl Into<Vec<u8>>) -> Result<ImportReport, String> {
+    admin(hub).import(1_001, file.into(), &ImportOptions::default()).map_err(|error| error.to_string())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn assets_are_added_and_removed_and_a_bad_request_changes_nothing() {
+    let hub = TestGateway::start().await;
+    hub.account_of("Grid", AccountKind::Constituent, &[]);
+    hub.account_of("CERT", AccountKind::Person, &[]);
+    let change = |organisation: &str, order: AssetChange, networks: &[&str]| {
+        let assets =
+            AssetLists { networks: networks.iter().map(|it| (*it).to_owned()).collect(), ..AssetLists::default() };
+        let request = AssetRequest { order, account: account(&hub, organisation).id.to_string(), assets };
+        let answer = admin(&hub).change_assets(1_001, &request).map_err(|error| error.to_string());
+        answer.map(|answer| answer.assets.networks)
+    };
+    change("Grid", AssetChange::Add, &["203.0.113.0/24"]).unwrap();
+    assert_eq!(change("Grid", AssetChange::Add, &["198.51.100.*"]).unwrap(), ["198.51.100.0/24", "203.0.113.0/24"]);
+    assert_eq!(change("Grid", AssetChange::Remove, &["203.0.113.0/24"]).unwrap(), ["198.51.100.0/24"]);
+    let before = account(&hub, "Grid");
+    for (refused, reason) in [
+        (change("Grid", AssetChange::Add, &["192.0.2.0/24", "10.0.0.0/8"]), "network 2: `10.0.0.0/8` has private"),
+        (change("Grid", AssetChange::Remove, &["198.51.100.7"]), "is not registered"),
+        (change("Grid", AssetChange::Remove, &["198.51.100.0/24"]), "would see every victim"),
+        (change("Grid", AssetChange::Replace, &[]), "no network, domain or product"),
+        (change("CERT", AssetChange::Add, &["192.0.2.0/24"]), "only constituents"),
+    ] {
+        let error = refused.unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+    assert_eq!(account(&hub, "Grid"), before);
+    assert!(change("Grid", AssetChange::Clear, &[]).unwrap().is_empty());
+    assert_eq!(account(&hub, "Grid").assets, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_colleague_has_the_assets_from_the_start_and_an_auditor_gets_no_address() {
+    let hub = TestGateway::start().await;
+    let table = "organisation,administers,need_to_know,email,networks\nGrid,yes,yes,soc@grid.example,198.51.100.0/24";
+    let key = import(&hub, table).unwrap().accounts.remove(0).key.unwrap();
+    let colleague = json!({ "name": "analyst", "need_to_know": true }).to_string();
+    let added = hub.post(&key, "/accounts", "application/json", colleague).await.json();
+    let assets = hub.get(added["key"].as_str().unwrap(), "/accounts/assets").await.json();
+    assert_eq!(assets, json!({ "networks": ["198.51.100.0/24"], "domains": [], "products": [] }));
+    assert!(hub.post(&key, "/accounts/assets", "application/json", "{}").await.status.is_client_error());
+
+    let stranger = hub.account_of("Bank", AccountKind::Constituent, &[Right::ReadOnly]);
+    assert_eq!(hub.get(&stranger, "/accounts/assets").await.json()["networks"], json!([]));
+    let audited = hub.get(&hub.account(AccountKind::Auditor, &[]), "/accounts").await;
+    assert_eq!(audited.status, StatusCode::OK);
+    assert!(!audited.text().contains("soc@"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn registered_domains_are_guarded_and_networks_are_not() {
+    let hub = TestGateway::start().await;
+    hub.account_of("Grid", AccountKind::Constituent, &[]);
+    let is_guarded = |value: &str| hub.context.publisher.benign.guard().check(&Observable::read(value)).is_some();
+    assert!(!is_guarded("www.grid.example"));
+    hub.set_assets("Grid", &["grid.example", "198.51.100.0/24"]);
+    assert_eq!((is_guarded("www.grid.example"), is_guarded("198.51.100.7")), (true, false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accounts_are_found_by_name_or_asset_and_come_in_pages() {
+    let hub = TestGateway::start().await;
+    import(&hub, "organisation,networks,products\nGrid B,,nginx\nGrid A,198.51.100.0/24,\nBank,,").unwrap();
+    let find = |search: Option<&str>, offset: usize, limit: Option<usize>| {
+        let list = admin(&hub).find(&AccountQuery {
+            search: search.map(str::to_owned),
+            offset,
+            limit,
+            ..AccountQuery::default()
+        });
+        (Vec::from_iter(list.accounts.into_iter().map(|account| account.name)).join(", "), list.total)
+    };
+    assert_eq!(find(Some("GRID"), 0, None), ("Grid A, Grid B".to_owned(), None));
+    assert_eq!(find(Some("198.51.100.7"), 0, None).0, "Grid A");
+    assert_eq!(find(Some("nginx"), 0, None).0, "Grid B");
+    assert_eq!(find(None, 1, Some(1)), ("Grid A".to_owned(), Some(3)));
+    let expiring = |days| admin(&hub).find(&AccountQuery { expiring_days: Some(days), ..AccountQuery::default() });
+    assert_eq!((expiring(300).accounts.len(), expiring(366).accounts.len()), (0, 3));
+}

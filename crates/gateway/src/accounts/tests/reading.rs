@@ -1,0 +1,151 @@
+//! What a reader shows to a constituent with assets, and to an assistant.
+
+use std::sync::Arc;
+
+use cresset_hub::access::{Memo, Reader, Term};
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::national;
+use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::observable::Sought;
+use cresset_policy::Surface;
+use cresset_protocol::ids::{Country, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::view::VerifiedView;
+use serde_json::json;
+
+use super::account;
+use crate::accounts::AccountKind;
+use crate::fixture::{Right, TestGateway};
+
+const OBJECT: ObjectUuid = ObjectUuid([0x41; 16]);
+const ATTACKER: &str = "192.0.2.66";
+const GRID: &str = "198.51.100.7";
+const BANK: &str = "203.0.113.9";
+
+/// All values of a view.
+struct Values(String);
+
+impl Memo for Values {
+    fn bytes(&self) -> usize {
+        self.0.len()
+    }
+}
+
+fn values(view: &VerifiedView) -> Values {
+    let mut values = String::new();
+    for unit in view.units().iter() {
+        values.extend(unit.attributes.iter().map(|field| field.value.as_str()));
+    }
+    Values(values)
+}
+
+/// The addresses that a reader gets, alike by opening, from the cache and by search.
+fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
+    let handle = reader.current(&OBJECT).unwrap().unwrap();
+    let opened = reader.open(&handle).unwrap().map(|shown| values(shown.view()).0).unwrap_or_default();
+    let derived = reader.derive(&handle, |shown| Some(values(shown.view()))).unwrap();
+    assert_eq!(derived.map(|values| values.0.clone()).unwrap_or_default(), opened);
+    let is_shown = |address: &&str| {
+        let found = reader.find(&[vec![Term::Value(Sought::read(address))]], 10).unwrap();
+        assert_eq!(found[0].results.len(), usize::from(opened.contains(*address)), "{address}");
+        opened.contains(*address)
+    };
+    [ATTACKER, GRID, BANK].into_iter().filter(is_shown).collect()
+}
+
+async fn hub_with_constituents() -> TestGateway {
+    let hub = TestGateway::start().await;
+    for organisation in ["Grid", "Bank", "Town", "Provider"] {
+        hub.account_of(organisation, AccountKind::Constituent, &[Right::NeedToKnow]);
+    }
+    hub.account_of("Curious", AccountKind::Constituent, &[]);
+    hub.set_assets("Grid", &["198.51.100.0/24"]);
+    hub.set_assets("Curious", &["198.51.100.0/24"]);
+    hub.set_assets("Bank", &["203.0.113.0/24"]);
+    hub.set_assets("Town", &["Fortinet FortiOS"]);
+    hub
+}
+
+fn batch(notify: Option<&str>) -> String {
+    let event = |kind: &str, address: &str, tlp: &str| {
+        json!({ "classification.type": kind, "source.ip": address, "source.geolocation.cc": "LU", "tlp": tlp })
+            .to_string()
+    };
+    let mut events = vec![event("infected-system", GRID, "GREEN"), event("infected-system", BANK, "AMBER")];
+    events.extend(notify.is_none().then(|| event("scanner", ATTACKER, "GREEN")));
+    let notify = notify.map(|code| Country::parse(code).unwrap());
+    Batch { uuid: OBJECT, timestamp: Some(1_790_000_000), feed: None, default_tlp: None, notify }
+        .write(&events.join(","))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
+    let (hub, request) = (hub_with_constituents().await, Arc::new(()));
+    hub.publish(INTELMQ_MEDIA_TYPE, batch(None)).await;
+    let reader = |organisation: &str| {
+        hub.context.access.reader(account(&hub, organisation).principal(), Surface::Intelmq, Arc::downgrade(&request))
+    };
+    assert_eq!(addresses(&reader("Provider")), [ATTACKER, GRID, BANK]);
+    assert_eq!(addresses(&reader("Grid")), [ATTACKER, GRID]);
+    assert_eq!(addresses(&reader("Bank").refreshed()), [ATTACKER, BANK]);
+    assert_eq!(addresses(&reader("Town")), [ATTACKER]);
+    assert_eq!(addresses(&reader("Curious")), [ATTACKER], "assets show nothing that policy hides");
+
+    let grant = |organisation: &str| reader(organisation).get(&OBJECT).unwrap().unwrap().grant().clone();
+    assert_eq!((grant("Grid").strictest_tlp(), grant("Bank").strictest_tlp()), (Tlp::Green, Tlp::Amber));
+    let (digest, checkpoint) = (grant("Grid").digest(), reader("Grid").checkpoint().unwrap());
+    assert!(reader("Grid").changed_since(Some(&checkpoint)).unwrap().1.is_some());
+    hub.set_assets("Grid", &["203.0.113.0/24"]);
+    assert_eq!(addresses(&reader("Grid")), [ATTACKER, BANK]);
+    assert_ne!(grant("Grid").digest(), digest);
+    assert!(reader("Grid").changed_since(Some(&checkpoint)).unwrap().1.is_none());
+    hub.set_assets("Grid", &[]);
+    assert_eq!(addresses(&reader("Grid")), [ATTACKER, GRID, BANK]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_hubs_notification_is_narrowed_too() {
+    let (hub, request) = (hub_with_constituents().await, Arc::new(()));
+    hub.publish(INTELMQ_MEDIA_TYPE, batch(Some("LU"))).await;
+    let notified = hub.peer("LU").await;
+    let seen = |organisation: &str| {
+        let principal = account(&hub, organisation).principal();
+        addresses(&notified.access.reader(principal, Surface::Intelmq, Arc::downgrade(&request)))
+    };
+    assert_eq!([seen("Provider"), seen("Grid"), seen("Town")], [vec![GRID, BANK], vec![GRID], Vec::new()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
+    let (hub, request) = (TestGateway::start().await, Arc::new(()));
+    hub.account_of("CERT", AccountKind::Person, &[Right::Cleared]);
+    let attribute = |number: u8, address: &str, label: &str| {
+        let uuid = ObjectUuid([number; 16]).hyphenated();
+        json!({ "uuid": uuid, "type": "ip-dst", "category": "Network activity", "value": address, "Tag": [{ "name": label }] })
+    };
+    let event = json!({ "Event": {
+        "uuid": OBJECT.hyphenated(), "timestamp": "1790000000", "info": "Layers", "date": "2026-09-21", "distribution": "3",
+        "Tag": [{ "name": "tlp:green" }],
+        "Attribute": [attribute(2, ATTACKER, "tlp:amber"), attribute(3, GRID, "tlp:amber+strict"), attribute(4, BANK, "tlp:red")],
+    }});
+    hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    let reader = |surface: Surface| {
+        hub.context.access.reader(account(&hub, "CERT").principal(), surface, Arc::downgrade(&request))
+    };
+    assert_eq!(addresses(&reader(Surface::Misp)), [ATTACKER, GRID, BANK]);
+    let assistant = reader(Surface::Misp).for_assistant();
+    for variant in
+        [assistant.refreshed(), assistant.as_author(true), assistant.without_pap(), reader(Surface::Assistant)]
+    {
+        assert_eq!(addresses(&variant), [ATTACKER]);
+    }
+
+    let rule = r#"@id("no-assistants") @words("no assistant reads here")
+        forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
+    let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+    let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
+    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    assert!(assistant.refreshed().get(&OBJECT).unwrap().is_none());
+    assert_eq!(addresses(&reader(Surface::Misp)), [ATTACKER, GRID, BANK]);
+}
