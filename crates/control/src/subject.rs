@@ -8,6 +8,7 @@ use axum::extract::State;
 use cresset_api::orders::OrderRecord;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
+use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{
     AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Recipient, Subjects,
@@ -52,7 +53,7 @@ impl SubjectRequests {
     /// One step of a search, with accounts by their names.
     pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
         let (mut findings, accounts) = (self.subjects.find(request)?, self.accounts.snapshot());
-        let named = |recipient: Recipient| match accounts.all().find(|one| one.id.to_string() == recipient.name) {
+        let named = |recipient: Recipient| match AccountId::parse(&recipient.name).and_then(|id| accounts.get(&id)) {
             Some(account) => Recipient { name: account.name.clone(), ..recipient },
             None => recipient,
         };

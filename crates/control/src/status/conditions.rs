@@ -1,11 +1,12 @@
 //! States of the hub that notification channels can subscribe to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::certificates;
+use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::renewal::certificate::{self, Life};
 use cresset_hub::text::time;
@@ -19,6 +20,8 @@ const DAY_S: u64 = 86_400;
 const REMINDER_DAYS: [u64; 4] = [0, 1, 7, 21];
 /// An expiry that nobody has acted on for this long is intended.
 const EXPIRED_S_MAX: u64 = 7 * DAY_S;
+/// Keys with the same end that get a reminder each. An import makes thousands.
+const KEYS_NAMED_MAX: usize = 5;
 /// Longer than a restart or an upgrade of the other hub.
 const AWAY_S: u64 = 600;
 
@@ -59,11 +62,13 @@ impl HubConditions {
             expiry("The roster", roster, now, "Ask the officers for the next version."),
             https.and_then(|life| expiry("The HTTPS certificate", life.until, now, "Replace it and reload the hub.")),
         ];
-        for account in self.accounts.snapshot().all().filter(|account| account.disabled.is_none()) {
-            let (what, remedy) =
-                (format!("The API key of account {}", account.id), format!("Run: cresset account key {}", account.id));
-            all.push(account.keys.iter().map(|key| key.expires).max().and_then(|end| expiry(&what, end, now, &remedy)));
+        let mut by_end = BTreeMap::<UnixSeconds, Vec<AccountId>>::new();
+        for account in self.accounts.snapshot().all().filter(|account| account.is_enabled()) {
+            if let Some(end) = account.keys.iter().map(|key| key.expires).max() {
+                by_end.entry(end).or_default().push(account.id);
+            }
         }
+        all.extend(by_end.iter().flat_map(|(end, accounts)| key_expiries(accounts, *end, now)));
         all.into_iter().flatten().collect()
     }
 
@@ -78,6 +83,16 @@ impl HubConditions {
         let away = away.iter().map(|hub| (hub.id.to_string(), text(hub.country, hub.domain.clone())));
         away.map(|(key, text)| Condition { key, text, after_s: AWAY_S }).collect()
     }
+}
+
+fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<Condition>> {
+    if accounts.len() > KEYS_NAMED_MAX {
+        return vec![expiry("A batch of API keys", end, now, "Run: cresset account list --expiring 21")];
+    }
+    let of_account = |id: &AccountId| {
+        expiry(&format!("The API key of account {id}"), end, now, &format!("Run: cresset account key {id}"))
+    };
+    accounts.iter().map(of_account).collect()
 }
 
 /// Its key changes with each reminder.
@@ -101,6 +116,15 @@ mod tests {
         assert_eq!(keys.len(), 4);
         assert_eq!((at(78), at(107)), (None, None));
         assert_eq!(at(100).unwrap().text, "The key expired at 1970-04-11T00:00:00Z. Renew it.");
+    }
+
+    #[test]
+    fn the_keys_of_an_import_get_one_reminder() {
+        let accounts = [0; 50].map(|_| AccountId::generate().unwrap());
+        let count = |accounts: &[AccountId]| {
+            key_expiries(accounts, UnixSeconds(DAY_S), UnixSeconds(0)).iter().flatten().count()
+        };
+        assert_eq!((count(&accounts[..2]), count(&accounts[..])), (2, 1));
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -281,9 +281,15 @@ impl EventReader<'_> {
 impl Events {
     /// The names of the accounts whose MISP server has pulled an event.
     pub(crate) fn pulled_by(&self, event: &ObjectUuid) -> Result<Vec<String>, StoreError> {
-        let mut names = Vec::new();
-        for account in self.accounts.snapshot().all() {
-            names.extend(self.pulled.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
+        let (accounts, mut names, mut from) = (self.accounts.snapshot(), Vec::new(), String::new());
+        // Few of a hub's accounts ever pull, so it goes from the rows of one to those of the next.
+        while let Some((row, _)) = self.pulled.range("", &from, 1)?.pop() {
+            let id = row.split('/').next().unwrap_or_default();
+            if let Some(account) = AccountId::parse(id).and_then(|id| accounts.get(&id)) {
+                names.extend(self.pulled.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
+            }
+            // `0` follows `/`.
+            from = format!("{id}0");
         }
         Ok(names)
     }

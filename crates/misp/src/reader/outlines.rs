@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use cresset_gateway::storage::KeyValues;
-use cresset_hub::access::{Grant, ObjectHandle};
+use cresset_hub::access::{AccountId, Grant, ObjectHandle};
 use cresset_interop::misp::server::Outline;
 use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -55,7 +55,7 @@ impl Events {
     pub(crate) fn holders(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
         let ids = BTreeSet::from_iter(self.outlines.stored.names(&format!("{}/account/", event.hyphenated()))?);
         let (accounts, mut holders) = (self.accounts.snapshot(), Vec::new());
-        for account in accounts.all().filter(|account| !ids.is_empty() && ids.contains(&account.id.to_string())) {
+        for account in ids.iter().filter_map(|id| accounts.get(&AccountId::parse(id)?)) {
             let told = self.last_served(&account.id, event)?.iter().map(|served| served.state.version).min();
             holders.push((account.name.clone(), ObjectVersion(told.unwrap_or_default())));
         }

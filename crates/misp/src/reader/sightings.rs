@@ -229,7 +229,7 @@ impl EventReader<'_> {
             return Some(self.account.organisation.name.clone());
         }
         let accounts = self.account.kind.is_own().then(|| self.events.accounts.snapshot())?;
-        let known = accounts.all().find(|account| account.organisation.uuid == *organisation);
+        let known = accounts.of_organisation(*organisation).next();
         known.map(|account| account.organisation.name.clone())
     }
 }
