@@ -6,6 +6,7 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+pub mod accounts;
 pub mod alerts;
 pub mod benign;
 pub mod blocklist;

@@ -1,14 +1,20 @@
 //! `cresset account`: who may call the national side.
 
+mod assets;
+mod table;
+
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::Client;
+use cresset_api::client::{Client, Query};
 use cresset_gateway::accounts::{
     AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
 };
 use cresset_hub::text::{clean, time};
 
+pub use self::assets::AssetsArguments;
+pub use self::table::{ExportArguments, ImportArguments};
+use crate::output::counted;
 use crate::{CommandError, Outcome, Output, Table, files};
 
 /// A certificate with its chain.
@@ -19,7 +25,24 @@ pub enum AccountCommand {
     /// Add an account. Its API key is printed only once.
     Add(AccountAddArguments),
     /// List the accounts and what each may see.
-    List,
+    List(AccountListArguments),
+    /// Show or change a constituent's networks, domains and products. It sees victims only inside them.
+    Assets(AssetsArguments),
+    /// Set the address for an account's notifications.
+    Email {
+        /// Account id, from `cresset account list`.
+        account: String,
+        /// The e-mail address.
+        #[arg(required_unless_present = "clear")]
+        address: Option<String>,
+        /// Remove the address.
+        #[arg(long, conflicts_with = "address")]
+        clear: bool,
+    },
+    /// Create and update constituents' accounts from a CSV file: all of them, or none.
+    Import(ImportArguments),
+    /// Write the constituents' accounts as CSV, without their keys.
+    Export(ExportArguments),
     /// Create a new API key. Older keys stay valid for two weeks.
     Key {
         /// Account id, from `cresset account list`.
@@ -101,6 +124,25 @@ pub struct AccountAddArguments {
 }
 
 #[derive(Debug, Args)]
+pub struct AccountListArguments {
+    /// Only accounts with this text in a name, sector, e-mail address or product, or with this address or domain in their assets.
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Only accounts of this type.
+    #[arg(long, value_enum)]
+    kind: Option<AccountKind>,
+    /// Only enabled accounts whose last key ends within so many days.
+    #[arg(long, value_name = "DAYS")]
+    expiring: Option<u64>,
+    /// List at most so many.
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
+    /// Skip so many.
+    #[arg(long, value_name = "N")]
+    offset: Option<usize>,
+}
+
+#[derive(Debug, Args)]
 pub struct AccountArguments {
     /// Account id, from `cresset account list`.
     pub(crate) account: String,
@@ -116,20 +158,37 @@ pub struct AccountRoleArguments {
 }
 
 pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
-    let order = match command {
-        AccountCommand::List => return output.finish(&client.get("/v1/accounts")?, list),
-        AccountCommand::Add(arguments) => add(arguments)?,
+    let (order, done) = match command {
+        AccountCommand::List(arguments) => return list(client, arguments, output),
+        AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
+        AccountCommand::Import(arguments) => return table::import(client, arguments, output),
+        AccountCommand::Export(arguments) => return table::export(client, arguments, output),
+        AccountCommand::Add(arguments) => (add(arguments)?, "is added"),
+        AccountCommand::Email { account, address, clear } => (
+            AccountRequest::Email { account: account.clone(), email: address.clone() },
+            if *clear { "has no e-mail address" } else { "has this e-mail address now" },
+        ),
         &AccountCommand::Key { ref account, days, at_once, read_only } => {
-            AccountRequest::Key { account: account.clone(), days, at_once, read_only }
+            (AccountRequest::Key { account: account.clone(), days, at_once, read_only }, "has a new key")
         }
-        AccountCommand::Grant(named) => AccountRequest::Grant { account: named.account.clone(), role: named.role },
-        AccountCommand::Revoke(named) => AccountRequest::Revoke { account: named.account.clone(), role: named.role },
-        AccountCommand::Disable(named) => AccountRequest::Disable { account: named.account.clone() },
-        AccountCommand::Enable(named) => AccountRequest::Enable { account: named.account.clone() },
-        AccountCommand::Remove(named) => AccountRequest::Remove { account: named.account.clone() },
+        AccountCommand::Grant(named) => {
+            (AccountRequest::Grant { account: named.account.clone(), role: named.role }, "has the alert role")
+        }
+        AccountCommand::Revoke(named) => (
+            AccountRequest::Revoke { account: named.account.clone(), role: named.role },
+            "does not have the alert role any more",
+        ),
+        AccountCommand::Disable(named) => (
+            AccountRequest::Disable { account: named.account.clone() },
+            "is disabled: its calls are refused from now on",
+        ),
+        AccountCommand::Enable(named) => (AccountRequest::Enable { account: named.account.clone() }, "is enabled"),
+        AccountCommand::Remove(named) => {
+            (AccountRequest::Remove { account: named.account.clone() }, "is removed, its name and keys with it")
+        }
     };
     let answer: AccountList = client.post("/v1/accounts", &order)?;
-    output.finish(&answer, |answer| outcome(command, answer))
+    output.finish(&answer, |answer| outcome(done, answer))
 }
 
 fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
@@ -160,18 +219,8 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> 
     })
 }
 
-fn outcome(command: &AccountCommand, answer: &AccountList) -> String {
+fn outcome(done: &str, answer: &AccountList) -> String {
     let Some(account) = answer.accounts.first() else { return String::new() };
-    let done = match command {
-        AccountCommand::Add(_) => "is added",
-        AccountCommand::Key { .. } => "has a new key",
-        AccountCommand::Grant(_) => "has the alert role",
-        AccountCommand::Revoke(_) => "does not have the alert role any more",
-        AccountCommand::Disable(_) => "is disabled: its calls are refused from now on",
-        AccountCommand::Enable(_) => "is enabled",
-        AccountCommand::Remove(_) => "is removed, its name and keys with it",
-        AccountCommand::List => "is there",
-    };
     let mut text = format!("Account {} ({}) {done}.\n", account.id, clean(&account.name));
     if let Some(key) = &answer.key {
         let end = account.keys_end.last().map(|end| time(*end)).unwrap_or_default();
@@ -182,13 +231,38 @@ fn outcome(command: &AccountCommand, answer: &AccountList) -> String {
     text
 }
 
-fn list(answer: &AccountList) -> String {
-    if answer.accounts.is_empty() {
-        return "Nobody may call the national side yet. `cresset account add` adds an account.\n".to_owned();
-    }
+fn list(client: &Client, arguments: &AccountListArguments, output: Output) -> Outcome {
+    let AccountListArguments { search, kind, expiring, limit, offset } = arguments;
+    let query = Query::default()
+        .with("search", search.as_ref())
+        .with("kind", kind.map(kind_name))
+        .with("expiring_days", *expiring)
+        .with("limit", *limit)
+        .with("offset", *offset);
+    let answer: AccountList = client.get_with("/v1/accounts", query)?;
+    let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
+    output.finish(&answer, |answer| match (answer.accounts.len(), answer.total, offset.unwrap_or(0)) {
+        (0, None | Some(0), _) if is_filtered => "No account matches.\n".to_owned(),
+        (0, None | Some(0), _) => {
+            "Nobody may call the national side yet. `cresset account add` adds an account.\n".to_owned()
+        }
+        (0, Some(total), _) => format!("This page is empty: the list ends with account {total}.\n"),
+        (count, Some(total), skipped) if skipped + count < total => {
+            let (first, last) = (skipped + 1, skipped + count);
+            format!("{}\nAccounts {first} to {last} of {total}. For more, use --offset {last}.\n", rows(answer))
+        }
+        _ => rows(answer),
+    })
+}
+
+fn kind_name(kind: AccountKind) -> String {
+    format!("{kind:?}").to_lowercase()
+}
+
+fn rows(answer: &AccountList) -> String {
     let mut table = Table::headed(0, &["account", "name", "organisation", "kind", "keys end", "rights"]);
     for account in &answer.accounts {
-        let kind = format!("{:?}", account.kind).to_lowercase();
+        let kind = kind_name(account.kind);
         let end = account.keys_end.iter().max().map(|end| time(*end)).unwrap_or_default();
         let end = account.disabled.map_or(end, |since| format!("disabled {}", time(since)));
         table.row([&account.id, &account.name, &account.organisation.name, &kind, &end, &rights(account)]);
@@ -214,5 +288,6 @@ fn rights(account: &AccountSummary) -> String {
     };
     let administers = if account.administers { "; administers" } else { "" };
     let alerts = if account.alerts { "; alerts" } else { "" };
-    format!("{tlp}{groups}{writes}{alerts}{administers}")
+    let assets = account.assets.map(|count| format!("; {}", counted(count, "asset"))).unwrap_or_default();
+    format!("{tlp}{groups}{writes}{alerts}{administers}{assets}")
 }

@@ -5,16 +5,66 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use cresset_gateway::accounts::{AccountAdmin, AccountList};
+use cresset_api::accounts::AccountTable;
+use cresset_gateway::accounts::{
+    AccountAdmin, AccountList, AccountQuery, AssetRequest, IMPORT_BYTES_MAX, ImportOptions, ImportReport,
+    OrganisationAssets,
+};
+use serde::Deserialize;
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, blocking, read, read_json};
 use crate::socket::Caller;
 
-pub async fn list(State(admin): State<Arc<AccountAdmin>>) -> Answer<AccountList> {
-    Ok(Json(admin.list()))
+/// All assets of a large organisation.
+const ASSETS_BYTES_MAX: usize = 8 << 20;
+
+type Admin = State<Arc<AccountAdmin>>;
+
+/// The query of `GET /v1/accounts/assets`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AssetsQuery {
+    account: String,
 }
 
-pub async fn order(State(admin): State<Arc<AccountAdmin>>, caller: Caller, body: Body) -> Answer<AccountList> {
+/// The query of `GET /v1/accounts/export`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExportQuery {
+    search: Option<String>,
+}
+
+pub async fn list(State(admin): Admin, query: Asked<AccountQuery>) -> Answer<AccountList> {
+    let query = asked(query)?;
+    Ok(Json(blocking(move || Ok(admin.find(&query))).await?))
+}
+
+pub async fn order(State(admin): Admin, caller: Caller, body: Body) -> Answer<AccountList> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(admin.apply(caller.person()?, order)?))
+    Ok(Json(blocking(move || Ok(admin.apply(caller.person()?, order)?)).await?))
+}
+
+pub async fn assets(State(admin): Admin, query: Asked<AssetsQuery>) -> Answer<OrganisationAssets> {
+    Ok(Json(admin.assets(&asked(query)?.account)?))
+}
+
+pub async fn change_assets(State(admin): Admin, caller: Caller, body: Body) -> Answer<OrganisationAssets> {
+    let request: AssetRequest = read_json(body, ASSETS_BYTES_MAX).await?;
+    Ok(Json(blocking(move || Ok(admin.change_assets(caller.person()?, &request)?)).await?))
+}
+
+pub async fn import(
+    State(admin): Admin,
+    caller: Caller,
+    query: Asked<ImportOptions>,
+    body: Body,
+) -> Answer<ImportReport> {
+    let (uid, options) = (caller.person()?, asked(query)?);
+    let file = read(body, IMPORT_BYTES_MAX).await?;
+    Ok(Json(blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
+}
+
+pub async fn export(State(admin): Admin, query: Asked<ExportQuery>) -> Answer<AccountTable> {
+    let ExportQuery { search } = asked(query)?;
+    Ok(Json(blocking(move || Ok(AccountTable { csv: admin.export(search) })).await?))
 }

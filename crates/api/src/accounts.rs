@@ -1,0 +1,10 @@
+//! The export of accounts. The other requests and responses are those of `cresset_gateway::accounts`.
+
+use serde::{Deserialize, Serialize};
+
+/// `GET /v1/accounts/export`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AccountTable {
+    /// The constituents' accounts as CSV.
+    pub csv: String,
+}

@@ -1,0 +1,78 @@
+//! `cresset account assets`.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use cresset_api::client::{Client, Query};
+use cresset_gateway::accounts::{AssetChange, AssetLists, AssetRequest, OrganisationAssets};
+use cresset_hub::text::clean;
+use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
+
+use crate::output::counted;
+use crate::{CommandError, Outcome, Output, Table, files};
+
+const ROUTE: &str = "/v1/accounts/assets";
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("entries").multiple(true).args(["network", "domain", "product", "from"])))]
+pub struct AssetsArguments {
+    /// Id of any account of the constituent, from `cresset account list`.
+    account: String,
+    /// A network, an address, a range such as 198.51.100.10-198.51.100.20, or an autonomous system such as AS64500.
+    #[arg(long, value_name = "NETWORK,..", value_delimiter = ',')]
+    network: Vec<String>,
+    /// A domain, with its subdomains.
+    #[arg(long, value_name = "DOMAIN,..", value_delimiter = ',')]
+    domain: Vec<String>,
+    /// A CPE name, a package URL, or words such as "Fortinet FortiOS 7.2.4". Repeat it for several.
+    #[arg(long)]
+    product: Vec<String>,
+    /// A file with an asset on each line, or CSV with the columns networks, domains and products.
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Remove the given assets instead of adding them.
+    #[arg(long, requires = "entries", conflicts_with = "replace")]
+    remove: bool,
+    /// Keep only the given assets.
+    #[arg(long, requires = "entries")]
+    replace: bool,
+    /// Remove all assets. With a need to know, the constituent then sees every victim.
+    #[arg(long, conflicts_with_all = ["entries", "remove", "replace"])]
+    clear: bool,
+}
+
+pub(super) fn run(client: &Client, arguments: &AssetsArguments, output: Output) -> Outcome {
+    let AssetsArguments { account, network, domain, product, from, remove, replace, clear } = arguments;
+    let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
+    if let Some(path) = from {
+        let listed = read_file(files::read(path, ASSET_FILE_BYTES_MAX)?)
+            .map_err(|error| CommandError::input(path, error.to_string(), error.hint))?;
+        let listed = AssetLists::of(Some(&listed));
+        assets.networks.extend(listed.networks);
+        assets.domains.extend(listed.domains);
+        assets.products.extend(listed.products);
+    }
+    let orders = [(*clear, AssetChange::Clear), (*remove, AssetChange::Remove), (*replace, AssetChange::Replace)];
+    let adds = (from.is_some() || assets != AssetLists::default()).then_some(AssetChange::Add);
+    let answer: OrganisationAssets =
+        match orders.into_iter().find_map(|(is_set, order)| is_set.then_some(order)).or(adds) {
+            Some(order) => client.post(ROUTE, &AssetRequest { order, account: account.clone(), assets })?,
+            None => client.get_with(ROUTE, Query::default().with("account", Some(account)))?,
+        };
+    output.finish(&answer, described)
+}
+
+fn described(answer: &OrganisationAssets) -> String {
+    let (mut table, mut count) = (Table::new(2), 0);
+    for (kind, _, text) in answer.assets.entries() {
+        table.row([kind.name(), text]);
+        count += 1;
+    }
+    let sees = match (answer.need_to_know, count) {
+        (false, _) => "This account sees no victims, because it has no need to know.",
+        (true, 0) => "This account sees every victim that policy shows it.",
+        (true, _) => "This account sees victims only inside them.",
+    };
+    let (name, accounts) = (clean(&answer.organisation), counted(answer.accounts, "account"));
+    format!("{name} ({accounts}) has {}. {sees}\n{}", counted(count, "asset"), table.render())
+}
