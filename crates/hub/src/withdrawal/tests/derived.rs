@@ -315,7 +315,7 @@ async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absen
     let access = Access::new(at.log.clone(), at.policy.clone(), at.catalog.clone(), sources, pap);
     let reader_of = |kind| {
         let account = AccountId::generate().unwrap();
-        let principal = Principal { account, organisation: id(0), client: Client::new(kind) };
+        let principal = Principal { account, organisation: id(0), client: Client::new(kind), assets: None };
         access.reader(principal, Surface::Misp, Arc::downgrade(&request))
     };
     let seen = |reader: &Reader<'_>, number: u8| {
