@@ -1,5 +1,6 @@
 // The console in Chromium, against three real hubs. Run it with .ci/test-console.
 import { after, before, describe, it } from "node:test";
+import * as admin from "./admin.js";
 import { launch } from "./browser.js";
 import * as duty from "./duty.js";
 import { up } from "./network.js";
@@ -22,6 +23,9 @@ const TESTS = [
   sharing.searchFindsADefangedValue,
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
   duty.anEarlyWarningGoesToTheCsirtsNetwork,
+  admin.aConstituentIsAddedWithItsAssets,
+  admin.constituentsAreImportedAfterADryRun,
+  admin.aSubscriptionIsChanged,
   signin.aLinkWorksOnce,
   signin.disablingAnAccountEndsItsSession,
   signin.anAuditorSeesTheLogOnly,

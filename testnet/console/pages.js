@@ -22,6 +22,9 @@ async function allPages(page, ids) {
     request: `/alerts/requests/${ids.request}`,
     "request-new": "/alerts/requests/new",
     object: `/objects/${ids.phishing}`,
+    "account-new": "/accounts/new",
+    "account-new-person": "/accounts/new?kind=person",
+    "account-import": "/accounts/import",
     "sign-in": "/signin",
   };
 }

@@ -126,7 +126,7 @@ impl Console {
                 .merge(operate::routes(operations))
         });
 
-        let pages = pages.merge(crate::subscriptions::routes(self.notifier.clone()));
+        let pages = pages.merge(crate::accounts::routes()).merge(crate::subscriptions::routes(self.notifier.clone()));
 
         pages.merge(participation::routes(self.activity.clone()))
     }

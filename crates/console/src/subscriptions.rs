@@ -185,7 +185,7 @@ impl ChannelRow {
             (None, None) => (Tone::Idle, "Not used yet"),
         };
         let severity = status.severity.map(|severity| format!("{} and above", text::label(severity)));
-        let sectors = status.sectors.iter().map(|sector| sector_name(sector));
+        let sectors = status.sectors.iter().map(sector_name);
         let accounts = viewer.context().accounts.snapshot();
         let changer = status.changed.as_ref().and_then(|change| accounts.get(&AccountId::parse(&change.account)?));
         Self {

@@ -46,7 +46,7 @@ type Request = (String, Vec<(&'static str, String)>);
 /// A name, the request from the round and the number of events held, and a text that the page must have.
 type Page = (&'static str, fn(usize, usize) -> Request, &'static str);
 
-const PAGES: [Page; 17] = [
+const PAGES: [Page; 18] = [
     ("situation", |_, _| get("/"), "<h1>"),
     ("inbox", |_, _| get("/inbox"), "<h1>"),
     ("alerts", |_, _| get("/alerts"), "<h1>"),
@@ -61,7 +61,8 @@ const PAGES: [Page; 17] = [
     ("consortium", |_, _| get("/consortium"), "Duty contacts"),
     ("participation", |_, _| get("/participation"), "<h1>"),
     ("health", |_, _| get("/health"), "Signing"),
-    ("connections", |_, _| get("/connections"), "Accounts"),
+    ("connections", |_, _| get("/connections"), "Systems"),
+    ("accounts", |_, _| get("/accounts"), "Kind and rights"),
     ("policy", |_, _| get("/policy"), "Rules in force"),
     ("log, one leaf", |round, held| get(&format!("/log?leaf={}", spread(round, held, 0, 1))), "Proof file"),
 ];

@@ -15,6 +15,7 @@ pub enum Nav {
     Participation,
     Health,
     Connections,
+    Accounts,
     Subscriptions,
     Policy,
     Log,
@@ -24,7 +25,7 @@ pub enum Nav {
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
     ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts]),
     ("Share", &[Nav::Search, Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
-    ("Operate", &[Nav::Health, Nav::Connections, Nav::Subscriptions, Nav::Policy, Nav::Log]),
+    ("Operate", &[Nav::Health, Nav::Connections, Nav::Accounts, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
 
 impl Nav {
@@ -55,6 +56,7 @@ impl Nav {
             Self::Participation => ("Participation", "/participation", "chart-column"),
             Self::Health => ("Health", "/health", "activity"),
             Self::Connections => ("Connections", "/connections", "plug"),
+            Self::Accounts => ("Accounts", "/accounts", "users"),
             Self::Subscriptions => ("Subscriptions", "/subscriptions", "bell"),
             Self::Policy => ("Policy", "/policy", "scale"),
             Self::Log => ("Log", "/log", "scroll-text"),

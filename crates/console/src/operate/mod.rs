@@ -7,7 +7,7 @@ mod log;
 mod policy;
 
 use axum::Router;
-use axum::routing::{get, post};
+use axum::routing::get;
 
 use crate::operations::{Operations, Verdict};
 use crate::ui::Tone;
@@ -17,7 +17,6 @@ pub(crate) fn routes(operations: &Operations) -> Router {
         .route("/consortium", get(consortium::show))
         .route("/health", get(health::show))
         .route("/connections", get(connections::show))
-        .route("/connections/alert-role", post(connections::set_alert_role))
         .route("/policy", get(policy::show))
         .route("/log", get(log::show))
         .route("/log/proof", get(log::proof))

@@ -1,0 +1,126 @@
+//! Adds an account that does not publish.
+
+use askama::Template;
+use cresset_gateway::accounts::{
+    AccountAdmin, AccountError, AccountKind, AccountList, AccountOrganisation, AccountRequest, AssetChange, AssetLists,
+    AssetRequest,
+};
+use cresset_policy::ClientKind;
+use cresset_policy::input::Sector;
+
+use super::present::{KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
+use super::{assets, rights};
+use crate::alerts::present::sector_name;
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::operations::user_number;
+
+#[derive(Template)]
+#[template(path = "accounts/new.html")]
+struct NewPage {
+    page: Page,
+    form: Fields,
+    is_constituent: bool,
+    is_person: bool,
+    rights: Vec<(&'static str, &'static str)>,
+    sectors: Vec<(String, String)>,
+    groups: Vec<(String, String)>,
+}
+
+pub(super) async fn show(viewer: Viewer, query: Fields) -> PageResult {
+    viewer.require_operator()?;
+    let form = Fields::default().with("kind", query.text("kind")).with("days", KEY_DAYS_DEFAULT.to_string());
+    let form = match kind(&viewer, &form)?.1 {
+        ClientKind::Person => form.with("organisation", &viewer.account.organisation.name),
+        _ => form,
+    };
+    page(&viewer, form)
+}
+
+pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    let (kind, client) = kind(&viewer, &form)?;
+    let rights = rights::chosen(&viewer.account, client, &form)?;
+    let (name, organisation) = (form.required("name"), form.required("organisation"));
+    // Also stops a form that is sent twice.
+    if viewer.context().accounts.snapshot().all().any(|it| it.name == name && it.organisation.name == organisation) {
+        form.reject("name", "the organisation has an account of this name already");
+    }
+    let request = AccountRequest::Add {
+        name,
+        kind,
+        organisation: AccountOrganisation {
+            name: organisation,
+            uuid: None,
+            sector: form.optional("sector"),
+            public_body: form.has("public_body", "yes"),
+        },
+        cleared: rights.contains("cleared"),
+        need_to_know: rights.contains("need-to-know"),
+        groups: form.all("groups"),
+        certificate: None,
+        publishes: false,
+        contributes: rights.contains("contributes"),
+        administers: rights.contains("administers"),
+        alerts: false,
+        subject: form.optional("subject"),
+        read_only: form.has("read_only", "yes"),
+        days: key_days(&mut form),
+    };
+    let (email, assets, user) = (assets::email(&mut form), assets::read(&mut form), user_number(&viewer.account.id));
+    match attempt(&viewer, &mut form, move |admin| add(admin, user, request, email, assets)).await? {
+        Some(added) => show_key(&viewer, added, client == ClientKind::Person),
+        None => page(&viewer, form),
+    }
+}
+
+/// All or nothing: a constituent without its assets would see every victim.
+fn add(
+    admin: &AccountAdmin,
+    user: u32,
+    request: AccountRequest,
+    email: Option<String>,
+    assets: AssetLists,
+) -> Result<AccountList, AccountError> {
+    let added = admin.apply(user, request)?;
+    let account = added.accounts.first().ok_or(AccountError::NotFound)?.id.clone();
+    let complete = || -> Result<(), AccountError> {
+        if email.is_some() {
+            admin.apply(user, AccountRequest::Email { account: account.clone(), email })?;
+        }
+        if assets != AssetLists::default() {
+            admin.change_assets(user, &AssetRequest { order: AssetChange::Add, account: account.clone(), assets })?;
+        }
+        Ok(())
+    };
+    if let Err(error) = complete() {
+        admin.apply(user, AccountRequest::Remove { account })?;
+        return Err(error);
+    }
+    Ok(added)
+}
+
+fn kind(viewer: &Viewer, form: &Fields) -> Result<(AccountKind, ClientKind), PageError> {
+    match form.text("kind") {
+        "" | "constituent" => Ok((AccountKind::Constituent, ClientKind::Constituent)),
+        "organisation" => Ok((AccountKind::Organisation, ClientKind::Organisation)),
+        "person" if viewer.account.handles_alerts() => Ok((AccountKind::Person, ClientKind::Person)),
+        "person" => Err(PageError::forbidden("A new person has the alert role, which your account lacks.")),
+        _ => Err(PageError::forbidden("The console adds constituents, systems and people.")
+            .hint("Add an auditor with `cresset account add --kind auditor`.")),
+    }
+}
+
+fn page(viewer: &Viewer, form: Fields) -> PageResult {
+    let kind = kind(viewer, &form)?.1;
+    let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), sector_name(name)));
+    let page = NewPage {
+        page: viewer.page(Nav::Accounts, "Add an account"),
+        is_constituent: kind == ClientKind::Constituent,
+        is_person: kind == ClientKind::Person,
+        rights: rights::options(&viewer.account, kind),
+        sectors: std::iter::once((String::new(), "None".to_owned())).chain(sectors).collect(),
+        groups: groups(viewer),
+        form,
+    };
+    render_with(page.form.status(), &page)
+}

@@ -1,0 +1,38 @@
+//! The fields for a constituent's networks, domains, products and contact address.
+
+use cresset_gateway::accounts::AssetLists;
+use cresset_interop::assets::{Asset, AssetKind};
+use cresset_interop::observable::Mailbox;
+
+use crate::frame::Fields;
+
+/// Faults that are shown for one field.
+const FAULTS_MAX: usize = 10;
+
+/// Records each fault with its line.
+pub(super) fn read(form: &mut Fields) -> AssetLists {
+    AssetLists {
+        networks: list(form, "networks", AssetKind::Network),
+        domains: list(form, "domains", AssetKind::Domain),
+        products: list(form, "products", AssetKind::Product),
+    }
+}
+
+pub(super) fn email(form: &mut Fields) -> Option<String> {
+    form.parse("email", |text| Mailbox::read(text).map(|mailbox| mailbox.to_string()).ok_or("enter one e-mail address"))
+}
+
+fn list(form: &mut Fields, name: &str, kind: AssetKind) -> Vec<String> {
+    let (mut entries, mut faults) = (Vec::new(), Vec::new());
+    for (number, line) in (1usize..).zip(form.raw(name).lines()) {
+        match Asset::read_list(kind, line) {
+            Ok(assets) => entries.extend(assets.iter().map(Asset::to_string)),
+            Err(error) => faults.push(format!("line {number}: {error}")),
+        }
+        if faults.len() == FAULTS_MAX {
+            break;
+        }
+    }
+    faults.into_iter().for_each(|fault| form.reject(name, fault));
+    entries
+}

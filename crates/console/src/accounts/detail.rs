@@ -1,0 +1,183 @@
+//! One account, and what an operator does to it.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::Path;
+use axum::response::{IntoResponse, Redirect};
+use cresset_gateway::accounts::{
+    Account, AccountRequest, AccountRole, AssetChange, AssetLists, AssetRequest, KeyScope,
+};
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_policy::ClientKind;
+
+use super::present::{AccountRow, KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
+use super::{assets, rights};
+use crate::alerts::present::sector_name;
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::operations::user_number;
+
+#[derive(Template)]
+#[template(path = "accounts/detail.html")]
+struct DetailPage {
+    page: Page,
+    account: Arc<Account>,
+    row: AccountRow,
+    sector: Option<String>,
+    /// The number under which records name a person.
+    user: Option<u32>,
+    form: Fields,
+    is_saved: bool,
+    /// Why the viewer cannot manage it.
+    obstacle: Option<&'static str>,
+    may_give_key: bool,
+    may_disable: bool,
+    rights: Vec<(&'static str, &'static str)>,
+    groups: Vec<(String, String)>,
+}
+
+pub(super) async fn show(viewer: Viewer, Path(id): Path<String>, query: Fields) -> PageResult {
+    page(&viewer, find(&viewer, &id)?, Fields::default(), query.has("saved", "yes"))
+}
+
+pub(super) async fn act(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
+    change(&viewer, &id, fields).await
+}
+
+/// The form that the page of connections used to have.
+pub(super) async fn set_alert_role(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    if !matches!(fields.text("action"), "grant" | "revoke") {
+        return Err(PageError::bad_request("A role is granted or revoked."));
+    }
+    let id = fields.text("account").to_owned();
+    change(&viewer, &id, fields).await
+}
+
+fn find(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
+    viewer.require_operator()?;
+    let accounts = viewer.context().accounts.snapshot();
+    AccountId::parse(id).and_then(|id| accounts.get(&id).cloned()).ok_or_else(PageError::not_found)
+}
+
+async fn change(viewer: &Viewer, id: &str, mut form: Fields) -> PageResult {
+    let (found, user) = (find(viewer, id)?, user_number(&viewer.account.id));
+    let action = form.text("action").to_owned();
+    authorise(&viewer.account, &found, &action)?;
+    let (account, role) = (found.id.to_string(), AccountRole::Alerts);
+    let request = match action.as_str() {
+        "grant" => Some(AccountRequest::Grant { account, role }),
+        "revoke" => Some(AccountRequest::Revoke { account, role }),
+        "disable" => Some(AccountRequest::Disable { account }),
+        "enable" => Some(AccountRequest::Enable { account }),
+        "email" => Some(AccountRequest::Email { account, email: assets::email(&mut form) }),
+        "key" => {
+            let (at_once, read_only) = (form.has("at_once", "yes"), form.has("read_only", "yes"));
+            Some(AccountRequest::Key { account, days: key_days(&mut form), at_once, read_only })
+        }
+        "assets" => {
+            let request = asset_request(&found, &mut form);
+            attempt(viewer, &mut form, move |admin| admin.change_assets(user, &request)).await?;
+            None
+        }
+        "rights" => {
+            set_rights(viewer, &found, &form).await?;
+            None
+        }
+        _ => return Err(PageError::bad_request("The form names no action.")),
+    };
+    if let Some(request) = request
+        && let Some(changed) = attempt(viewer, &mut form, move |admin| admin.apply(user, request)).await?
+        && changed.key.is_some()
+    {
+        return show_key(viewer, changed, false);
+    }
+    match form.is_valid() {
+        true => Ok(Redirect::to(&format!("/accounts/{}?saved=yes", found.id)).into_response()),
+        false => page(viewer, found, form, false),
+    }
+}
+
+fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), PageError> {
+    let (is_allowed, refusal) = match action {
+        "grant" | "revoke" => (operator.handles_alerts(), "Your account does not have the alert role."),
+        "disable" => (rights::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
+        _ => {
+            rights::require_manageable(operator, account)?;
+            (
+                action != "key" || rights::may_give_key(operator, account),
+                "A person's key is not for a colleague to see.",
+            )
+        }
+    };
+    let refuse = || PageError::forbidden(refusal).hint("The command `cresset account` can do it.");
+    is_allowed.then_some(()).ok_or_else(refuse)
+}
+
+/// Without assets an organisation sees every victim, so removing the last one takes a tick.
+fn asset_request(account: &Account, form: &mut Fields) -> AssetRequest {
+    let assets = assets::read(form);
+    let is_empty = assets == AssetLists::default();
+    if is_empty && form.is_valid() && account.assets.is_some() && !form.has("clear", "yes") {
+        form.reject("clear", "without assets, the organisation sees every victim that policy shows it; tick the box");
+    }
+    let order = if is_empty { AssetChange::Clear } else { AssetChange::Replace };
+    AssetRequest { order, account: account.id.to_string(), assets }
+}
+
+/// What the form did not offer stays as it is.
+async fn set_rights(viewer: &Viewer, account: &Account, form: &Fields) -> Result<(), PageError> {
+    let offered = rights::options(&viewer.account, account.kind);
+    let chosen = rights::chosen(&viewer.account, account.kind, form)?;
+    let membership = viewer.context().hub.membership();
+    let groups = membership.groups.values().filter(|_| account.is_constituent());
+    let groups = Vec::from_iter(groups.map(|group| (group.id, form.has("groups", group.id))));
+    let change = move |account: &mut Account| {
+        for (name, flag) in rights::flags(account) {
+            if offered.iter().any(|(right, _)| *right == name) {
+                *flag = chosen.contains(name);
+            }
+        }
+        account.groups.retain(|id| groups.iter().all(|(known, _)| known != id));
+        account.groups.extend(groups.iter().filter_map(|(id, is_chosen)| is_chosen.then_some(*id)));
+    };
+    let (accounts, id) = (viewer.context().accounts.clone(), account.id);
+    viewer.blocking(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
+    tracing::info!(account = %id, uid = user_number(&viewer.account.id), "the rights of an account were changed");
+    Ok(())
+}
+
+/// The stored values after the typed ones. A field shows its first value, so only that of a refused form differs.
+fn filled(typed: Fields, account: &Account) -> Fields {
+    let AssetLists { networks, domains, products } = AssetLists::of(account.assets.as_deref());
+    let mut form = typed.with("networks", networks.join("\n")).with("domains", domains.join("\n"));
+    form = form.with("products", products.join("\n")).with("days", KEY_DAYS_DEFAULT.to_string());
+    form = form.with("email", account.email.clone().unwrap_or_default());
+    let mut copy = account.clone();
+    let held = rights::flags(&mut copy).into_iter().filter(|(_, flag)| **flag);
+    form = held.fold(form, |form, (right, _)| form.with("rights", right));
+    // A new key must not do more than the old one by oversight.
+    if !form.has("action", "key") && account.keys.last().is_some_and(|key| key.scope == KeyScope::Read) {
+        form = form.with("read_only", "yes");
+    }
+    account.groups.iter().fold(form, |form, group| form.with("groups", group.to_string()))
+}
+
+fn page(viewer: &Viewer, account: Arc<Account>, typed: Fields, is_saved: bool) -> PageResult {
+    let (page, operator) = (viewer.page(Nav::Accounts, &account.name), &viewer.account);
+    let page = DetailPage {
+        row: AccountRow::new(&account, page.now),
+        sector: account.organisation.sector.map(|sector| sector_name(sector.name())),
+        user: (account.kind == ClientKind::Person).then(|| user_number(&account.id)),
+        form: filled(typed, &account),
+        obstacle: rights::obstacle(operator, &account),
+        may_give_key: rights::may_give_key(operator, &account),
+        may_disable: rights::may_disable(operator, &account),
+        rights: rights::options(operator, account.kind),
+        groups: if account.is_constituent() { groups(viewer) } else { Vec::new() },
+        is_saved,
+        account,
+        page,
+    };
+    render_with(page.form.status(), &page)
+}

@@ -1,0 +1,146 @@
+//! Imports constituents from CSV: a dry run, its confirmation, and the new keys as one download.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::State;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Redirect};
+use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
+use cresset_hub::access::AccountId;
+use zeroize::Zeroizing;
+
+use super::present::{KEY_DAYS_DEFAULT, attempt, key_days};
+use super::rights::obstacle;
+use super::shelf::Shelf;
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Upload, Viewer, render, render_with};
+use crate::operations::user_number;
+
+/// Accounts that a dry run lists.
+const LISTED_MAX: usize = 100;
+
+/// What waits for an operator's next request.
+#[derive(Default)]
+pub(super) struct Waiting {
+    files: Shelf<(Vec<u8>, ImportOptions)>,
+    /// As CSV.
+    keys: Shelf<Zeroizing<String>>,
+}
+
+#[derive(Template)]
+#[template(path = "accounts/import.html")]
+struct ImportPage {
+    page: Page,
+    form: Fields,
+    /// How many accounts the import before this page has created and updated.
+    done: Option<(u64, u64)>,
+    /// The ticket of keys that wait.
+    keys: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "accounts/dry_run.html")]
+struct DryRunPage {
+    page: Page,
+    report: ImportReport,
+    ticket: String,
+}
+
+pub(super) async fn show(State(waiting): State<Arc<Waiting>>, viewer: Viewer, query: Fields) -> PageResult {
+    viewer.require_operator()?;
+    let count = |name: &str| query.text(name).parse::<u64>().ok();
+    let form = Fields::default().with("days", KEY_DAYS_DEFAULT.to_string());
+    page(&waiting, &viewer, form, count("created").zip(count("updated")))
+}
+
+pub(super) async fn submit(
+    State(waiting): State<Arc<Waiting>>,
+    viewer: Viewer,
+    Form { fields, files }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    match fields.text("action") {
+        "import" => import(&waiting, &viewer, fields).await,
+        "keys" => {
+            let keys = waiting.keys.take(&viewer.account.id, fields.text("ticket")).ok_or_else(|| {
+                PageError::bad_request("The keys were downloaded before, or have waited for more than an hour.")
+                    .hint("Import the file again, with new keys for the accounts that exist.")
+            })?;
+            let name = "attachment; filename=\"account-keys.csv\"";
+            let headers = [(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, name)];
+            Ok((headers, keys.as_str().to_owned()).into_response())
+        }
+        _ => dry_run(&waiting, &viewer, fields, files).await,
+    }
+}
+
+async fn dry_run(waiting: &Waiting, viewer: &Viewer, mut form: Fields, files: Vec<Upload>) -> PageResult {
+    let options = ImportOptions {
+        dry_run: false,
+        days: key_days(&mut form),
+        read_only: form.has("read_only", "yes"),
+        new_keys: form.has("new_keys", "yes"),
+        ignore_columns: form.text("ignore_columns").to_owned(),
+    };
+    let file = files.into_iter().next().map(|file| file.bytes).unwrap_or_default();
+    if file.is_empty() {
+        form.reject("file", "choose a CSV file that is not empty");
+    }
+    let (operator, accounts) = (viewer.account.clone(), viewer.context().accounts.clone());
+    let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
+        Ok((checked(admin, &accounts, &operator, &file, &options)?, file, options))
+    };
+    let Some((mut report, file, options)) = attempt(viewer, &mut form, check).await? else {
+        return page(waiting, viewer, form, None);
+    };
+    report.accounts.truncate(LISTED_MAX);
+    let ticket = waiting.files.put(viewer.account.id, (file, options));
+    render(&DryRunPage { page: viewer.page(Nav::Accounts, "Dry run of the import"), report, ticket })
+}
+
+async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> PageResult {
+    let (operator, accounts) = (viewer.account.clone(), viewer.context().accounts.clone());
+    if waiting.keys.ticket(&operator.id).is_some() {
+        form.reject("", "Download the keys of your last import first.");
+        return page(waiting, viewer, form, None);
+    }
+    let (file, options) = waiting.files.take(&operator.id, form.text("ticket")).ok_or_else(|| {
+        PageError::bad_request("This dry run was confirmed before, or is no longer kept.").hint("Check the file again.")
+    })?;
+    let kept = waiting.clone();
+    // The keys are kept on that thread, which goes on if the browser leaves.
+    let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
+        checked(admin, &accounts, &operator, &file, &options)?;
+        let mut report = admin.import(user_number(&operator.id), file, &options)?;
+        if report.keys > 0 {
+            kept.keys.put(operator.id, Zeroizing::new(report.take_keys()));
+        }
+        Ok(format!("/accounts/import?created={}&updated={}", report.created, report.updated))
+    };
+    match attempt(viewer, &mut form, apply).await? {
+        Some(next) => Ok(Redirect::to(&next).into_response()),
+        None => page(waiting, viewer, form, None),
+    }
+}
+
+/// A dry run that changes only accounts which the operator may manage.
+fn checked(
+    admin: &AccountAdmin,
+    accounts: &Accounts,
+    operator: &Account,
+    file: &[u8],
+    options: &ImportOptions,
+) -> Result<ImportReport, AccountError> {
+    let options = ImportOptions { dry_run: true, ..options.clone() };
+    let (report, index) = (admin.import(user_number(&operator.id), file.to_vec(), &options)?, accounts.snapshot());
+    let refusal = report.accounts.iter().find_map(|row| {
+        let reason = obstacle(operator, index.get(&AccountId::parse(row.id.as_deref()?)?)?)?;
+        Some(AccountError::Invalid(format!("line {}: {reason}", row.line)))
+    });
+    refusal.map_or(Ok(report), Err)
+}
+
+fn page(waiting: &Waiting, viewer: &Viewer, form: Fields, done: Option<(u64, u64)>) -> PageResult {
+    let (page, keys) = (viewer.page(Nav::Accounts, "Import constituents"), waiting.keys.ticket(&viewer.account.id));
+    render_with(form.status(), &ImportPage { page, form, done, keys })
+}

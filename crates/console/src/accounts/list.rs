@@ -1,0 +1,82 @@
+//! Finds accounts. The search is posted, because names and networks must stay out of URLs.
+
+use askama::Template;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::IntoResponse;
+use cresset_gateway::accounts::{AccountKind, AccountQuery};
+use cresset_hub::access::AccountId;
+
+use super::present::{AccountRow, KEY_WARN_DAYS, admin};
+use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render};
+
+const ACCOUNTS_PER_PAGE: usize = 50;
+const FILTERS: [(&str, &str); 6] = [
+    ("", "All accounts"),
+    ("constituent", "Constituents"),
+    ("person", "People"),
+    ("organisation", "Systems"),
+    ("auditor", "Auditors"),
+    ("expiring", "Key expires soon, or has"),
+];
+
+#[derive(Template)]
+#[template(path = "accounts/list.html")]
+struct ListPage {
+    page: Page,
+    form: Fields,
+    filters: [(&'static str, &'static str); 6],
+    /// Empty unless the viewer is an operator.
+    accounts: Vec<AccountRow>,
+    /// Matches before this page.
+    offset: usize,
+    total: usize,
+}
+
+impl ListPage {
+    fn previous(&self) -> usize {
+        self.offset.saturating_sub(ACCOUNTS_PER_PAGE)
+    }
+
+    fn end(&self) -> usize {
+        self.offset + self.accounts.len()
+    }
+}
+
+pub(super) async fn show(viewer: Viewer) -> PageResult {
+    list(viewer, Fields::default()).await
+}
+
+pub(super) async fn search(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    list(viewer, fields).await
+}
+
+pub(super) async fn export(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    let admin = admin(&viewer);
+    let table = viewer.blocking(move || Ok(admin.export(fields.optional("search")))).await?;
+    let headers =
+        [(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, "attachment; filename=\"constituents.csv\"")];
+    Ok((headers, table).into_response())
+}
+
+async fn list(viewer: Viewer, form: Fields) -> PageResult {
+    let page = viewer.page(Nav::Accounts, "Accounts");
+    let mut shown = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
+    if viewer.may_act() {
+        let (admin, filter) = (admin(&viewer), shown.form.text("filter"));
+        let query = AccountQuery {
+            search: shown.form.optional("search"),
+            kind: serde_json::from_value::<AccountKind>(filter.into()).ok(),
+            expiring_days: (filter == "expiring").then_some(KEY_WARN_DAYS),
+            offset: shown.form.text("offset").parse().unwrap_or(0),
+            limit: Some(ACCOUNTS_PER_PAGE),
+        };
+        shown.offset = query.offset;
+        let found = viewer.blocking(move || Ok(admin.find(&query))).await?;
+        let (index, now) = (viewer.context().accounts.snapshot(), shown.page.now);
+        let accounts = found.accounts.iter().filter_map(|account| index.get(&AccountId::parse(&account.id)?));
+        shown.accounts = accounts.map(|account| AccountRow::new(account, now)).collect();
+        shown.total = found.total.unwrap_or_default();
+    }
+    render(&shown)
+}

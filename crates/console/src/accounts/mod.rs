@@ -1,0 +1,28 @@
+//! Accounts, for operators. What would let one person act as two stays on the command line: see [`rights`].
+
+mod add;
+mod assets;
+mod detail;
+mod import;
+mod list;
+mod present;
+mod rights;
+mod shelf;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::{get, post};
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/accounts", get(list::show).post(list::search))
+        .route("/accounts/export", post(list::export))
+        .route("/accounts/new", get(add::show).post(add::submit))
+        .route("/accounts/import", get(import::show).post(import::submit))
+        .route("/accounts/{id}", get(detail::show).post(detail::act))
+        .route("/connections/alert-role", post(detail::set_alert_role))
+        .with_state(Arc::<import::Waiting>::default())
+}

@@ -1,0 +1,118 @@
+//! What the pages about accounts share.
+
+use askama::Template;
+use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, AccountList};
+use cresset_hub::error::ServiceError;
+use cresset_policy::ClientKind;
+use cresset_protocol::ids::UnixSeconds;
+
+use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
+use crate::ui::{Tone, text};
+
+/// Time to rotate a key.
+pub(super) const KEY_WARN_DAYS: u64 = 30;
+const KEY_WARN_S: u64 = KEY_WARN_DAYS * 86_400;
+pub(super) const KEY_DAYS_DEFAULT: u64 = 365;
+
+pub(super) struct AccountRow {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) organisation: String,
+    pub(super) kind: &'static str,
+    pub(super) rights: String,
+    pub(super) assets: usize,
+    pub(super) tone: Tone,
+    pub(super) state: &'static str,
+    pub(super) key_expires: Option<UnixSeconds>,
+}
+
+#[derive(Template)]
+#[template(path = "accounts/key.html")]
+struct KeyPage {
+    page: Page,
+    id: String,
+    key: String,
+    /// Whether it can sign in to the console.
+    is_person: bool,
+}
+
+impl AccountRow {
+    pub(super) fn new(account: &Account, now: u64) -> Self {
+        let key_expires = account.keys.iter().map(|key| key.expires).max();
+        let (tone, state) = match key_expires.map(|time| time.0.saturating_sub(now)) {
+            _ if !account.is_enabled() => (Tone::Idle, "Disabled"),
+            Some(0) => (Tone::Bad, "Key expired"),
+            Some(1..KEY_WARN_S) => (Tone::Warn, "Key expires soon"),
+            _ => (Tone::Ok, "Active"),
+        };
+        let rights = [
+            (true, "reads"),
+            (account.contributes, "contributes"),
+            (account.publishes, "publishes"),
+            (account.handles_alerts(), "alerts"),
+            (account.administers, "administers"),
+            (account.need_to_know, "need to know"),
+            (account.cleared, "TLP:RED"),
+        ];
+        let rights: Vec<&str> = rights.into_iter().filter_map(|(has, right)| has.then_some(right)).collect();
+        Self {
+            id: account.id.to_string(),
+            name: account.name.clone(),
+            organisation: account.organisation.name.clone(),
+            kind: match account.kind {
+                ClientKind::Person => "Person",
+                ClientKind::Organisation => "System",
+                ClientKind::Constituent => "Constituent",
+                ClientKind::Auditor => "Auditor",
+                ClientKind::Anyone => "Public",
+            },
+            rights: if account.kind == ClientKind::Auditor { "logs only".to_owned() } else { rights.join(", ") },
+            assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
+            tone,
+            state,
+            key_expires,
+        }
+    }
+}
+
+pub(super) fn admin(viewer: &Viewer) -> AccountAdmin {
+    AccountAdmin::new(viewer.context().accounts.clone(), viewer.context().hub.clone())
+}
+
+/// Runs a change on a blocking thread. A refusal goes into the form, so that nothing typed is lost, and gives `None`.
+pub(super) async fn attempt<T: Send + 'static>(
+    viewer: &Viewer,
+    form: &mut Fields,
+    change: impl FnOnce(&AccountAdmin) -> Result<T, AccountError> + Send + 'static,
+) -> Result<Option<T>, PageError> {
+    if !form.is_valid() {
+        return Ok(None);
+    }
+    let admin = admin(viewer);
+    match viewer.blocking(move || Ok(change(&admin))).await? {
+        Ok(outcome) => Ok(Some(outcome)),
+        Err(error @ (AccountError::Invalid(_) | AccountError::UnknownGroup(_))) => {
+            error.to_string().lines().for_each(|line| form.reject("", text::sentence(line.trim())));
+            Ok(None)
+        }
+        Err(error) => Err(ServiceError::from(error).into()),
+    }
+}
+
+/// The field `days`: the lifetime of a new key.
+pub(super) fn key_days(form: &mut Fields) -> u64 {
+    form.parse("days", |days| days.parse::<u64>().map_err(|_| "enter a number of days")).unwrap_or(KEY_DAYS_DEFAULT)
+}
+
+/// The hub's sharing groups, by id and name.
+pub(super) fn groups(viewer: &Viewer) -> Vec<(String, String)> {
+    let membership = viewer.context().hub.membership();
+    membership.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect()
+}
+
+/// The only page that ever has the key.
+pub(super) fn show_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
+    let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;
+    let page = viewer.page(Nav::Accounts, format!("API key of {}", account.name));
+    render(&KeyPage { page, id: account.id, key, is_person })
+}

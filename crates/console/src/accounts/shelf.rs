@@ -1,0 +1,46 @@
+//! Keeps one thing for each operator between two requests, in memory only.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_hub::access::AccountId;
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+/// After this time a thing is dropped.
+const KEPT: Duration = Duration::from_secs(3_600);
+
+pub(super) struct Shelf<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
+
+impl<T> Default for Shelf<T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T: Send + 'static> Shelf<T> {
+    /// Replaces what the operator had there, and returns the ticket of the new thing.
+    pub(super) fn put(&self, owner: AccountId, thing: T) -> String {
+        let ticket = Uuid::new_v4().to_string();
+        self.0.lock().insert(owner, (ticket.clone(), thing));
+        let (shelf, expiring) = (Arc::downgrade(&self.0), ticket.clone());
+        tokio::spawn(async move {
+            tokio::time::sleep(KEPT).await;
+            drop(shelf.upgrade().and_then(|shelf| Self(shelf).take(&owner, &expiring)));
+        });
+        ticket
+    }
+
+    /// The ticket of what the operator has there.
+    pub(super) fn ticket(&self, owner: &AccountId) -> Option<String> {
+        self.0.lock().get(owner).map(|(ticket, _)| ticket.clone())
+    }
+
+    /// Works once.
+    pub(super) fn take(&self, owner: &AccountId, ticket: &str) -> Option<T> {
+        let mut things = self.0.lock();
+        things.get(owner).filter(|(known, _)| known == ticket)?;
+        things.remove(owner).map(|(_, thing)| thing)
+    }
+}
