@@ -10,7 +10,6 @@ use cresset_api::accounts::AccountTable;
 use cresset_api::client::{Client, Query};
 use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportReport};
 use cresset_hub::text::clean;
-use cresset_interop::spreadsheet::quote;
 
 use crate::output::counted;
 use crate::{CommandError, Outcome, Output, Table, files};
@@ -104,15 +103,7 @@ fn create(path: &Path) -> Result<File, CommandError> {
 
 /// Takes the keys out of the report, which is printed.
 fn save_keys(mut file: File, path: &Path, report: &mut ImportReport) -> Result<(), CommandError> {
-    let mut text = "id,name,organisation,email,key\n".to_owned();
-    for account in &mut report.accounts {
-        let Some(key) = account.key.take() else { continue };
-        let (id, email) = (account.id.as_deref().unwrap_or_default(), account.email.as_deref().unwrap_or_default());
-        text.push_str(
-            &[id, account.name.as_str(), account.organisation.as_str(), email, key.as_str()].map(quote).join(","),
-        );
-        text.push('\n');
-    }
+    let text = report.take_keys();
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
         let cause = format!("the accounts are imported, but their keys cannot be written: {error}");
         CommandError::input(path, cause, "import the file again with --new-keys and another --keys-out")

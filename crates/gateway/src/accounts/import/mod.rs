@@ -6,6 +6,7 @@
 mod plan;
 mod table;
 
+use cresset_interop::spreadsheet::quote;
 use serde::{Deserialize, Serialize};
 
 use super::edit::Edit;
@@ -75,6 +76,21 @@ pub struct ImportedAccount {
     /// Its new key, which is shown only this once; never in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+}
+
+impl ImportReport {
+    /// Takes the new keys out of the report, as CSV.
+    pub fn take_keys(&mut self) -> String {
+        let mut text = "id,name,organisation,email,key\n".to_owned();
+        for account in &mut self.accounts {
+            let Some(key) = account.key.take() else { continue };
+            let (id, email) = (account.id.as_deref().unwrap_or_default(), account.email.as_deref().unwrap_or_default());
+            let cells = [id, account.name.as_str(), account.organisation.as_str(), email, key.as_str()];
+            text.push_str(&cells.map(quote).join(","));
+            text.push('\n');
+        }
+        text
+    }
 }
 
 impl AccountAdmin {
