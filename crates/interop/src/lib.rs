@@ -40,6 +40,7 @@ pub mod misp;
 mod moment;
 pub mod observable;
 mod registry;
+pub mod sector;
 pub mod sightings;
 pub mod signs;
 pub mod spreadsheet;

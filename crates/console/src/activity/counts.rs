@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use cresset_hub::access::Checkpoint;
+use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
 use super::fact::{DAY_S, Fact};
 use super::indicators::Participation;
-use super::sector::Sectors;
 
 /// Days before today that are counted: a quarter, and the one before it for comparison.
 pub(crate) const HISTORY_DAYS: u64 = 182;

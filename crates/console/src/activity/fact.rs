@@ -8,13 +8,12 @@ use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_interop::Formats;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE};
 use cresset_interop::indicator::indicators;
+use cresset_interop::sector::Sectors;
 use cresset_interop::sightings::{SIGHTINGS_MEDIA_TYPE, SightingKind};
 use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{HubId, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
-
-use super::sector::Sectors;
 
 pub(super) const DAY_S: u64 = 86_400;
 

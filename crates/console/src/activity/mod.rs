@@ -7,7 +7,6 @@
 mod counts;
 mod fact;
 pub(crate) mod indicators;
-mod sector;
 mod tally;
 #[cfg(test)]
 mod tests;

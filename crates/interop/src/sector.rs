@@ -1,8 +1,9 @@
 //! The sectors that an object names. Taxonomies, galaxies and STIX each have words of their own for them.
 
-use cresset_interop::fields::{text, texts};
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
+
+use crate::fields::{text, texts};
 
 /// Beginnings of words in a sector's name. The first row that matches counts, so "waste water" precedes "water" and "waste".
 const WORDS: [(&str, &[&str]); 19] = [
@@ -29,11 +30,11 @@ const WORDS: [(&str, &[&str]); 19] = [
 
 /// A set of sectors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Sectors(u32);
+pub struct Sectors(u32);
 
 impl Sectors {
     /// Adds those in a tag such as `misp-galaxy:sector="Energy"`, or in a field named `sector` or `sectors`.
-    pub(super) fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
+    pub fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
         if unit.kind == UnitKind::Tag {
             texts(schema, unit, FieldRoles::LABEL).for_each(|tag| self.add_tag(&tag));
         } else if unit.kind != UnitKind::Attribute {
@@ -43,7 +44,7 @@ impl Sectors {
     }
 
     /// The sectors in it, named as in alerts.
-    pub(crate) fn iter(self) -> impl Iterator<Item = &'static str> {
+    pub fn iter(self) -> impl Iterator<Item = &'static str> {
         WORDS.iter().enumerate().filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, (sector, _))| *sector)
     }
 
@@ -83,7 +84,7 @@ mod tests {
 
     #[test]
     fn every_sector_is_found_by_its_own_name() {
-        for name in cresset_interop::alert::SECTORS {
+        for name in crate::alert::SECTORS {
             assert_eq!(of_tag(&format!("sector:{name}")), [name]);
         }
     }
