@@ -39,13 +39,16 @@ mod list;
 pub mod misp;
 mod moment;
 pub mod observable;
+pub mod passage;
 mod registry;
 pub mod sector;
 pub mod sightings;
 pub mod signs;
 pub mod spreadsheet;
 pub mod stix;
+pub mod topic;
 mod warning;
+pub mod words;
 
 pub use builtin::{check, rebuild};
 pub use correction::{CorrectError, Corrected, Correction};
@@ -53,4 +56,5 @@ pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, short_
 pub use import::{About, Imported, WithLayout};
 pub use list::{ColumnChoice, ColumnUse, Layout, LineOutcome, LineRun, Row, Rows, read_rows};
 pub use misp::warninglist;
+pub use moment::typed_time;
 pub use registry::Formats;

@@ -36,6 +36,11 @@ pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
     Some(now.saturating_sub(whole(count * f64::from(unit))?))
 }
 
+/// POSIX seconds of a time as somebody types it: such seconds, ISO 8601, or a span back from `now` such as `7d`.
+pub fn typed_time(text: &str, now: u64) -> Option<u64> {
+    seconds(&text.into(), now)
+}
+
 /// Whole seconds of a time in an event: a number with or without a fraction, in seconds or a smaller unit, or ISO 8601.
 pub(crate) fn timestamp(value: &Value) -> Option<u64> {
     let number = match value {

@@ -43,6 +43,7 @@ pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
 pub use plain::plain_value;
 pub(crate) use plain::refanged;
+pub(crate) use refang::is_invisible;
 pub use sought::{KeyRange, Sought};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};

@@ -102,6 +102,11 @@ pub(super) fn is_unseen(c: char) -> bool {
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
+/// Whether a character takes no room on the screen.
+pub(crate) fn is_invisible(c: char) -> bool {
+    is_unseen(c) || is_joiner(c)
+}
+
 #[cfg(test)]
 mod tests {
     use cresset_test_support::growth::assert_linear;

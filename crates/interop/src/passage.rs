@@ -1,0 +1,213 @@
+//! Passages: the texts of a unit that a search by words looks at, each with what it is.
+//!
+//! Roles say where titles, tags, descriptions and names are. No role says that a name is an actor's or a product's, so that is told by
+//! the unit's type. Removing fields from a unit never gives it further words or topics: the index is made from the whole unit.
+
+mod rule;
+
+use std::borrow::Cow;
+
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+
+use crate::fields::text;
+use crate::json::keys;
+
+/// A text of a unit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Passage<'u> {
+    /// What it is.
+    pub place: Place,
+    /// What it says.
+    pub text: Cow<'u, str>,
+}
+
+/// What a passage is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// The title of the object.
+    Title,
+    /// A tag or a classification.
+    Tag,
+    /// The name of a topic.
+    Topic(TopicKind),
+    /// Another name, an alias or an id.
+    Name,
+    /// A description, comment or report, or a value that is text.
+    Description,
+}
+
+/// What a topic is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TopicKind {
+    /// A threat actor or intrusion set.
+    Actor,
+    /// Malware or a tool.
+    Malware,
+    /// A campaign.
+    Campaign,
+    /// A technique of ATT&CK.
+    Technique,
+    /// A vulnerability with a CVE id.
+    Vulnerability,
+    /// Software or a device.
+    Product,
+}
+
+impl Place {
+    /// Its name in responses.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Title => "title",
+            Self::Tag => "tag",
+            Self::Topic(kind) => kind.name(),
+            Self::Name => "name",
+            Self::Description => "description",
+        }
+    }
+}
+
+impl TopicKind {
+    /// Every kind.
+    pub const ALL: [Self; 6] =
+        [Self::Actor, Self::Malware, Self::Campaign, Self::Technique, Self::Vulnerability, Self::Product];
+
+    /// Its name in keys, requests and responses.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Actor => "actor",
+            Self::Malware => "malware",
+            Self::Campaign => "campaign",
+            Self::Technique => "technique",
+            Self::Vulnerability => "vulnerability",
+            Self::Product => "product",
+        }
+    }
+
+    /// The kind with a name, in any case.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name.trim()))
+    }
+}
+
+/// The passages of a unit, in the order of its fields. A deleted element has none.
+pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
+    let mut found = Vec::new();
+    for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
+        let key = keys(field).next_back().unwrap_or_default();
+        // Most fields are these, and asking for their roles would be most of the work.
+        let has_no_text = field.value == "\"\"" || field.value.starts_with(['t', 'f', 'n', '[', '{']);
+        if has_no_text || matches!(key, "uuid" | "type" | "category" | "timestamp" | "distribution") {
+            continue;
+        }
+        let roles = schema.roles(unit, field);
+        if roles.has(FieldRoles::BODY) && !roles.has(FieldRoles::PROSE) {
+            found.extend(text(field).map(|source| rule::passages(&unit.type_name, &source)).unwrap_or_default());
+        } else if let Some(place) = place_of(unit, field, key, roles) {
+            found.extend(text(field).map(|text| Passage { place, text: with_id(unit, place, text) }));
+        }
+    }
+    if !found.is_empty() && !matches!(unit.kind, UnitKind::Container | UnitKind::Tag) && schema.is_deleted(unit) {
+        found.clear();
+    }
+    found
+}
+
+/// What the clusters of a MISP galaxy are. Those that were made from STIX have its types, behind its version.
+pub(crate) fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
+    let ends_with = |ends: &[&str]| ends.iter().any(|end| galaxy.ends_with(end));
+    Some(match galaxy {
+        "android" | "backdoor" | "banker" | "botnet" | "cryptominers" | "exploit-kit" | "malpedia" | "ransomware"
+        | "rat" | "stalkerware" | "stealer" | "tds" | "wiper" | "mitre-ics-software" | "tidal-software" => {
+            TopicKind::Malware
+        }
+        "mitre-ics-groups" | "tidal-groups" => TopicKind::Actor,
+        _ if ends_with(&["threat-actor", "intrusion-set", "activity-group"]) => TopicKind::Actor,
+        _ if ends_with(&["malware", "tool"]) => TopicKind::Malware,
+        _ if ends_with(&["campaign", "campaigns"]) => TopicKind::Campaign,
+        _ if ends_with(&["attack-pattern", "techniques"]) => TopicKind::Technique,
+        _ if ends_with(&["vulnerability"]) => TopicKind::Vulnerability,
+        _ => return None,
+    })
+}
+
+fn place_of(unit: &Unit, field: &Attribute, key: &str, roles: FieldRoles) -> Option<Place> {
+    let has = |role| roles.has(role);
+    if has(FieldRoles::TITLE) {
+        return Some(Place::Title);
+    }
+    if has(FieldRoles::LABEL) {
+        return Some(Place::Tag);
+    }
+    if has(FieldRoles::VALUE) {
+        return place_of_value(unit, field, roles);
+    }
+    // What has every role that an obligation drops could be anything, such as the raw fields of a feed.
+    let is_prose = has(FieldRoles::PROSE) && has(FieldRoles::FREE_TEXT) && !has(FieldRoles::TIME);
+    let is_creator = has(FieldRoles::ATTRIBUTION) && has(FieldRoles::PUBLIC);
+    let is_of_stix_object = || unit.kind == UnitKind::Object && keys(field).eq(["objects", "name"]);
+    match key {
+        // The values of a rule, which are found as values.
+        "mentions" => None,
+        _ if is_prose || has(FieldRoles::COMMENT) => Some(Place::Description),
+        "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
+        "name" if unit.type_name == "EventReport" => Some(Place::Name),
+        "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
+            Some(text_of(unit, "type").and_then(|galaxy| kind_of_galaxy(&galaxy)).map_or(Place::Name, Place::Topic))
+        }
+        "malware.name" => Some(Place::Topic(TopicKind::Malware)),
+        "classification.type" | "classification.identifier" | "extra.tags" => Some(Place::Tag),
+        "synonyms" | "x_mitre_aliases" | "external_id" => Some(Place::Name),
+        _ => (has(FieldRoles::NAME) && !has(FieldRoles::PROSE) && !is_creator).then_some(Place::Name),
+    }
+}
+
+/// Addresses, hashes and the like are found as values. Words are for those that name something or are text.
+fn place_of_value(unit: &Unit, field: &Attribute, roles: FieldRoles) -> Option<Place> {
+    // An advisory repeats a product for each version and build.
+    let is_listed_product =
+        || text_of(unit, "category").is_some() || keys(field).any(|key| key == "full_product_names");
+    let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
+    Some(match unit.type_name.as_str() {
+        "threat-actor" => Place::Topic(TopicKind::Actor),
+        "malware-type" => Place::Topic(TopicKind::Malware),
+        "campaign-name" => Place::Topic(TopicKind::Campaign),
+        "vulnerability" => Place::Topic(TopicKind::Vulnerability),
+        "cpe" => Place::Topic(TopicKind::Product),
+        "product" if is_listed_product() => Place::Topic(TopicKind::Product),
+        "product" | "vendor" | "advisory-id" | "campaign-id" => Place::Name,
+        _ if roles.has(FieldRoles::FREE_TEXT) || has_space() => Place::Description,
+        _ => return None,
+    })
+}
+
+fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<Place> {
+    Some(match type_name {
+        "threat-actor" | "intrusion-set" => Place::Topic(TopicKind::Actor),
+        "malware" | "tool" => Place::Topic(TopicKind::Malware),
+        "campaign" => Place::Topic(TopicKind::Campaign),
+        "attack-pattern" => Place::Topic(TopicKind::Technique),
+        "vulnerability" => Place::Topic(TopicKind::Vulnerability),
+        "software" => Place::Topic(TopicKind::Product),
+        "course-of-action" | "location" => Place::Name,
+        _ if roles.has(FieldRoles::NAME) => Place::Name,
+        _ => return None,
+    })
+}
+
+/// STIX has the id of a technique in another field than its name.
+fn with_id<'u>(unit: &Unit, place: Place, name: Cow<'u, str>) -> Cow<'u, str> {
+    if place != Place::Topic(TopicKind::Technique) {
+        return name;
+    }
+    let mut ids =
+        unit.attributes.iter().filter(|field| keys(field).next_back() == Some("external_id")).filter_map(text);
+    match ids.find(|id| id.starts_with('T')) {
+        Some(id) if !name.contains(&*id) => format!("{name} - {id}").into(),
+        _ => name,
+    }
+}
+
+fn text_of<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
+    unit.attributes.iter().find(|field| keys(field).next_back() == Some(key)).and_then(text)
+}

@@ -1,0 +1,95 @@
+//! The descriptions, tags and names in the text of a Sigma or YARA rule.
+//!
+//! Rules were checked when they came in, and a parser would cost as much again. This reads only their metadata, and skips what it
+//! does not understand.
+
+use super::{Passage, Place, TopicKind};
+
+/// The passages of a unit with the text of one rule.
+pub(super) fn passages(type_name: &str, source: &str) -> Vec<Passage<'static>> {
+    let found = match type_name {
+        "sigma" => of_sigma(source),
+        "yara" => of_yara(source),
+        _ => Vec::new(),
+    };
+    let passage = |(place, text): (Place, &str)| {
+        let text = text.trim().trim_matches(['"', '\'']);
+        (!text.is_empty()).then(|| Passage { place, text: text.to_owned().into() })
+    };
+    found.into_iter().filter_map(passage).collect()
+}
+
+fn of_sigma(source: &str) -> Vec<(Place, &str)> {
+    let description = yaml_value(source, "description").trim_start().trim_start_matches(['|', '>', '-', '+']);
+    let lines = yaml_value(source, "tags").lines().filter_map(|line| line.split('#').next());
+    let tags = lines.flat_map(|line| line.split(['[', ']', ','])).map(|tag| tag.trim().trim_start_matches('-'));
+    std::iter::once((Place::Description, description)).chain(tags.map(|tag| (Place::Tag, tag))).collect()
+}
+
+/// All that follows a key of the outermost mapping, up to the next one.
+fn yaml_value<'s>(source: &'s str, key: &str) -> &'s str {
+    let (mut start, mut end) = (None, 0);
+    for line in source.split_inclusive('\n') {
+        if start.is_some() && line.starts_with(char::is_alphabetic) {
+            break;
+        }
+        if line.strip_prefix(key).is_some_and(|rest| rest.starts_with(':')) {
+            start = Some(end + key.len() + 1);
+        }
+        end += line.len();
+    }
+    start.and_then(|start| source.get(start..end)).unwrap_or_default()
+}
+
+fn of_yara(source: &str) -> Vec<(Place, &str)> {
+    let is_header = |line: &&str| ["rule ", "private ", "global "].iter().any(|start| line.starts_with(start));
+    let header = source.lines().map(str::trim_start).find(is_header).and_then(|line| line.split('{').next());
+    let tags = header.and_then(|header| header.split_once(':')).map(|(_, tags)| tags).unwrap_or_default();
+    let mut found: Vec<_> = tags.split_whitespace().map(|tag| (Place::Tag, tag)).collect();
+    let mut rest = source.split_once("meta:").map(|(_, rest)| rest).unwrap_or_default();
+    while let Some((key, value, after)) = yara_field(rest) {
+        match place_of_yara_field(&key.to_ascii_lowercase()) {
+            Some(Place::Description) => found.push((Place::Description, value)),
+            Some(place) => found.extend(value.split(',').map(|name| (place, name))),
+            None => {}
+        }
+        rest = after;
+    }
+    found
+}
+
+/// The key and value of the next field of `meta`, and what follows it. `None` at the end of the section.
+fn yara_field(text: &str) -> Option<(&str, &str, &str)> {
+    let mut text = text.trim_start();
+    while let Some(end) = [("//", "\n"), ("/*", "*/")].iter().find_map(|it| text.starts_with(it.0).then_some(it.1)) {
+        text = text.split_once(end)?.1.trim_start();
+    }
+    let (key, rest) = text.split_at_checked(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')?)?;
+    let rest = rest.trim_start().strip_prefix('=')?.trim_start();
+    let Some(quoted) = rest.strip_prefix('"') else {
+        return rest.split_once(char::is_whitespace).map(|(value, after)| (key, value, after));
+    };
+    let mut is_escaped = false;
+    let (value, after) = quoted.split_once(|c: char| {
+        let is_end = c == '"' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        is_end
+    })?;
+    Some((key, value, after))
+}
+
+/// YARA prescribes no keys. These are the ones that public rule sets use.
+fn place_of_yara_field(key: &str) -> Option<Place> {
+    Some(match key {
+        "description" | "desc" | "comment" => Place::Description,
+        "actor" | "threat_actor" | "adversary" => Place::Topic(TopicKind::Actor),
+        "malware" | "malware_family" | "malware_name" | "family" | "malpedia_family" | "tool" => {
+            Place::Topic(TopicKind::Malware)
+        }
+        "campaign" => Place::Topic(TopicKind::Campaign),
+        "threat_name" | "cve" | "technique" | "attack" => Place::Name,
+        "tags" => Place::Tag,
+        _ if key.starts_with("mitre") => Place::Name,
+        _ => return None,
+    })
+}

@@ -1,0 +1,169 @@
+//! Topics: the actors, malware, campaigns, techniques, vulnerabilities and products that an object names, under one key in every format.
+
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::schema::Schema;
+
+use crate::observable::CveId;
+pub use crate::passage::TopicKind;
+use crate::passage::{Passage, Place, kind_of_galaxy, passages};
+use crate::words::each_word;
+
+/// Longer texts are descriptions, not names.
+const NAME_BYTES_MAX: usize = 200;
+/// What Malpedia and the feeds that follow it put before the name of a family.
+const PLATFORMS: [&str; 10] = ["win", "elf", "apk", "osx", "js", "jar", "ps1", "py", "php", "vbs"];
+
+/// Something that objects are about. Topics are equal if their [keys](Topic::key) are, however their names are spelled.
+#[derive(Clone, Debug)]
+pub struct Topic {
+    /// What it is.
+    pub kind: TopicKind,
+    /// As the object spells it. That of a technique is its ATT&CK id, followed by its name where the object gives one.
+    pub name: String,
+    key: String,
+}
+
+/// The distinct topics that a unit names.
+pub fn topics(schema: &dyn Schema, unit: &Unit) -> Vec<Topic> {
+    let mut found: Vec<Topic> = passages(schema, unit).iter().flat_map(Topic::all_in).collect();
+    // Of equal ones the first stays, and that is to have the technique's name.
+    found.sort_by(|one, other| one.cmp(other).then(other.name.len().cmp(&one.name.len())));
+    found.dedup();
+    found
+}
+
+impl Topic {
+    /// From a name as an object or a person writes it. `None` if it has no word, or lacks the id that its kind needs.
+    pub fn new(kind: TopicKind, name: &str) -> Option<Self> {
+        let name = Some(name.trim()).filter(|name| name.len() <= NAME_BYTES_MAX)?;
+        let (name, identity) = match kind {
+            TopicKind::Vulnerability => {
+                let id = tokens(name).find_map(cve_id)?;
+                (id.clone(), id)
+            }
+            TopicKind::Technique => {
+                let written = tokens(name).find(|token| is_technique_id(token))?;
+                let (id, rest) = (written.to_ascii_uppercase(), name.replace(written, ""));
+                let rest = rest.trim_matches([' ', '-', ':', '[', ']']).trim_end_matches("()");
+                (format!("{id} {rest}").trim_end().to_owned(), id)
+            }
+            _ => {
+                let (name, mut identity) = (bare_name(kind, name), String::new());
+                each_word(name, |word, _| identity.push_str(word));
+                (name.to_owned(), identity)
+            }
+        };
+        (!identity.is_empty()).then(|| Self { kind, name, key: format!("{}:{identity}", kind.name()) })
+    }
+
+    /// Reads `KIND:NAME`, such as `actor:Cozy Bear`, and so a [key](Self::key).
+    pub fn parse(text: &str) -> Option<Self> {
+        let (kind, name) = text.split_once(':')?;
+        Self::new(TopicKind::named(kind)?, name)
+    }
+
+    /// What all spellings have in common: `actor:cozybear`, `technique:T1059.001`, `vulnerability:CVE-2024-3094`.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// The topic that a passage is the name of, and the CVE and ATT&CK ids that it mentions.
+    pub fn all_in(passage: &Passage<'_>) -> Vec<Self> {
+        let named = match passage.place {
+            Place::Topic(kind) => Self::new(kind, &passage.text),
+            Place::Tag => of_tag(&passage.text),
+            Place::Title | Place::Name | Place::Description => None,
+        };
+        let mentioned = tokens(&passage.text).filter_map(|token| match token.as_bytes().first()? {
+            b'C' | b'c' => Self::new(TopicKind::Vulnerability, &cve_id(token)?),
+            // Devices have such names too: only the numbers that ATT&CK uses count.
+            b'T' if is_technique_id(token) && ("T0800".."T1700").contains(&token) => {
+                Self::new(TopicKind::Technique, token)
+            }
+            _ => None,
+        });
+        named.into_iter().chain(mentioned).collect()
+    }
+}
+
+impl PartialEq for Topic {
+    fn eq(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+}
+
+impl Eq for Topic {}
+
+impl PartialOrd for Topic {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Topic {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.key.cmp(&other.key)
+    }
+}
+
+impl Hash for Topic {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.key.hash(state);
+    }
+}
+
+/// The tag of a galaxy's cluster, Sigma's `attack.t1059` and `cve.2024-3094`, or `KIND:NAME`.
+fn of_tag(tag: &str) -> Option<Topic> {
+    let tag = tag.trim();
+    if let Some(cluster) = tag.strip_prefix("misp-galaxy:") {
+        let (galaxy, name) = cluster.split_once('=')?;
+        return Topic::new(kind_of_galaxy(galaxy)?, name.trim_matches('"'));
+    }
+    match tag.split_once('.') {
+        Some(("attack", id)) => Topic::new(TopicKind::Technique, id),
+        Some(("cve", id)) => Topic::new(TopicKind::Vulnerability, &format!("CVE-{}", id.replace('.', "-"))),
+        // Taxonomies have such namespaces too, with `predicate="value"` behind them.
+        _ => Topic::parse(tag).filter(|_| !tag.contains('=')),
+    }
+}
+
+/// A name without the id that MISP's ATT&CK galaxies append, without a platform, and of a CPE the product.
+fn bare_name(kind: TopicKind, name: &str) -> &str {
+    let is_id = |id: &str| id.len() == 5 && id.strip_prefix(['G', 'S', 'C']).is_some_and(are_digits);
+    let name = name.rsplit_once(" - ").filter(|(_, id)| is_id(id)).map_or(name, |(name, _)| name);
+    let inner = match kind {
+        TopicKind::Malware => name.split_once('.').filter(|(first, _)| PLATFORMS.contains(first)).map(|it| it.1),
+        TopicKind::Product => {
+            name.strip_prefix("cpe:2.3:").or_else(|| name.strip_prefix("cpe:/")).and_then(|cpe| cpe.split(':').nth(2))
+        }
+        _ => None,
+    };
+    inner.unwrap_or(name)
+}
+
+/// The stretches of a text that may be an id.
+fn tokens(text: &str) -> impl Iterator<Item = &str> {
+    let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '\u{2010}'..='\u{2013}');
+    text.split(move |c: char| !is_part(c)).map(|token| token.trim_matches(['.', '-'])).filter(|token| token.len() >= 5)
+}
+
+fn cve_id(token: &str) -> Option<String> {
+    CveId::read(token).map(|id| id.to_string())
+}
+
+/// `T1059` or `T1059.001`.
+fn is_technique_id(token: &str) -> bool {
+    let Some(numbers) = token.strip_prefix(['T', 't']) else { return false };
+    let (technique, sub_technique) = numbers.split_once('.').unwrap_or((numbers, "000"));
+    technique.len() == 4 && sub_technique.len() == 3 && are_digits(technique) && are_digits(sub_technique)
+}
+
+fn are_digits(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests;
