@@ -33,7 +33,7 @@ pub(crate) use moved::{MOVE_KEY, Move};
 pub use options::StoreOptions;
 pub(crate) use pieces::{Loose, PIECE_BYTES, PieceWriter, Pieces, PiecesId};
 pub use prefetch::Prefetch;
-pub(crate) use ranges::KeyRange;
+pub(crate) use ranges::{KeyRange, Rows};
 pub use trouble::DiskTrouble;
 use trouble::Troubles;
 

@@ -118,6 +118,19 @@ impl Catalog {
         rows.map(|row| self.as_it_counts(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
+    /// The records of the objects from a uuid on, whatever their status: `limit` of them, and the rest of the last object.
+    pub fn records_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectRecord>> {
+        let mut records: Vec<ObjectRecord> = Vec::new();
+        for row in self.db.scan(Cf::Object, &[], Some(from.as_bytes())) {
+            let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
+            if records.len() >= limit && records.last().is_none_or(|last| last.object.uuid != record.object.uuid) {
+                break;
+            }
+            records.push(record);
+        }
+        Ok(records)
+    }
+
     /// Whether a record's uuid belongs to another hub than the one that published the record.
     pub(crate) fn has_other_owner(&self, record: &ObjectRecord) -> Result<bool> {
         let records = self.object_records(&record.object.uuid)?;

@@ -19,6 +19,8 @@ use crate::schema::{Cf, Key};
 const TERMS_MAX: usize = 1 << 20;
 /// The terms of larger objects are read one row at a time.
 const BATCHED_UNITS_MAX: u64 = 1_024;
+/// Counts the changes to what objects are found by. Revision 1 adds words, topics and sectors.
+const REVISION: u8 = 1;
 const TERM_BYTES: usize = 8;
 const UUID_BYTES: usize = 16;
 
@@ -47,6 +49,11 @@ impl CatalogEntry {
             modified,
             summary: Zeroizing::new(summary),
         }
+    }
+
+    /// For [`Catalog::add_terms`]: makes a version unindexed, so that it matches every query until it gets a new entry.
+    pub fn unindexed() -> Self {
+        Self { terms: vec![UNINDEXED], ..Self::new(Vec::new(), 0) }
     }
 
     /// Replaces the summary.
@@ -89,7 +96,8 @@ impl CatalogEntry {
         self.common.dedup();
         let is_small = !self.has_overflowed && self.terms.len() <= runs::TERMS_MAX;
         let common = is_small.then(|| encode_terms(&self.common).into());
-        let entry = StoredEntry { terms: encode_terms(&self.terms), details: Vec::new(), common };
+        let entry =
+            StoredEntry { terms: encode_terms(&self.terms), details: Vec::new(), common, revision: Some(REVISION) };
         (entry, std::mem::take(&mut *self.summary).into())
     }
 }
@@ -134,17 +142,22 @@ pub(crate) struct StoredEntry {
     /// The terms that may go into runs, until it is stored.
     #[n(2)]
     common: Option<ByteVec>,
+    /// The [`REVISION`] that made it, until it is stored.
+    #[n(3)]
+    revision: Option<u8>,
 }
 
 impl StoredEntry {
     /// For an object whose content is unknown: it may have been modified at any time.
     pub(crate) fn unindexed(details: Vec<u8>) -> Self {
-        Self { terms: encode_terms(&[UNINDEXED, Term::modified_since(u64::MAX).first]), details, common: None }
+        let terms = encode_terms(&[UNINDEXED, Term::modified_since(u64::MAX).first]);
+        Self { terms, details, common: None, revision: None }
     }
 
     pub(crate) fn read(db: &Db, key: &Key) -> Result<Option<Self>> {
         let Some(terms) = db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { return Ok(None) };
-        Ok(Some(Self { terms, details: db.get(Cf::Summary, details_key(key))?.unwrap_or_default(), common: None }))
+        let details = db.get(Cf::Summary, details_key(key))?.unwrap_or_default();
+        Ok(Some(Self { terms, details, common: None, revision: None }))
     }
 
     pub(crate) fn is_unindexed(&self) -> bool {
@@ -183,8 +196,12 @@ pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) {
         for (key, entry) in entries {
             let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
             let id: &[u8] = if decode_terms(entry.common()).any(is_in_run) { &runs.id } else { &[] };
-            entry.put_rows(batch, key, &[split_terms(&entry.terms).0.as_flattened(), id].concat());
-            singles.extend(decode_terms(&entry.terms).filter(|term| !is_in_run(*term)).map(|term| (term, *key)));
+            // An entry that waited in the durable queue across an upgrade lacks the terms that stored ones are given then.
+            let is_outdated = entry.revision != Some(REVISION) && !entry.is_unindexed();
+            let marker = encode_terms(is_outdated.then_some(UNINDEXED).as_slice());
+            entry.put_rows(batch, key, &[marker.as_slice(), split_terms(&entry.terms).0.as_flattened(), id].concat());
+            let terms = decode_terms(&marker).chain(decode_terms(&entry.terms));
+            singles.extend(terms.filter(|term| !is_in_run(*term)).map(|term| (term, *key)));
         }
     }
     // Neighbouring keys are inserted on a path that is in the processor's cache.
@@ -302,6 +319,46 @@ impl Catalog {
         batch.commit_unsynced()
     }
 
+    /// Adds the terms of entries to those that stored versions have, and leaves the rest as it is. Skips a version that was erased or
+    /// replaced since its record was read. Not synced.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn add_terms(&self, additions: &[(ObjectRecord, CatalogEntry)]) -> Result<()> {
+        let keys = additions.iter().map(|(record, _)| self.logs.object_key(&record.object));
+        let keys = keys.collect::<Result<Vec<_>>>()?;
+        let _commit = self.db.lock_commit();
+        let (stored, mut batch) = (self.db.get_many(Cf::Object, &keys)?, self.db.batch());
+        for (((record, entry), key), stored) in additions.iter().zip(&keys).zip(stored) {
+            let stored = stored.map(|row| decode_row::<ObjectRecord>(Cf::Object, &row)).transpose()?;
+            if stored.is_none_or(|stored| stored.data_key != record.data_key) {
+                continue;
+            }
+            let Some(row) = self.db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { continue };
+            let mut terms = entry.terms.clone();
+            remove_terms(&mut terms, &row);
+            if terms.is_empty() {
+                continue;
+            }
+            terms.iter().for_each(|term| batch.put(Cf::Index, posting(*term, key.as_ref()), []));
+            terms.extend(decode_terms(&row));
+            terms.sort_unstable();
+            terms.dedup();
+            let mut merged = encode_terms(&terms);
+            merged.extend(split_terms(&row).1.into_iter().flatten());
+            batch.put(Cf::Summary, row_key(TERMS_ROW, key), merged);
+        }
+        batch.commit_unsynced()
+    }
+
+    /// Whether a version matches every query because it waits for its terms.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn is_unindexed(&self, object: &ObjectRef) -> Result<bool> {
+        Ok(StoredEntry::read(&self.db, &self.logs.object_key(object)?)?.is_some_and(|entry| entry.is_unindexed()))
+    }
+
     /// Moves title and observables out of a new record into its entry.
     pub(crate) fn seal_entry(
         &self,
@@ -385,4 +442,43 @@ fn has_term(row: &[u8], term: Term) -> bool {
 /// Without the leaf's index, which an own object does not have yet when it is encrypted.
 fn details_context(object: &ObjectRef) -> Context {
     Context::new(&[b"details", object.uuid.as_bytes(), &object.version.0.to_be_bytes(), object.log.as_bytes()])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::tests::{LOG, entry, find, open, reception, record, uuid};
+    use crate::objects::put_objects;
+
+    #[test]
+    fn added_terms_are_found_and_are_erased_with_the_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let object = |n: u64| reception(record(n, 1), Some(entry(&store, &["common-tag", "value"])));
+        store.receive((1..=5).map(object).collect()).unwrap();
+        let records = store.catalog.records_from(&uuid(2), 3).unwrap();
+        store.objects.erase_object(&records[2].object).unwrap();
+        let additions = records.into_iter().map(|record| (record, entry(&store, &["value", "word"])));
+        store.catalog.add_terms(&Vec::from_iter(additions)).unwrap();
+        assert_eq!([find(&store, &[&["word"]]), find(&store, &[&["common-tag"]])], [vec![2, 3], vec![1, 2, 3, 5]]);
+
+        (1..=5).for_each(|n| store.objects.erase_object(&record(n, 1).object).unwrap());
+        assert_eq!(store.db.scan(Cf::Index, &[], None).count(), 0);
+    }
+
+    #[test]
+    fn an_entry_of_an_earlier_release_from_the_queue_matches_every_query() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let object = reception(record(1, 1), Some(entry(&store, &["value"]))).object.unwrap();
+        let mut queued = store.objects.encrypt_objects(vec![object]).unwrap().remove(0);
+        queued.entry.as_mut().unwrap().revision = None;
+        let (mut batch, object) = (store.db.batch(), queued.record.object);
+        put_objects(&mut batch, &[(store.logs.number(&LOG).unwrap(), object.index, &queued)]).unwrap();
+        batch.commit().unwrap();
+        assert!(find(&store, &[&["word"]]) == [1] && store.catalog.is_unindexed(&object).unwrap());
+
+        store.catalog.set_catalog_entry(&object, String::new(), entry(&store, &["value"])).unwrap();
+        assert!(find(&store, &[&["word"]]).is_empty() && !store.catalog.is_unindexed(&object).unwrap());
+    }
 }

@@ -21,12 +21,14 @@ mod scan;
 mod term;
 #[cfg(test)]
 pub(crate) mod tests;
+mod timeline;
 
 pub use current::Current;
 pub use entry::{CatalogEntry, Details};
 pub use feed::{Change, ChangeKind, Cursor, Page};
 pub use scan::{Query, Scan};
 pub use term::{TERM_HASH_BYTES, Term, TermHasher};
+pub use timeline::{Direction, Position, TimeScan};
 
 /// Current versions, summaries, the index and the change feed.
 pub struct Catalog {

@@ -78,9 +78,7 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn of_terms(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
-        let markers = [UNINDEXED, OVERFLOW].map(|key| Term { first: key, last: key });
-        // In the order of the index, so that reading only moves forward.
-        let terms = Vec::from_iter(BTreeSet::from_iter(terms.iter().copied().chain(markers)));
+        let terms = with_markers(terms);
         let (mut group, mut has_range) = (Self::new(Cf::Index), false);
         for terms in terms.chunks(TERMS_AT_ONCE) {
             for (term, Postings { uuids, rest, .. }) in terms.iter().zip(catalog.read_terms(terms, FIRST_ROWS)?) {
@@ -99,6 +97,27 @@ impl Group {
         group.terms = terms;
         group.read(catalog, if has_range { RANGE_ROWS } else { 0 })?;
         Ok(group)
+    }
+
+    /// For a scan in another order than that of uuids, which no posting helps until all are read: see [`Self::into_uuids`].
+    pub(super) fn unordered(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
+        let (terms, mut group) = (with_markers(terms), Self::new(Cf::Index));
+        for terms in terms.chunks(TERMS_AT_ONCE) {
+            for Postings { uuids, rest, .. } in catalog.read_terms(terms, FIRST_ROWS)? {
+                group.collected.extend(uuids);
+                group.unread.extend(rest);
+            }
+        }
+        group.terms = terms;
+        group.read(catalog, 0)?;
+        Ok(group)
+    }
+
+    /// The objects of an [unordered](Self::unordered) group that is not open, ascending.
+    pub(super) fn into_uuids(self) -> Vec<ObjectUuid> {
+        let mut uuids = Vec::from_iter(self.lists.into_iter().flat_map(|list| list.buffer));
+        uuids.dedup();
+        uuids
     }
 
     /// For a family whose keys start with a time and a uuid.
@@ -159,6 +178,12 @@ impl Group {
         }
         Ok(None)
     }
+}
+
+/// Terms and the markers that match every query, in the order of the index, so that reading only moves forward.
+fn with_markers(terms: &[Term]) -> Vec<Term> {
+    let markers = [UNINDEXED, OVERFLOW].map(|key| Term { first: key, last: key });
+    Vec::from_iter(BTreeSet::from_iter(terms.iter().copied().chain(markers)))
 }
 
 /// Key of [`Cf::Index`]: the term, and the uuid with which an object key starts.

@@ -109,6 +109,16 @@ impl Catalog {
             read_at: Instant::now(),
         })
     }
+
+    /// Whether a version meets the conditions of a query other than its terms.
+    pub(super) fn accepts(&self, query: &Query, record: &ObjectRecord) -> Result<bool> {
+        Ok(query.format.as_ref().is_none_or(|format| *format == record.format)
+            && (query.origins.is_empty() || query.origins.contains(&record.origin))
+            && query.uuids.contains(&record.object.uuid)
+            && query.stored.contains(&record.stored.0)
+            && query.versions.contains(&record.object.version.0)
+            && self.is_modified_since(record, query.modified_since)?)
+    }
 }
 
 impl Scan<'_> {
@@ -118,7 +128,7 @@ impl Scan<'_> {
                 return Ok(Some(record));
             }
             if let Some(record) = self.catalog.current(&record.object.uuid)?.live()
-                && self.accepts(&record)?
+                && self.catalog.accepts(&self.query, &record)?
             {
                 return Ok(Some(record));
             }
@@ -136,7 +146,7 @@ impl Scan<'_> {
         let (count, mut records) = (candidates.len(), Vec::new());
         self.catalog.count_catalog_rows(count);
         for record in candidates.into_iter().filter_map(Current::live) {
-            records.extend(self.accepts(&record)?.then_some(record));
+            records.extend(self.catalog.accepts(&self.query, &record)?.then_some(record));
         }
         let open = self.groups.iter().filter(|group| group.is_open() && !group.terms.is_empty());
         let records = self.catalog.with_terms(records, &Vec::from_iter(open.map(|group| group.terms.as_slice())))?;
@@ -185,15 +195,6 @@ impl Scan<'_> {
     fn after(&self, uuid: &ObjectUuid) -> Option<ObjectUuid> {
         let next = ObjectUuid(u128::from_be_bytes(uuid.0).checked_add(1)?.to_be_bytes());
         self.query.uuids.contains(&next).then_some(next)
-    }
-
-    fn accepts(&self, record: &ObjectRecord) -> Result<bool> {
-        let query = &self.query;
-        Ok(query.format.as_ref().is_none_or(|format| *format == record.format)
-            && (query.origins.is_empty() || query.origins.contains(&record.origin))
-            && query.stored.contains(&record.stored.0)
-            && query.versions.contains(&record.object.version.0)
-            && self.catalog.is_modified_since(record, query.modified_since)?)
     }
 }
 

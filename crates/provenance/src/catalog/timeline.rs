@@ -1,0 +1,278 @@
+//! Queries in the order of storing.
+//!
+//! Postings are in uuid order, so there are two plans, which yield the same. While the candidates are many, a scan walks the time
+//! index and tests each object. Every object that fails pays for reading more postings, and once those of a term are all read, they
+//! rule objects out by their uuid alone. When walking has cost as much as reading the records of all candidates would, it does that
+//! and sorts them.
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+
+use super::current::Current;
+use super::postings::Group;
+use super::scan::Query;
+use crate::catalog::Catalog;
+use crate::db::Rows;
+use crate::error::{Result, StoreError};
+use crate::record::ObjectRecord;
+use crate::schema::{Cf, Key};
+
+/// Keys of the time index that cost about as much as one record.
+const KEYS_PER_RECORD: usize = 8;
+/// So few candidates are sorted without any walking.
+const FEW: usize = 256;
+/// Keys that are walked for one batch, and records that are read at a time for sorting.
+const KEYS_AT_ONCE: usize = 2_048;
+const RECORDS_AT_ONCE: usize = 1_024;
+/// Above the version, log and index that follow a position in a key of the time index.
+const LAST_VERSION: [u8; 21] = [u8::MAX; 21];
+
+/// The order of a [`TimeScan`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Direction {
+    /// By descending [`Position`].
+    #[default]
+    NewestFirst,
+    /// By ascending [`Position`].
+    OldestFirst,
+}
+
+/// The place of an object in time. It says nothing about other objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// When its current version was stored here.
+    pub stored: UnixSeconds,
+    /// Orders the objects of one second.
+    pub uuid: ObjectUuid,
+}
+
+/// The current, live version of each object that a [`Query`] selects, in the order of their [`Position`]s.
+pub struct TimeScan<'a> {
+    catalog: &'a Catalog,
+    query: Query,
+    direction: Direction,
+    /// Groups of terms with unread postings.
+    open: Vec<Group>,
+    /// The objects that all other groups have, ascending. `None` while there is no such group.
+    candidates: Option<Vec<ObjectUuid>>,
+    plan: Plan<'a>,
+    /// Where the walk stands, and the keys that it has read.
+    last: Option<Position>,
+    walked: usize,
+}
+
+enum Plan<'a> {
+    Walk(Box<Rows<'a>>),
+    Sorted(std::vec::IntoIter<Position>),
+}
+
+impl Direction {
+    fn follows(self, position: Position, last: Option<Position>) -> bool {
+        last.is_none_or(|last| if self == Self::NewestFirst { position < last } else { position > last })
+    }
+}
+
+impl Position {
+    fn of(record: &ObjectRecord) -> Self {
+        Self { stored: record.stored, uuid: record.object.uuid }
+    }
+
+    fn of_key(key: &[u8]) -> Option<Self> {
+        let (time, rest) = key.split_first_chunk()?;
+        Some(Self { stored: UnixSeconds(u64::from_be_bytes(*time)), uuid: ObjectUuid(*rest.first_chunk()?) })
+    }
+
+    fn key(self) -> Key {
+        Key::number(self.stored.0).then(self.uuid.as_bytes())
+    }
+}
+
+impl Catalog {
+    /// Runs a query in the order of storing, from the start or after a position.
+    pub fn scan_by_time(&self, query: Query, direction: Direction, after: Option<Position>) -> Result<TimeScan<'_>> {
+        let open = query.terms.iter().map(|terms| Group::unordered(self, terms)).collect::<Result<Vec<_>>>()?;
+        let candidates = query.terms.iter().any(Vec::is_empty).then(Vec::new);
+        let at = |time: &u64, byte: u8| Position { stored: UnixSeconds(*time), uuid: ObjectUuid([byte; 16]) };
+        let rows = match direction {
+            Direction::NewestFirst => {
+                let from = after.into_iter().fold(at(query.stored.end(), u8::MAX), Position::min);
+                self.db.scan_back(Cf::ObjectByTime, &[], Some(from.key().then(&LAST_VERSION).as_ref()))
+            }
+            Direction::OldestFirst => {
+                let from = after.into_iter().fold(at(query.stored.start(), 0), Position::max);
+                self.db.scan(Cf::ObjectByTime, &[], Some(from.key().as_ref()))
+            }
+        };
+        let plan = Plan::Walk(Box::new(rows));
+        Ok(TimeScan { catalog: self, query, direction, open, candidates, plan, last: after, walked: 0 })
+    }
+}
+
+impl TimeScan<'_> {
+    /// Up to `limit` further objects; `None` at the end. A batch can be empty, so that a caller can give up between two.
+    pub fn next_batch(&mut self, limit: usize) -> Result<Option<Vec<ObjectRecord>>> {
+        self.choose_plan()?;
+        let Some(positions) = self.next_positions(limit.max(1))? else { return Ok(None) };
+        let (catalog, mut records) = (self.catalog, Vec::new());
+        for (position, current) in positions.iter().zip(self.currents(positions.iter().map(|it| it.uuid))?) {
+            // The time index also has older versions.
+            if let Some(record) = current.live().filter(|record| Position::of(record) == *position)
+                && catalog.accepts(&self.query, &record)?
+            {
+                records.push(record);
+            }
+        }
+        let open = Vec::from_iter(self.open.iter().map(|group| group.terms.as_slice()));
+        let records = catalog.with_terms(records, &open)?;
+        for group in &mut self.open {
+            group.read_on(catalog, positions.len() - records.len())?;
+        }
+        Ok(Some(records))
+    }
+
+    fn choose_plan(&mut self) -> Result<()> {
+        for group in self.open.extract_if(.., |group| !group.is_open()) {
+            let mut uuids = group.into_uuids();
+            if let Some(known) = &self.candidates {
+                uuids.retain(|uuid| known.binary_search(uuid).is_ok());
+            }
+            self.candidates = Some(uuids);
+        }
+        let (Plan::Walk(_), Some(candidates)) = (&self.plan, &self.candidates) else { return Ok(()) };
+        if candidates.len() > FEW + self.walked / KEYS_PER_RECORD {
+            return Ok(());
+        }
+        let mut positions = Vec::new();
+        for uuids in candidates.chunks(RECORDS_AT_ONCE) {
+            let live = self.currents(uuids.iter().copied())?.into_iter().filter_map(Current::live);
+            positions.extend(live.map(|record| Position::of(&record)));
+        }
+        positions.retain(|it| self.query.stored.contains(&it.stored.0) && self.direction.follows(*it, self.last));
+        positions.sort_unstable();
+        if self.direction == Direction::NewestFirst {
+            positions.reverse();
+        }
+        self.plan = Plan::Sorted(positions.into_iter());
+        Ok(())
+    }
+
+    /// The next positions of candidates; `None` at the end.
+    fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<Position>>> {
+        let is_candidate =
+            |it: &Position| self.candidates.as_ref().is_none_or(|uuids| uuids.binary_search(&it.uuid).is_ok());
+        let rows = match &mut self.plan {
+            Plan::Walk(rows) => rows,
+            Plan::Sorted(sorted) => {
+                let positions = Vec::from_iter(sorted.by_ref().filter(is_candidate).take(limit));
+                return Ok((!positions.is_empty()).then_some(positions));
+            }
+        };
+        let (mut positions, mut keys, mut has_ended) = (Vec::new(), 0, false);
+        while positions.len() < limit && keys < KEYS_AT_ONCE {
+            let position = match rows.next().transpose()? {
+                Some((key, _)) => Some(Position::of_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?),
+                None => None,
+            };
+            let Some(position) = position.filter(|it| self.query.stored.contains(&it.stored.0)) else {
+                has_ended = true;
+                break;
+            };
+            keys += 1;
+            // Versions of one object can share a second.
+            if self.direction.follows(position, self.last) {
+                self.last = Some(position);
+                positions.extend(is_candidate(&position).then_some(position));
+            }
+        }
+        self.catalog.count_catalog_rows(keys);
+        self.walked += keys;
+        if has_ended {
+            self.plan = Plan::Sorted(Vec::new().into_iter());
+        }
+        Ok(Some(positions))
+    }
+
+    fn currents(&self, uuids: impl Iterator<Item = ObjectUuid>) -> Result<Vec<Current>> {
+        let uuids = Vec::from_iter(uuids);
+        self.catalog.count_catalog_rows(uuids.len());
+        self.catalog.currents(&uuids)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Store;
+    use crate::catalog::tests::{entry, open, reception, record, uuid};
+
+    const OBJECTS: u64 = 6_000;
+
+    /// Unrelated to the order of uuids, with several objects in each second.
+    fn time(n: u64) -> u64 {
+        n * 7_919 % OBJECTS / 3
+    }
+
+    fn words(n: u64) -> Vec<&'static str> {
+        let words = [
+            ("common-all", true),
+            ("half", n.is_multiple_of(2)),
+            ("common-tenth", n.is_multiple_of(10)),
+            ("rare", n % 1_000 == 7),
+            ("early", time(n) < 100),
+        ];
+        words.into_iter().filter_map(|(word, has)| has.then_some(word)).collect()
+    }
+
+    fn query(store: &Store, words: &[&str]) -> Query {
+        let group = |word: &&str| vec![store.catalog.term_hasher().unwrap().term(0, word.as_bytes())];
+        Query { terms: words.iter().map(group).collect(), ..Query::default() }
+    }
+
+    fn scan(store: &Store, query: Query, direction: Direction, after: Option<Position>, limit: usize) -> Vec<Position> {
+        let (mut scan, mut found) = (store.catalog.scan_by_time(query, direction, after).unwrap(), Vec::new());
+        while found.len() < limit
+            && let Some(batch) = scan.next_batch(20).unwrap()
+        {
+            found.extend(batch.iter().map(Position::of));
+        }
+        found
+    }
+
+    #[test]
+    fn every_plan_gives_the_order_of_storing_and_reads_little_for_a_page() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let version = |n: u64, version: u64, stored: u64| {
+            let record = ObjectRecord { stored: UnixSeconds(stored), ..record(n, version) };
+            reception(record, Some(entry(&store, &words(n))))
+        };
+        // Some have earlier versions, of the same second and of another.
+        store.receive((0..50).map(|n| version(n, 1, time(n) - time(n) * (n % 2) / 2)).collect()).unwrap();
+        store.receive((0..OBJECTS).map(|n| version(n, 2, time(n))).collect()).unwrap();
+
+        let cases: [&[&str]; 7] =
+            [&[], &["half"], &["common-tenth"], &["rare", "common-all"], &["early"], &["early", "half"], &["absent"]];
+        for (sought, times) in cases.into_iter().flat_map(|sought| [(sought, 0..=u64::MAX), (sought, 50..=900)]) {
+            let has_all = |n: &u64| sought.iter().all(|word| words(*n).contains(word)) && times.contains(&time(*n));
+            let position = |n: u64| Position { stored: UnixSeconds(time(n)), uuid: uuid(n) };
+            let mut expected = Vec::from_iter((0..OBJECTS).filter(has_all).map(position));
+            expected.sort_unstable();
+            for direction in [Direction::OldestFirst, Direction::NewestFirst] {
+                let all = |after| {
+                    let query = Query { stored: times.clone(), ..query(&store, sought) };
+                    scan(&store, query, direction, after, usize::MAX)
+                };
+                assert_eq!(all(None), expected, "{sought:?} {direction:?}");
+                if let Some((last, rest)) = expected[expected.len() / 2..].split_first() {
+                    assert_eq!(all(Some(*last)), rest, "{sought:?} {direction:?}");
+                }
+                expected.reverse();
+            }
+        }
+
+        for sought in ["common-all", "half", "common-tenth", "rare", "absent"] {
+            let before = store.catalog.catalog_rows_read();
+            scan(&store, query(&store, &[sought]), Direction::NewestFirst, None, 10);
+            assert!(store.catalog.catalog_rows_read() - before < OBJECTS / 3, "{sought}");
+        }
+    }
+}
