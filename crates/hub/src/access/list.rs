@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Which of the matcher's `count` values the visible units have.
-    fn values_of(&self, shown: &AuthorisedView, matcher: &Matcher<'_>, count: usize) -> BTreeSet<usize> {
+    pub fn values_of(&self, shown: &AuthorisedView, matcher: &Matcher<'_>, count: usize) -> BTreeSet<usize> {
         let (schema, mut numbers) = (self.access.schema_of(shown.view()), BTreeSet::new());
         for unit in shown.view().units().iter() {
             numbers.extend(matcher.values_in(schema, &unit));

@@ -23,6 +23,7 @@ mod narrowing;
 mod principal;
 mod reader;
 mod service;
+mod timeline;
 
 pub use account_id::AccountId;
 pub use audit::{AccessRecord, Action};
@@ -38,4 +39,4 @@ pub use principal::Principal;
 pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, Step};
 pub use service::{Access, AnchoringSummary, READERS_MAX};
 
-pub use crate::catalog::{Follower, Found, Matcher, Query, Removal, Term};
+pub use crate::catalog::{Direction, Follower, Found, Matcher, Position, Query, Removal, Term, Timeline};

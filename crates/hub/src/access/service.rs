@@ -80,6 +80,11 @@ impl Access {
         self.log.store.unreadable().objects > 0
     }
 
+    /// Whether objects from before an upgrade or repair are still being indexed. Results are complete meanwhile, but slow.
+    pub fn is_indexing(&self) -> bool {
+        self.catalog.is_indexing() || self.catalog.is_indexing_words()
+    }
+
     /// Entries of the access log with their numbers; `None` for one that is not about an account.
     pub fn records(&self, from: u64, limit: usize) -> Result<Vec<(u64, Option<AccessRecord>)>, StoreError> {
         let rows = self.log.store.policies.accesses(from, limit)?;

@@ -5,6 +5,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use cresset_interop::fields::texts;
 use cresset_interop::observable::{KeyRange, Observable, Sought, mentioned_in, of_unit_in, readings};
+use cresset_interop::passage::passages;
+use cresset_interop::sector::Sectors;
+use cresset_interop::topic::Topic;
+use cresset_interop::words::{Phrase, Words};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
@@ -40,30 +44,45 @@ pub enum Order {
 
 /// Says which of many values something has, at a cost that does not grow with their number. A value is a group of alternative terms, and
 /// is named by its position.
+#[derive(Default)]
 pub struct Matcher<'t> {
     /// By key or prefix of a key.
     by_key: HashMap<String, Vec<(usize, &'t Sought)>>,
     prefix_lengths: BTreeSet<usize>,
+    /// By name in lower case.
+    by_tag: HashMap<String, Vec<usize>>,
+    by_topic: HashMap<&'t str, Vec<usize>>,
+    phrases: Vec<(usize, &'t Phrase)>,
     others: Vec<(usize, &'t Term)>,
+    /// Reading the observables of a unit is most of the work.
+    needs_observables: bool,
 }
 
 impl<'t> Matcher<'t> {
-    pub(crate) fn new(values: &'t [Vec<Term>]) -> Self {
-        let mut matcher = Self { by_key: HashMap::new(), prefix_lengths: BTreeSet::new(), others: Vec::new() };
+    /// For values that are each a group of alternative terms.
+    pub fn new(values: &'t [Vec<Term>]) -> Self {
+        let mut matcher = Self::default();
         for (number, term) in values.iter().enumerate().flat_map(|(n, terms)| terms.iter().map(move |term| (n, term))) {
-            let Term::Value(sought) = term else {
-                matcher.others.push((number, term));
-                continue;
-            };
-            for range in sought.keys() {
-                if let KeyRange::Prefix(prefix) = &range {
-                    matcher.prefix_lengths.insert(prefix.len());
-                }
-                let (KeyRange::Exactly(key) | KeyRange::Prefix(key)) = range;
-                matcher.by_key.entry(key).or_default().push((number, sought));
+            matcher.needs_observables |= matches!(term, Term::Value(_) | Term::Exact(_));
+            match term {
+                Term::Value(sought) => matcher.add_value(number, sought),
+                Term::Tag(name) => matcher.by_tag.entry(name.trim().to_lowercase()).or_default().push(number),
+                Term::Topic(topic) => matcher.by_topic.entry(topic.key()).or_default().push(number),
+                Term::Words(phrase) => matcher.phrases.push((number, phrase)),
+                _ => matcher.others.push((number, term)),
             }
         }
         matcher
+    }
+
+    fn add_value(&mut self, number: usize, sought: &'t Sought) {
+        for range in sought.keys() {
+            if let KeyRange::Prefix(prefix) = &range {
+                self.prefix_lengths.insert(prefix.len());
+            }
+            let (KeyRange::Exactly(key) | KeyRange::Prefix(key)) = range;
+            self.by_key.entry(key).or_default().push((number, sought));
+        }
     }
 
     /// The values that any of the observables is.
@@ -79,25 +98,51 @@ impl<'t> Matcher<'t> {
     }
 
     /// The values that a unit has or mentions.
-    pub(crate) fn values_in(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
-        let observables: Vec<_> = of_unit_in(schema, unit).into_iter().chain(mentioned_in(schema, unit)).collect();
+    pub fn values_in(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
+        let mut observables: Vec<Observable> = Vec::new();
+        if self.needs_observables {
+            observables.extend(of_unit_in(schema, unit).into_iter().chain(mentioned_in(schema, unit)));
+        }
         let is_same = |one: &str, other: &str| one.trim().to_lowercase() == other.trim().to_lowercase();
         let has = |term: &Term| match term {
-            Term::Value(_) => false,
+            Term::Value(_) | Term::Tag(_) | Term::Topic(_) | Term::Words(_) => false,
             Term::Exact(text) => {
                 readings(text).any(|value| observables.iter().any(|held| is_same(&held.key(), &value.key())))
-            }
-            Term::Tag(name) => {
-                unit.kind == UnitKind::Tag && texts(schema, unit, FieldRoles::LABEL).any(|tag| is_same(&tag, name))
             }
             Term::Type(name) => is_same(&unit.type_name, name),
             Term::Element(uuid) => unit.uuid == Some(*uuid),
             Term::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
             Term::Tlp(tlp) => unit.marking.tlp == *tlp,
+            Term::Sector(name) => {
+                let mut sectors = Sectors::default();
+                sectors.add_unit(schema, unit);
+                sectors.iter().any(|sector| is_same(sector, name))
+            }
         };
         let mut numbers: BTreeSet<usize> = self.others.iter().filter(|(_, term)| has(term)).map(|it| it.0).collect();
         numbers.append(&mut self.of_observables(observables));
+        if unit.kind == UnitKind::Tag && !self.by_tag.is_empty() {
+            let tags = texts(schema, unit, FieldRoles::LABEL);
+            numbers.extend(tags.filter_map(|tag| self.by_tag.get(&tag.trim().to_lowercase())).flatten());
+        }
+        if !self.phrases.is_empty() || !self.by_topic.is_empty() {
+            self.add_of_passages(schema, unit, &mut numbers);
+        }
         numbers
+    }
+
+    fn add_of_passages(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
+        for passage in passages(schema, unit) {
+            if !self.phrases.is_empty() {
+                let words = Words::of(&passage.text);
+                numbers.extend(self.phrases.iter().filter(|(_, phrase)| words.contain(phrase)).map(|it| it.0));
+            }
+            if !self.by_topic.is_empty() {
+                for topic in Topic::all_in(&passage) {
+                    numbers.extend(self.by_topic.get(topic.key()).into_iter().flatten());
+                }
+            }
+        }
     }
 }
 

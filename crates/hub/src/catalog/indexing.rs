@@ -13,14 +13,14 @@ use cresset_provenance::catalog::CatalogEntry;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 use cresset_provenance::{NewPayload, StoreError};
 
-use super::stored_view::SMALL_BYTES_MAX;
+use super::stored_view::{self, SMALL_BYTES_MAX};
 use super::summary::{Summary, Verified};
 use super::terms::{Collector, Identity};
 use super::{Catalog, title};
 
 /// Objects that are looked up at a time.
 const BATCH: usize = 256;
-const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
+pub(super) const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
 /// Title, summary and index terms of an object, which depend on neither its attribute tree nor its payload.
 pub(crate) struct Indexed {
@@ -99,8 +99,11 @@ impl Catalog {
         self.is_indexing.load(Ordering::Relaxed)
     }
 
-    /// Indexes every object that is unindexed, and ends. The next start continues where this one stopped.
+    /// Indexes every object that is unindexed or lacks its words, and ends. The next start continues where this one stopped.
     pub async fn index_remaining(self: Arc<Self>) {
+        if let Err(error) = self.add_earlier_words().await {
+            tracing::error!(%error, "indexing words failed: searches by words stay slow until the next start");
+        }
         match self.index_all().await {
             Ok(()) => self.is_indexing.store(false, Ordering::Relaxed),
             Err(error) => tracing::error!(%error, "indexing failed: searches stay slow until the next start"),
@@ -124,7 +127,7 @@ impl Catalog {
                     tokio::task::yield_now().await;
                 }
                 objects += 1;
-                from = u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()));
+                from = following(&uuid);
             }
         }
         if objects > 0 {
@@ -136,13 +139,19 @@ impl Catalog {
 
     /// A version that cannot be opened stays unindexed: its key or content may come back.
     fn index(&self, record: &ObjectRecord) -> Result<(), StoreError> {
-        if self.store.catalog.details(record)?.is_none_or(|details| details.summary().is_some()) {
+        let Some(details) = self.store.catalog.details(record)? else { return Ok(()) };
+        if details.summary().is_some() && !self.store.catalog.is_unindexed(&record.object)? {
             return Ok(());
         }
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(()) };
-        let (title, entry) = self.entry(record, view.units(), None)?;
+        let (title, entry) = self.entry(record, view.units(), stored_view::recorded(self, &record.object).as_ref())?;
         self.store.catalog.set_catalog_entry(&record.object, title, entry)
     }
+}
+
+/// The next UUID.
+pub(super) fn following(uuid: &ObjectUuid) -> Option<ObjectUuid> {
+    u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()))
 }
 
 fn identity_of(record: &ObjectRecord) -> Identity<'_> {

@@ -3,6 +3,7 @@
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
 mod additions;
+mod earlier_words;
 mod find;
 mod follower;
 mod indexing;
@@ -14,8 +15,10 @@ mod summary;
 mod terms;
 #[cfg(test)]
 mod tests;
+mod timeline;
 pub mod unreadable;
 pub(crate) mod views;
+mod words;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +28,8 @@ use cresset_interop::Formats;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::proven::Proven;
 use cresset_protocol::object::view::VerifiedView;
-pub use cresset_provenance::catalog::{Change, ChangeKind, Current, Cursor, Page, Scan};
+use cresset_provenance::catalog::Term as Hashed;
+pub use cresset_provenance::catalog::{Change, ChangeKind, Current, Cursor, Direction, Page, Position, Scan};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::watch;
@@ -38,6 +42,8 @@ pub use summary::{Classification, Summary, SummaryTag, source_name, title};
 use terms::Hasher;
 pub(crate) use terms::Identity;
 pub use terms::{ELEMENT_PREFIX_BYTES, Term};
+pub use timeline::Timeline;
+pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};
 
 /// Which objects a scan yields. The default is all of them.
 pub type Query = cresset_provenance::catalog::Query<Term>;
@@ -54,6 +60,8 @@ pub struct Catalog {
     pub(crate) proven: Proven,
     changed: watch::Sender<()>,
     is_indexing: AtomicBool,
+    /// Whether all objects are known to be indexed by their words.
+    has_words: AtomicBool,
     linked_since: links::LinkedSince,
     newest_graph: links::NewestGraph,
     additions: additions::Additions,
@@ -79,6 +87,7 @@ impl Catalog {
         let sender = changed.clone();
         store.catalog.on_change(move || sender.send_replace(()));
         let is_indexed = store.catalog.unindexed(&ObjectUuid([0; 16]), 1).is_ok_and(|found| found.is_empty());
+        let is_empty = store.objects.object_count(1).is_ok_and(|count| count == 0);
         Self {
             me,
             store,
@@ -86,6 +95,7 @@ impl Catalog {
             proven: Proven::default(),
             changed,
             is_indexing: AtomicBool::new(!is_indexed),
+            has_words: AtomicBool::new(is_empty),
             linked_since: links::LinkedSince::default(),
             newest_graph: links::NewestGraph::default(),
             additions: additions::Additions::default(),
@@ -161,12 +171,7 @@ impl Catalog {
     }
 
     fn start_scan(&self, query: &Query) -> Result<Scan<'_>, StoreError> {
-        let hasher = self.hasher()?;
-        let group = |terms: &Vec<Term>| terms.iter().flat_map(|term| hasher.lookups(term)).collect();
-        let mut groups: Vec<Vec<_>> = query.terms.iter().map(group).collect();
-        if !query.origins.is_empty() {
-            groups.push(query.origins.iter().map(|hub| hasher.origin(hub)).collect());
-        }
+        let (hasher, mut groups) = (self.hasher()?, self.groups(query)?);
         // Search terms and a narrow range of UUIDs are selective, so the index of formats would only add work. An origin alone can
         // match most objects.
         let is_selective = !query.terms.is_empty() || query.uuids.start().0.get(..2) == query.uuids.end().0.get(..2);
@@ -176,11 +181,33 @@ impl Catalog {
         self.store.catalog.scan(query.with_terms(groups))
     }
 
+    /// What the index is asked for the terms and origins of a query.
+    fn groups(&self, query: &Query) -> Result<Vec<Vec<Hashed>>, StoreError> {
+        let hasher = self.hasher()?;
+        let indexed = query.terms.iter().filter(|terms| self.is_indexed_by(terms));
+        let mut groups = Vec::from_iter(indexed.flat_map(|terms| hasher.groups(terms)));
+        if !query.origins.is_empty() {
+            groups.push(query.origins.iter().map(|hub| hasher.origin(hub)).collect());
+        }
+        Ok(groups)
+    }
+
+    fn is_indexed_by(&self, terms: &[Term]) -> bool {
+        !terms.iter().any(Term::needs_words) || !self.is_indexing_words()
+    }
+
     /// For each term, the objects of which some version may have it, whatever their state. `None` if there are too many to hold in
-    /// memory: [`Catalog::scan`] has no such limit.
+    /// memory, or if the index cannot tell yet: [`Catalog::scan`] has no such limit.
     pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        self.store.catalog.candidates(&terms.iter().map(|term| hasher.lookups(term)).collect::<Vec<_>>())
+        let is_indexed = self.is_indexed_by(terms);
+        let first_group = |term: &Term| -> Vec<Hashed> {
+            let groups = (is_indexed || !term.needs_words()).then(|| hasher.groups(std::slice::from_ref(term)));
+            groups.into_iter().flatten().next().unwrap_or_default()
+        };
+        let groups = Vec::from_iter(terms.iter().map(first_group));
+        let found = self.store.catalog.candidates(&groups)?;
+        Ok(found.into_iter().zip(&groups).map(|(found, group)| found.filter(|_| !group.is_empty())).collect())
     }
 
     /// Up to `limit` changes after a position, oldest first.

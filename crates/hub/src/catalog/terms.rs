@@ -5,11 +5,15 @@ use std::collections::BTreeSet;
 use cresset_interop::fields::texts;
 use cresset_interop::observable::{IndexKey, Sought, mentioned_in, of_unit_in, readings, values_in};
 use cresset_interop::stix::graph::{Link, Variant};
+use cresset_interop::topic::Topic;
+use cresset_interop::words::Phrase;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::catalog::{CatalogEntry, Term as Hashed, TermHasher};
+
+use super::words::WordCollector;
 
 /// Bytes of a UUID by which an element can be found, too.
 pub const ELEMENT_PREFIX_BYTES: usize = 6;
@@ -23,6 +27,10 @@ const ORIGIN: u8 = 36;
 const FORMAT: u8 = 37;
 const LINK: u8 = 38;
 const LINK_VARIANT: u8 = 39;
+pub(super) const WORD: u8 = 40;
+pub(super) const MANY_WORDS: u8 = 41;
+const TOPIC: u8 = 42;
+const SECTOR: u8 = 43;
 
 /// Something that an object has. Letter case never matters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +49,19 @@ pub enum Term {
     ElementPrefix([u8; ELEMENT_PREFIX_BYTES]),
     /// The TLP of any unit.
     Tlp(Tlp),
+    /// A word, the beginning of one, or several in a row, in a title, tag, name or description.
+    Words(Phrase),
+    /// An actor, malware, campaign, technique, vulnerability or product that it names.
+    Topic(Topic),
+    /// A sector that it names, as one of [`SECTORS`](cresset_interop::alert::SECTORS).
+    Sector(String),
+}
+
+impl Term {
+    /// Whether objects that earlier releases stored lack it in the index, until they are indexed again.
+    pub(super) const fn needs_words(&self) -> bool {
+        matches!(self, Self::Words(_) | Self::Topic(_) | Self::Sector(_))
+    }
 }
 
 /// What the index needs to know of an object besides its units.
@@ -57,9 +78,25 @@ pub(crate) struct Identity<'a> {
 pub(super) struct Hasher<'a>(pub(super) TermHasher<'a>);
 
 impl Hasher<'_> {
-    /// An object with the term has one of these in the index.
-    pub(super) fn lookups(self, term: &Term) -> Vec<Hashed> {
-        match term {
+    /// An object with one of these terms has a hash out of each group in the index. There is no group if the index cannot tell.
+    pub(super) fn groups(self, alternatives: &[Term]) -> Vec<Vec<Hashed>> {
+        let each = Vec::from_iter(alternatives.iter().map(|term| self.lookups(term)));
+        if each.iter().any(Vec::is_empty) {
+            return Vec::new();
+        }
+        // A phrase has a group for each word. Whatever may stand in for the phrase has to be in all of them.
+        let group = |number: usize| -> Vec<Hashed> {
+            each.iter().filter_map(|groups| groups.get(number).or(groups.last())).flatten().copied().collect()
+        };
+        (0..each.iter().map(Vec::len).max().unwrap_or(1)).map(group).collect()
+    }
+
+    /// [`Self::groups`] for one term.
+    fn lookups(self, term: &Term) -> Vec<Vec<Hashed>> {
+        vec![match term {
+            Term::Words(phrase) => return self.phrase(phrase),
+            Term::Topic(topic) => vec![self.topic(topic)],
+            Term::Sector(name) => vec![self.sector(name)],
             Term::Value(sought) => self.distinct(sought.index_keys()),
             Term::Exact(text) => self.distinct(readings(text).map(|reading| reading.index_key()).collect()),
             Term::Tag(name) => vec![self.name(TAG, name)],
@@ -67,7 +104,15 @@ impl Hasher<'_> {
             Term::Element(uuid) => vec![self.element(&uuid.0)],
             Term::ElementPrefix(prefix) => vec![self.element(prefix)],
             Term::Tlp(tlp) => vec![self.tlp(*tlp)],
-        }
+        }]
+    }
+
+    pub(super) fn topic(self, topic: &Topic) -> Hashed {
+        self.0.term(TOPIC, topic.key().as_bytes())
+    }
+
+    pub(super) fn sector(self, name: &str) -> Hashed {
+        self.name(SECTOR, name)
     }
 
     pub(super) fn origin(self, hub: &HubId) -> Hashed {
@@ -112,7 +157,7 @@ impl Hasher<'_> {
         self.0.term(kind, name.trim().to_lowercase().as_bytes())
     }
 
-    fn tlp(self, tlp: Tlp) -> Hashed {
+    pub(super) fn tlp(self, tlp: Tlp) -> Hashed {
         self.name(TLP, &tlp.to_string())
     }
 
@@ -130,6 +175,7 @@ pub(super) struct Collector<'a> {
     hasher: Hasher<'a>,
     schema: &'a dyn Schema,
     entry: CatalogEntry,
+    words: WordCollector<'a>,
     /// Repeated by most units, and hashed once.
     types: BTreeSet<String>,
     tlps: BTreeSet<Tlp>,
@@ -145,11 +191,13 @@ impl<'a> Collector<'a> {
         entry.add_common(hasher.origin(&identity.origin));
         entry.add_common(hasher.format(identity.format));
         entry.add(hasher.element(&identity.uuid.0));
-        Self { hasher, schema, entry, types: BTreeSet::new(), tlps: BTreeSet::new() }
+        let words = WordCollector::new(hasher, schema);
+        Self { hasher, schema, entry, words, types: BTreeSet::new(), tlps: BTreeSet::new() }
     }
 
     pub(super) fn add(&mut self, unit: &Unit) {
-        let Self { hasher, schema, entry, .. } = self;
+        let Self { hasher, schema, entry, words, .. } = self;
+        words.add(unit, entry);
         if self.tlps.insert(unit.marking.tlp) {
             entry.add_common(hasher.tlp(unit.marking.tlp));
         }

@@ -2,6 +2,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use cresset_interop::observable::Sought;
+use cresset_interop::topic::Topic;
+use cresset_interop::words::Phrase;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::proven::Proven;
 use cresset_provenance::objects::NewObject;
@@ -89,6 +91,42 @@ async fn objects_are_found_and_summarised_without_being_opened() {
     assert_eq!(tags[..2], [("tlp:green", Tlp::Green, true), ("Campaign:Heron", Tlp::Red, false)]);
     let view = catalog.open(&live(&hub, 1).object).unwrap().unwrap();
     assert_eq!(Some(summary), Summary::of(view.units(), catalog.formats.schema(&view.share().media_type)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_has_words_their_beginnings_topics_and_sectors_until_they_are_erased() {
+    let hub = TestHub::start(|_| ()).await;
+    let described = |comment: &str, tag: &str| {
+        let mut attribute = attribute("ip-dst", "203.0.114.7");
+        (attribute["comment"], attribute["Tag"]) = (comment.into(), json!([{ "name": tag }]));
+        vec![attribute]
+    };
+    publish(&hub, 1, 1, described("Phishing at the Böhler plant", r#"misp-galaxy:threat-actor="APT 28""#)).await;
+    publish(&hub, 2, 1, described("A physical attack on the plant", r#"misp-galaxy:sector="Energy""#)).await;
+    let words = |text: &str| Term::Words(Phrase::of(text).unwrap());
+    let prefix = |text: &str| Term::Words(Phrase::of(text).unwrap().to_prefix(usize::MAX));
+    let cases = [
+        (words("BEACONS"), vec![1, 2]),
+        (words("bohler plant"), vec![1]),
+        (words("phish"), vec![]),
+        (prefix("phi"), vec![1]),
+        (prefix("physica"), vec![2]),
+        (prefix("apt2"), vec![1]),
+        // Too short for the index.
+        (prefix("zz"), vec![1, 2]),
+        (Term::Topic(Topic::parse("actor:APT28").unwrap()), vec![1]),
+        (Term::Sector("energy".into()), vec![2]),
+    ];
+    for (term, expected) in cases {
+        assert_eq!(find(&hub, term.clone()), expected, "{term:?}");
+    }
+    let either = vec![vec![words("no such words"), value("203.0.114.7")]];
+    assert_eq!(scan(&hub, &Query { terms: either, ..Query::default() }), [1, 2]);
+
+    let catalog = &hub.services.catalog;
+    catalog.store.objects.erase_object(&live(&hub, 1).object).unwrap();
+    let left = catalog.candidates_each(&[words("bohler"), words("plant")]).unwrap();
+    assert_eq!(left, [Some(BTreeSet::new()), Some([uuid(2)].into())]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

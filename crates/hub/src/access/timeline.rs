@@ -1,0 +1,86 @@
+//! Visible objects in the order of storing.
+
+use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
+use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::decision::Grant;
+use super::handle::ObjectHandle;
+use super::list::Listed;
+use super::reader::{AuthorisedView, Reader, Step};
+use crate::catalog::{Matcher, Position, Timeline};
+
+/// Objects that are read together.
+const BATCH_MIN: usize = 8;
+const BATCH_MAX: usize = 128;
+
+impl ObjectHandle {
+    /// Its place in a [`Timeline`].
+    pub fn position(&self) -> Position {
+        Position { stored: self.stored, uuid: self.object.uuid }
+    }
+
+    /// Whether it only refers to another object, as receipts, messages and sightings do. They are shown with that object.
+    pub fn is_reference(&self) -> bool {
+        matches!(self.media_type(), Some(MESSAGE_MEDIA_TYPE | SIGHTINGS_MEDIA_TYPE))
+    }
+}
+
+impl Reader<'_> {
+    /// Visits the objects that the principal sees and whose visible part matches, until `visit` breaks. It expects to get `expected` of
+    /// them. [References](ObjectHandle::is_reference) are left out, and an object whose origin must not be named has none.
+    ///
+    /// Objects are opened only to confirm the query's terms, and `visit` then gets the view. Such a match is logged as a read if the
+    /// object shows TLP:RED.
+    pub fn timeline(
+        &self,
+        timeline: &Timeline,
+        expected: usize,
+        mut visit: impl FnMut(Listed, Option<AuthorisedView>) -> Step,
+    ) -> Result<(), StoreError> {
+        let Timeline { query, formats, tlps, .. } = timeline;
+        let (matcher, count) = (Matcher::new(&query.terms), query.terms.len());
+        let has_format = |record: &ObjectRecord| formats.is_empty() || formats.contains(&record.format);
+        let is_wanted = |grant: &Grant| {
+            (tlps.is_empty() || tlps.contains(&grant.strictest_tlp()))
+                && (query.origins.is_empty() || !grant.is_anonymous())
+        };
+        let mut scan = self.access.catalog.scan_by_time(timeline)?;
+        while !self.is_cancelled()
+            && let Some(records) = scan.next_batch(expected.clamp(BATCH_MIN, BATCH_MAX))?
+        {
+            let records = records.into_iter().filter(|record| self.covers(record) && has_format(record));
+            let handles = Vec::from_iter(records.map(ObjectHandle::from).filter(|handle| !handle.is_reference()));
+            let (opened, _summaries) = if count > 0 {
+                (self.open_small(&handles)?, None)
+            } else {
+                (Vec::new(), Some(self.access.prefetch(&Vec::from_iter(handles.iter().map(|it| it.object.uuid)))))
+            };
+            let mut opened = opened.into_iter();
+            for handle in handles {
+                let mut shown = opened.next().flatten();
+                let grant = match &shown {
+                    Some(shown) => Some(shown.grant().clone()),
+                    None => self.visibility(&handle)?.grant(),
+                };
+                let Some(grant) = grant.filter(is_wanted) else { continue };
+                if count > 0 {
+                    if shown.is_none() {
+                        shown = self.open_granted(&handle, grant.clone())?;
+                    }
+                    // The index also answers for hidden units and older versions.
+                    if shown.as_ref().is_none_or(|shown| self.values_of(shown, &matcher, count).len() < count) {
+                        continue;
+                    }
+                    self.record_read_if(grant.strictest_tlp() == Tlp::Red, &handle)?;
+                }
+                if visit(Listed { handle, grant }, shown)?.is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}

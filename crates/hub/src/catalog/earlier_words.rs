@@ -1,0 +1,155 @@
+//! Gives the objects that an earlier release has stored their words, topics and sectors.
+//!
+//! One pass goes through all versions in UUID order, and notes in the database how far it is. Until it has ended, the index is not
+//! asked for these terms, so that every object is a candidate. The note is part of every backup, and gateway processes read it.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::CatalogEntry;
+use cresset_provenance::objects::ObjectRecord;
+use tokio::task::{block_in_place, yield_now};
+
+use super::Catalog;
+use super::indexing::{PROGRESS_PERIOD, following};
+use super::words::WordCollector;
+
+/// Holds the UUID at which the pass continues, or [`DONE`].
+const PROGRESS: &str = "catalog/words";
+const DONE: [u8; 1] = [1];
+/// Versions whose terms are written together.
+const BATCH: usize = 64;
+
+impl Catalog {
+    /// Whether objects of an earlier release still lack their words. Searches by words are complete meanwhile, but slow.
+    pub fn is_indexing_words(&self) -> bool {
+        if !self.has_words.load(Ordering::Acquire)
+            && self.store.cursors.cursor(PROGRESS).is_ok_and(|note| note.is_some_and(|note| note == DONE))
+        {
+            self.has_words.store(true, Ordering::Release);
+        }
+        !self.has_words.load(Ordering::Acquire)
+    }
+
+    pub(super) async fn add_earlier_words(&self) -> Result<(), StoreError> {
+        let cursors = &self.store.cursors;
+        let note = block_in_place(|| cursors.cursor(PROGRESS))?.unwrap_or_default();
+        if note == DONE {
+            return Ok(());
+        }
+        // A store that was empty at the start needs only the note.
+        let first = ObjectUuid(note.try_into().unwrap_or_default());
+        let mut from = (!self.has_words.load(Ordering::Acquire)).then_some(first);
+        let (mut versions, mut logged) = (0_usize, Instant::now());
+        while let Some(start) = from {
+            if versions == 0 || logged.elapsed() >= PROGRESS_PERIOD {
+                tracing::info!(
+                    done = versions,
+                    "indexing words of stored objects: searches by words are slow until this ends"
+                );
+                logged = Instant::now();
+            }
+            let records = block_in_place(|| self.store.catalog.records_from(&start, BATCH))?;
+            from = records.last().and_then(|last| following(&last.object.uuid));
+            versions += records.len();
+            let mut additions: Vec<(ObjectRecord, CatalogEntry)> = Vec::new();
+            for record in records {
+                additions.extend(block_in_place(|| self.words_of(&record))?.map(|entry| (record, entry)));
+                // Lets the node stop.
+                yield_now().await;
+            }
+            block_in_place(|| {
+                self.store.catalog.add_terms(&additions)?;
+                from.map_or(Ok(()), |next| cursors.set_cursor(PROGRESS, next.as_bytes()))
+            })?;
+        }
+        if versions > 0 {
+            tracing::info!(versions, "indexing words finished");
+        }
+        block_in_place(|| cursors.set_cursor(PROGRESS, &DONE))
+    }
+
+    /// The terms to add to a version. `None` if it is erased, or gets all its terms anew anyway.
+    fn words_of(&self, record: &ObjectRecord) -> Result<Option<CatalogEntry>, StoreError> {
+        if record.data_key.is_none() || self.store.catalog.is_unindexed(&record.object)? {
+            return Ok(None);
+        }
+        // Its key or content may come back after the pass has ended.
+        let Some(view) = self.open_if_readable(&record.object)? else { return Ok(Some(CatalogEntry::unindexed())) };
+        let mut words = WordCollector::new(self.hasher()?, self.formats.schema(&record.format));
+        let mut entry = CatalogEntry::new(Vec::new(), 0);
+        view.units().iter().for_each(|unit| words.add(&unit, &mut entry));
+        Ok(Some(entry))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use cresset_interop::words::Phrase;
+    use serde_json::json;
+
+    use super::*;
+    use crate::catalog::{Query, Term};
+    use crate::publish::request::PublishQuery;
+    use crate::startup::fixture::TestHub;
+
+    fn uuid(n: u8) -> ObjectUuid {
+        ObjectUuid::parse_hyphenated(&format!("{n:08x}-0d3c-4a3d-9f5e-1f0a2b3c4d5e")).unwrap()
+    }
+
+    /// Publishes an event, and leaves it in the index without its words.
+    async fn store_without_words(hub: &TestHub, n: u8, title: &str) {
+        let event = json!({ "Event": {
+            "uuid": uuid(n).hyphenated(), "info": title, "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
+        } });
+        let (publisher, store) = (&hub.services.publisher, &hub.services.catalog.store.catalog);
+        publisher.publish(Some(1_001), event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
+        let record = store.current(&uuid(n)).unwrap().live().unwrap();
+        let summary = store.details(&record).unwrap().unwrap().summary().unwrap().to_vec();
+        store.set_catalog_entry(&record.object, title.to_owned(), CatalogEntry::new(summary, 0)).unwrap();
+    }
+
+    fn candidates(catalog: &Catalog, word: &str) -> Vec<u8> {
+        let query = Query { terms: vec![vec![Term::Words(Phrase::of(word).unwrap())]], ..Query::default() };
+        catalog.scan(&query).map(|record| record.unwrap().object.uuid.0[3]).collect()
+    }
+
+    async fn until(is_reached: impl Fn() -> bool) {
+        let reached = async {
+            while !is_reached() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), reached).await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn earlier_objects_are_never_missed_and_get_their_words_after_a_start() {
+        let hub = TestHub::start(|_| ()).await;
+        let cursors = &hub.services.catalog.store.cursors;
+        until(|| cursors.cursor(PROGRESS).unwrap().is_some()).await;
+        for (n, title) in [(1, "Heron"), (2, "Egret"), (3, "Heron again")] {
+            store_without_words(&hub, n, title).await;
+        }
+        // As if a pass had been interrupted behind the first.
+        cursors.set_cursor(PROGRESS, uuid(2).as_bytes()).unwrap();
+        let waiting = Catalog::new(hub.services.catalog.me, hub.services.catalog.store.clone(), Default::default());
+        assert!(waiting.is_indexing_words() && candidates(&waiting, "heron") == [1, 2, 3]);
+        assert_eq!(waiting.candidates_each(&[Term::Sector("energy".into())]).unwrap(), [None]);
+        drop(waiting);
+
+        let hub = hub.restart().await;
+        until(|| !hub.services.catalog.is_indexing_words()).await;
+        assert_eq!(["heron", "egret"].map(|word| candidates(&hub.services.catalog, word)), [[3], [2]]);
+
+        // A store of an earlier release has no note.
+        hub.services.catalog.store.cursors.remove_cursor(PROGRESS).unwrap();
+        let hub = hub.restart().await;
+        until(|| !hub.services.catalog.is_indexing_words()).await;
+        assert_eq!(candidates(&hub.services.catalog, "heron"), [1, 3]);
+    }
+}

@@ -1,0 +1,107 @@
+//! The index terms for words, topics and sectors.
+//!
+//! A word has one term, whose bytes are hashes of ever longer beginnings of it. The words that begin alike so lie in one range.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+
+use cresset_interop::passage::passages;
+use cresset_interop::sector::Sectors;
+use cresset_interop::topic::Topic;
+use cresset_interop::words::{Phrase, beginning, each_word};
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::schema::Schema;
+use cresset_provenance::catalog::{CatalogEntry, Term as Hashed};
+use smol_str::SmolStr;
+
+use super::terms::{Hasher, MANY_WORDS, WORD};
+
+/// Characters of the shortest prefix that the index can look for.
+pub const PREFIX_CHARS_MIN: usize = 3;
+/// Characters of a prefix that the index tells apart. Only the object says whether the rest is right.
+pub const PREFIX_CHARS_INDEXED: usize = 6;
+
+/// The characters of each beginning, and the bytes of the term that its hash fills. The whole word fills the rest. They are stored.
+const LEVELS: [(usize, usize); 4] = [(PREFIX_CHARS_MIN, 2), (4, 1), (5, 1), (PREFIX_CHARS_INDEXED, 1)];
+const WHOLE_WORD_BYTES: usize = 2;
+/// Distinct words of one object. One with more is a candidate for every word: keeping only the first ones would let hidden units
+/// decide which of the visible words are found.
+const WORDS_MAX: usize = 1 << 17;
+/// Words of a phrase that are looked up: the longest, which tend to be the rarest.
+const PHRASE_LOOKUPS_MAX: usize = 4;
+
+impl Hasher<'_> {
+    /// An object with the phrase has a hash out of each group.
+    pub(super) fn phrase(self, phrase: &Phrase) -> Vec<Vec<Hashed>> {
+        let mut words = phrase.words();
+        let prefix = phrase.is_prefix().then(|| words.next_back()).flatten();
+        let mut words = Vec::from_iter(words);
+        words.sort_by_key(|word| Reverse(word.len()));
+        let whole = words.into_iter().take(PHRASE_LOOKUPS_MAX).map(|word| self.word(word));
+        let many_words = self.many_words();
+        whole.chain(prefix.and_then(|prefix| self.prefix(prefix))).map(|term| vec![term, many_words]).collect()
+    }
+
+    fn word(self, word: &str) -> Hashed {
+        let [first, second, third, fourth] = levels(word);
+        self.0.nested(WORD, &[first, second, third, fourth, (word.as_bytes(), WHOLE_WORD_BYTES)])
+    }
+
+    /// `None` if it is too short.
+    fn prefix(self, prefix: &str) -> Option<Hashed> {
+        let (chars, levels) = (prefix.chars().count(), levels(prefix));
+        let known = LEVELS.iter().filter(|level| level.0 <= chars).count();
+        levels.get(..known).filter(|known| !known.is_empty()).map(|known| self.0.nested(WORD, known))
+    }
+
+    fn many_words(self) -> Hashed {
+        self.0.term(MANY_WORDS, &[])
+    }
+}
+
+fn levels(word: &str) -> [(&[u8], usize); 4] {
+    LEVELS.map(|(chars, bytes)| (beginning(word, chars).as_bytes(), bytes))
+}
+
+/// Adds the words, topics and sectors of an object to its entry, unit by unit. Each is hashed once.
+///
+/// All count as common terms: objects that are stored together tend to come from one source, and share most of them.
+pub(super) struct WordCollector<'a> {
+    hasher: Hasher<'a>,
+    schema: &'a dyn Schema,
+    /// Nearly all words are short enough to need no allocation.
+    words: HashSet<SmolStr>,
+    topics: HashSet<Topic>,
+    sectors: Sectors,
+}
+
+impl<'a> WordCollector<'a> {
+    pub(super) fn new(hasher: Hasher<'a>, schema: &'a dyn Schema) -> Self {
+        Self { hasher, schema, words: HashSet::new(), topics: HashSet::new(), sectors: Sectors::default() }
+    }
+
+    pub(super) fn add(&mut self, unit: &Unit, entry: &mut CatalogEntry) {
+        for passage in passages(self.schema, unit) {
+            each_word(&passage.text, |word, _| self.add_word(word, entry));
+            for topic in Topic::all_in(&passage) {
+                if !self.topics.contains(&topic) {
+                    entry.add_common(self.hasher.topic(&topic));
+                    self.topics.insert(topic);
+                }
+            }
+        }
+        let known = self.sectors;
+        self.sectors.add_unit(self.schema, unit);
+        if self.sectors != known {
+            self.sectors.iter().for_each(|sector| entry.add_common(self.hasher.sector(sector)));
+        }
+    }
+
+    fn add_word(&mut self, word: &str, entry: &mut CatalogEntry) {
+        if self.words.len() > WORDS_MAX || self.words.contains(word) {
+            return;
+        }
+        self.words.insert(SmolStr::new(word));
+        entry.add_common(if self.words.len() > WORDS_MAX { self.hasher.many_words() } else { self.hasher.word(word) });
+    }
+}
