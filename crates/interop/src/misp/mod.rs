@@ -309,10 +309,13 @@ fn document_of<'u>(
     let title = path("info");
     if !view.is_full() && shows_event && !document.contains(&title) {
         // MISP takes no event without one.
-        document.insert(&title, "\"(title withheld)\"")?;
+        document.insert(&title, &format!("\"{TITLE_WITHHELD}\""))?;
     }
     Ok(document)
 }
+
+/// The title of a copy that lacks its own.
+const TITLE_WITHHELD: &str = "(title withheld)";
 
 /// Whether the event stands in a member of its document.
 fn is_wrapped(units: &Units) -> bool {

@@ -75,8 +75,8 @@ impl IndexRequest {
         for line in drafts.lines.values().filter(|line| is_requested(line)) {
             builder.add(Row::Line(line))?;
         }
-        let (selection, mut retired) = (criteria.selection(), BTreeSet::new());
-        for handle in reader.scan(&reader.query(&selection)?) {
+        let mut retired = BTreeSet::new();
+        for handle in reader.scan(&reader.query_for(criteria)?) {
             let handle = handle?;
             match reader.visibility(&handle)? {
                 Visibility::Visible(_) if builder.is_requested(&handle)? => builder.add(Row::Published(&handle))?,

@@ -83,10 +83,11 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
     }
     let (publisher, started, selection) = (api.publisher.clone(), Instant::now(), criteria.selection());
     // The index also finds hidden events, and ruling one out takes a moment.
-    let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)));
+    let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)))
+        || !criteria.required_words().is_empty();
     let response = stream(api, caller, form.surface(), move |reader, out| {
         let reader = &reader.with_other_formats();
-        let query = reader.query(&selection)?;
+        let query = reader.query_for(&criteria)?;
         let guard = publisher.benign.guard();
         let screen = Screen::new(reader, &criteria, &form)?;
         let (lists, screen) = (guard.warning_lists(), screen.as_ref());

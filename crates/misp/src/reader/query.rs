@@ -1,7 +1,8 @@
 //! Turns the conditions of a MISP request into a query for the hub's indexes.
 
 use cresset_hub::access::{Query, Term};
-use cresset_interop::misp::server::{EventName, Feature, Selection, first_uuid};
+use cresset_interop::misp::server::{Criteria, EventName, Feature, Selection, first_uuid};
+use cresset_interop::words::Words;
 use cresset_provenance::StoreError;
 
 use super::EventReader;
@@ -29,6 +30,19 @@ impl EventReader<'_> {
             modified_since: selection.modified_from.map_or(0, |from| from.0),
             ..Query::default()
         })
+    }
+
+    /// The same for all filters of a search, of which those on texts can use the index of words.
+    pub(crate) fn query_for(&self, criteria: &Criteria) -> Result<Query, StoreError> {
+        let mut query = self.query(&criteria.selection())?;
+        for phrases in criteria.required_words() {
+            // Local tags are in no index.
+            let is_wanted = |tag: &String| phrases.iter().any(|phrase| Words::of(tag).contain(phrase));
+            let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
+            let tagged = tagged.map(|(event, _)| Term::Element(*event));
+            query.terms.push(phrases.iter().cloned().map(Term::Words).chain(tagged).collect());
+        }
+        Ok(query)
     }
 
     fn add_terms(&self, feature: &Feature, terms: &mut Vec<Term>) -> Result<(), StoreError> {

@@ -5,6 +5,7 @@ mod order;
 mod parameters;
 mod selection;
 mod sightings;
+mod words;
 
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;

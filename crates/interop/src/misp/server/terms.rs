@@ -99,6 +99,15 @@ impl Terms {
         self.all.iter().chain([&self.any]).filter(is_exact).map(|set| &set.exact)
     }
 
+    /// Lists of lower-case texts: whatever is accepted contains a text out of each.
+    pub(super) fn required_parts(&self) -> impl Iterator<Item = Vec<&str>> {
+        self.all.iter().chain([&self.any]).filter(|set| !set.is_empty()).map(|set| {
+            let exact = set.exact.iter().map(|term| term.split('%').max_by_key(|piece| piece.len()));
+            let wild = set.wild.iter().map(|pieces| pieces.iter().map(String::as_str).max_by_key(|piece| piece.len()));
+            exact.chain(wild).map(Option::unwrap_or_default).collect()
+        })
+    }
+
     /// The terms that demand something, and those that exclude something.
     pub(super) fn split(self) -> (Self, Option<Self>) {
         let Self { any, all, none } = self;

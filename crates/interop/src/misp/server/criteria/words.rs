@@ -1,0 +1,105 @@
+//! The part of `eventinfo` and `searchall` that an index of words can answer.
+//!
+//! Both match parts of words, so a term may begin in the middle of one. Only what follows its first separator is known to begin a word.
+
+use std::collections::BTreeSet;
+
+use super::Criteria;
+use super::parameters::Flag;
+use crate::misp::TITLE_WITHHELD;
+use crate::misp::server::TITLE_MISSING;
+use crate::words::Phrase;
+
+impl Criteria {
+    /// Sets of phrases: every result has one out of each among its [passages](crate::passage::passages) or its local tags.
+    pub fn required_words(&self) -> Vec<BTreeSet<Phrase>> {
+        let of_title = self.event.title.iter().flat_map(|terms| terms.required_parts());
+        // Deleted attributes have no passages, and neither have values without a space.
+        let anywhere = self.attribute.anywhere.iter().filter(|_| self.attribute.deleted == Flag::Off);
+        let anywhere = anywhere.flat_map(|terms| terms.required_parts());
+        let is_plain = |part: &&str| part.chars().all(|c| c.is_alphanumeric() || c == ' ');
+        let lists = of_title.chain(anywhere.filter(|parts| parts.iter().all(is_plain)));
+        lists.filter_map(|parts| parts.into_iter().map(phrase_in).collect::<Option<BTreeSet<_>>>()).collect()
+    }
+}
+
+/// A phrase that every text with this part has. `None` also if an event can be served with such a title without having it.
+fn phrase_in(part: &str) -> Option<Phrase> {
+    // An object of another format that has no title is served as `Indicators (FORMAT)`.
+    let is_in_stand_in = [TITLE_MISSING, TITLE_WITHHELD].iter().any(|title| title.contains(part))
+        || part.split_once('(').is_some_and(|(before, _)| "indicators ".ends_with(before));
+    let (_, rest) = part.split_once(|c: char| c.is_ascii() && !c.is_ascii_alphanumeric())?;
+    Phrase::of(rest).filter(|_| !is_in_stand_in).map(|phrase| phrase.to_prefix(usize::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::schema::MispSchema;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Format;
+    use crate::misp::MispFormat;
+    use crate::misp::server::tests::serve;
+    use crate::misp::server::{IndexEntry, Scope};
+    use crate::passage::passages;
+    use crate::words::Words;
+
+    const TITLE: &str = "Operation Großer Bär: APT28 and Log4j (part 2)";
+
+    fn event() -> Value {
+        json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": TITLE,
+            "Tag": [{ "name": "tlp:green" }, { "name": "Cozy Bear" }],
+            "Attribute": [
+                { "type": "filename", "value": "Your invoice.pdf", "comment": "Second stage" },
+                { "type": "url", "value": "https://evil.example/gate" },
+                { "type": "text", "value": "Taken back", "deleted": true },
+            ],
+        }})
+    }
+
+    /// Whether the search finds the event, and whether the index has it as a candidate.
+    fn outcome(filters: &Value) -> (bool, bool) {
+        let criteria = Criteria::read(filters.as_object().unwrap(), Scope::Events, 0).unwrap();
+        let (object, served) = (MispFormat.parse(event().to_string().as_bytes()).unwrap(), serve(event()));
+        let mut texts = Vec::new();
+        for unit in object.units.iter() {
+            texts.extend(passages(&MispSchema, &unit).iter().map(|passage| Words::of(&passage.text)));
+        }
+        let has = |phrase: &Phrase| texts.iter().any(|words: &Words| words.contain(phrase));
+        let is_found = criteria.may_hold(&IndexEntry::from(&served)) && criteria.accept_event(&served);
+        (is_found, criteria.required_words().iter().all(|phrases| phrases.iter().any(has)))
+    }
+
+    #[test]
+    fn whatever_is_found_is_a_candidate() {
+        let ends = Vec::from_iter(TITLE.char_indices().map(|(at, _)| at).chain([TITLE.len()]));
+        for (start, end) in ends.iter().flat_map(|start| ends.iter().step_by(3).map(move |end| (*start, *end))) {
+            let Some(part) = TITLE.get(start..end).filter(|part| !part.trim().is_empty()) else { continue };
+            assert_eq!(outcome(&json!({ "eventinfo": part })), (true, true), "{part}");
+        }
+        for filters in [
+            json!({ "eventinfo": ["absent words", "tion gro"] }),
+            json!({ "eventinfo": "%tion%and log%" }),
+            json!({ "eventinfo": "!absent words" }),
+            json!({ "searchall": "our invo" }),
+            json!({ "searchall": "second stage" }),
+            json!({ "searchall": "cozy bear" }),
+            json!({ "searchall": "evil.example/gate" }),
+            json!({ "searchall": "taken back", "deleted": [0, 1] }),
+        ] {
+            assert_eq!(outcome(&filters), (true, true), "{filters}");
+        }
+    }
+
+    #[test]
+    fn several_words_rule_events_out_unless_a_stand_in_title_has_them() {
+        for filter in ["eventinfo", "searchall"] {
+            assert_eq!(outcome(&json!({ filter: "Operation Heron" })), (false, false), "{filter}");
+        }
+        for part in ["ransomware", "not disclosed", "(title with", "indicators (stix)"] {
+            assert_eq!(phrase_in(part), None, "{part}");
+        }
+    }
+}
