@@ -4,3 +4,16 @@
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod error;
+pub mod export;
+pub mod lookup;
+mod routes;
+mod row;
+pub mod search;
+#[cfg(test)]
+mod tests;
+
+pub use error::{AnalysisError, QueryError};
+pub use routes::AnalysisGateway;
+pub use row::{ObjectRow, origin_country};

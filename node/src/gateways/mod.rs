@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use cresset_alerts::Alerts;
+use cresset_analysis::AnalysisGateway;
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_feeds::FeedsGateway;
 use cresset_gateway::accounts::Accounts;
@@ -104,6 +105,7 @@ impl Gateways {
             self.intelmq.clone(),
             self.alerts.clone(),
             self.feeds.clone(),
+            Arc::new(AnalysisGateway::new(&self.context)),
         ];
         all.extend(self.notify.clone().map(|notify| notify as Arc<dyn Gateway>));
         all
@@ -128,6 +130,7 @@ impl Gateways {
             IntelMqGateway::describe(),
             Alerts::describe(),
             FeedsGateway::describe(),
+            AnalysisGateway::describe(),
         ])
     }
 }

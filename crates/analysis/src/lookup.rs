@@ -1,0 +1,242 @@
+//! Which values of a pasted list are known.
+
+use std::collections::{BTreeSet, HashSet};
+use std::ops::ControlFlow;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{Direction, Found, Query, Reader, Term, Timeline};
+use cresset_hub::benign::parse_value;
+use cresset_hub::text::time;
+use cresset_interop::benign::Category;
+use cresset_interop::observable::{Sought, in_text};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::error::{AnalysisError, QueryError, quoted};
+use crate::export::{Export, csv_row, narrowed};
+use crate::row::origin_country;
+
+/// Values of one list.
+pub const VALUES_MAX: usize = 10_000;
+/// Bytes of its text.
+pub const LIST_BYTES_MAX: usize = 4 << 20;
+
+/// Objects that are counted for one value: its share of [`OBJECTS_SHARED`], within these bounds.
+const OBJECTS_SHARED: usize = 100_000;
+const OBJECTS_MIN: usize = 100;
+const OBJECTS_MAX: usize = 1_000;
+/// A line of up to this many words may be one value, such as a file name.
+const PHRASE_WORDS_MAX: usize = 4;
+
+/// A list of values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct LookupRequest {
+    /// Values in any spelling, each taken as it is.
+    pub values: Vec<String>,
+    /// Pasted text: a value on each line, or lists and sentences, of which the indicators are taken.
+    pub text: String,
+    /// Asks for a file.
+    pub export: Option<Export>,
+}
+
+/// What is known of a list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LookupTable {
+    /// Each distinct value, in the order of the list.
+    pub values: Vec<LookupRow>,
+    /// Whether the hub cannot read some of its objects, so that an unknown value may be in one.
+    pub incomplete: bool,
+}
+
+/// What is known of one value. It is unknown if no object has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LookupRow {
+    /// As it was given.
+    pub value: String,
+    /// What it was read as, such as `IPv4 address`.
+    pub kind: String,
+    /// The objects that have it.
+    pub objects: usize,
+    /// Whether further ones have it, which neither `objects` nor `countries` counts.
+    pub more: bool,
+    /// The countries of the hubs that published them, as far as they may be named.
+    pub countries: Vec<String>,
+    /// When the first of all was stored here, in POSIX seconds.
+    pub first_report: Option<u64>,
+    /// When the last of all was.
+    pub last_report: Option<u64>,
+    /// Why it must not be blocked, such as `a public DNS resolver`; `null` if it may be.
+    pub benign: Option<String>,
+}
+
+/// Looks up each value of a list. The reader is one for the [`surface`](crate::export::surface) of the request. It blocks.
+pub fn look_up(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    request: &LookupRequest,
+) -> Result<LookupTable, AnalysisError> {
+    let (values, reader) = (request.distinct_values()?, narrowed(reader, request.export));
+    let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| value_terms(value)).unzip();
+    let limit = (OBJECTS_SHARED / values.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
+    let found = reader.find_with(&terms, limit, |shown, matcher| {
+        if shown.handle().is_reference() {
+            return Ok(Vec::new());
+        }
+        let report = (origin_country(context, shown.handle(), shown.grant()), shown.handle().stored.0);
+        Ok(reader.values_of(&shown, matcher, terms.len()).into_iter().map(|number| (number, report)).collect())
+    })?;
+    let (guard, is_own) = (context.publisher.benign.guard(), reader.principal().client.kind.is_own());
+    let mut rows = Vec::with_capacity(values.len());
+    for (((value, kind), terms), Found { results, more }) in values.into_iter().zip(kinds).zip(terms).zip(found) {
+        let times = results.iter().map(|(_, stored)| *stored);
+        let (first_report, last_report) = match more {
+            true => (first(&reader, &terms, Direction::OldestFirst)?, first(&reader, &terms, Direction::NewestFirst)?),
+            false => (times.clone().min(), times.max()),
+        };
+        let countries = BTreeSet::from_iter(results.iter().filter_map(|(country, _)| *country));
+        let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
+        // It would tell one constituent who the others are.
+        let reason = reason.filter(|reason| is_own || reason.category != Category::Own);
+        rows.push(LookupRow {
+            value,
+            kind: kind.to_owned(),
+            objects: results.len(),
+            more,
+            countries: countries.iter().map(ToString::to_string).collect(),
+            first_report,
+            last_report,
+            benign: reason.map(|reason| reason.to_string()),
+        });
+    }
+    Ok(LookupTable { values: rows, incomplete: context.access.is_incomplete() })
+}
+
+/// The values of a pasted text: one on each line; of a list or a sentence, the indicators in it. Each once.
+pub fn values_in(text: &str) -> Vec<String> {
+    distinct(text.lines().flat_map(values_of_line), usize::MAX)
+}
+
+/// What a value is read as, and the terms of which an object with it has one.
+pub fn value_terms(value: &str) -> (&'static str, Vec<Term>) {
+    let sought = Sought::read(value);
+    match ObjectUuid::parse_hyphenated(value) {
+        Ok(uuid) => ("UUID", vec![Term::Element(uuid), Term::Value(sought)]),
+        Err(_) if sought.kind() == "text" => ("text or tag", vec![Term::Value(sought), Term::Tag(value.to_owned())]),
+        Err(_) => (sought.kind(), vec![Term::Value(sought)]),
+    }
+}
+
+impl LookupRequest {
+    fn distinct_values(&self) -> Result<Vec<String>, QueryError> {
+        let field = if self.text.is_empty() { "values" } else { "text" };
+        if self.text.len() + self.values.iter().map(String::len).sum::<usize>() > LIST_BYTES_MAX {
+            return Err(QueryError::new(field, format!("it has more than {} MiB; split it", LIST_BYTES_MAX >> 20)));
+        }
+        let given = self.values.iter().map(|value| value.trim().to_owned());
+        let values = distinct(given.chain(self.text.lines().flat_map(values_of_line)), VALUES_MAX + 1);
+        match values.get(VALUES_MAX) {
+            Some(beyond) => {
+                let reason = format!("it has more than {VALUES_MAX} values; split it before {}", quoted(beyond));
+                Err(QueryError::new(field, reason))
+            }
+            None if values.is_empty() => Err(QueryError::new(field, "it has no value; give at least one")),
+            None => Ok(values),
+        }
+    }
+}
+
+impl LookupRow {
+    /// Whether any object has it.
+    pub const fn is_known(&self) -> bool {
+        self.objects > 0
+    }
+}
+
+impl LookupTable {
+    /// The values with a header row.
+    pub fn to_csv(&self) -> String {
+        let yes_or_no = |flag: bool| if flag { "yes" } else { "no" };
+        let mut csv = csv_row([
+            "value",
+            "kind",
+            "known",
+            "objects",
+            "more",
+            "countries",
+            "first_report",
+            "last_report",
+            "benign",
+        ]);
+        for row in &self.values {
+            csv += &csv_row([
+                &row.value,
+                &row.kind,
+                yes_or_no(row.is_known()),
+                &row.objects.to_string(),
+                yes_or_no(row.more),
+                &row.countries.join(" "),
+                &row.first_report.map(time).unwrap_or_default(),
+                &row.last_report.map(time).unwrap_or_default(),
+                row.benign.as_deref().unwrap_or_default(),
+            ]);
+        }
+        csv
+    }
+}
+
+fn values_of_line(line: &str) -> Vec<String> {
+    let (line, is_text) = (line.trim(), |value: &str| Sought::read(value).kind() == "text");
+    let words: Vec<&str> = line.split([' ', '\t', ',', ';']).filter(|word| !word.is_empty()).collect();
+    if words.len() <= 1 || !is_text(line) {
+        vec![line.trim_end_matches([',', ';']).to_owned()]
+    } else if !words.iter().copied().any(is_text) {
+        words.into_iter().map(str::to_owned).collect()
+    } else {
+        let mentioned: Vec<String> = in_text(line).map(|found| found.to_string()).collect();
+        let whole = (mentioned.is_empty() || words.len() <= PHRASE_WORDS_MAX).then(|| line.to_owned());
+        whole.into_iter().chain(mentioned).collect()
+    }
+}
+
+/// The first `limit` values that are neither empty nor repeated.
+fn distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<String> {
+    let mut seen = HashSet::new();
+    values.filter(|value| !value.is_empty() && seen.insert(value.clone())).take(limit).collect()
+}
+
+/// When the first object with a value was stored, in one direction of time.
+fn first(reader: &Reader<'_>, terms: &[Term], direction: Direction) -> Result<Option<u64>, StoreError> {
+    let (query, mut stored) = (Query { terms: vec![terms.to_vec()], ..Query::default() }, None);
+    reader.timeline(&Timeline { query, direction, ..Timeline::default() }, 1, |listed, _| {
+        stored = Some(listed.handle.stored.0);
+        Ok(ControlFlow::Break(()))
+    })?;
+    Ok(stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_taken_from_lines_lists_and_sentences() {
+        assert_eq!(values_in(" evil[.]example,\r\n\n192.0.2.0/24\nevil[.]example"), ["evil[.]example", "192.0.2.0/24"]);
+        assert_eq!(values_in("192.0.2.1, 192.0.2.2;*.evil.example"), ["192.0.2.1", "192.0.2.2", "*.evil.example"]);
+        assert_eq!(values_in("It then talks to 192[.]0[.]2[.]7 every hour."), ["192.0.2.7"]);
+        assert_eq!(values_in("Cozy Bear"), ["Cozy Bear"]);
+    }
+
+    #[test]
+    fn a_list_that_is_too_long_is_refused_with_the_place_to_split_it() {
+        let list = |count: usize| LookupRequest {
+            values: (0..count).map(|n| format!("host{n}.example")).collect(),
+            ..LookupRequest::default()
+        };
+        assert_eq!(list(VALUES_MAX).distinct_values().unwrap().len(), VALUES_MAX);
+        assert!(list(VALUES_MAX + 2).distinct_values().unwrap_err().reason.ends_with("`host10000.example`"));
+        assert!(list(0).distinct_values().unwrap_err().reason.contains("no value"));
+    }
+}

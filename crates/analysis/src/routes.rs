@@ -1,0 +1,122 @@
+//! The HTTPS routes. What is sought is posted, so that it stays out of URLs, histories and proxy logs.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::HeaderValue;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::body::read_body;
+use cresset_gateway::limits::pad_search;
+use cresset_gateway::{Caller, Gateway, GatewayContext, HttpError, RESULT_COUNT, read_as};
+use futures::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::export::{Export, surface};
+use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
+use crate::search::{SearchPage, SearchRequest, search};
+
+/// Bytes of a request that carries no list.
+const REQUEST_BYTES_MAX: usize = 256 << 10;
+
+/// The routes of the analysis.
+pub struct AnalysisGateway {
+    context: GatewayContext,
+}
+
+impl AnalysisGateway {
+    /// For a running hub.
+    pub fn new(context: &GatewayContext) -> Self {
+        Self { context: context.clone() }
+    }
+
+    /// The description of its routes, without a running hub.
+    pub fn describe() -> OpenApi {
+        routes().into_openapi()
+    }
+}
+
+impl Gateway for AnalysisGateway {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        routes().with_state(self.context.clone())
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(stop.cancelled_owned())
+    }
+}
+
+fn routes() -> OpenApiRouter<GatewayContext> {
+    OpenApiRouter::new().routes(routes!(objects)).routes(routes!(values))
+}
+
+/// Finds objects of every format by words, values, topics and filters.
+///
+/// In CSV, the header `X-Next-Cursor` has the cursor of the next page.
+#[utoipa::path(
+    post,
+    path = "/search/objects",
+    tag = "Search",
+    request_body = SearchRequest,
+    responses((status = 200, description = "A page of hits.", content((SearchPage = "application/json"), (String = "text/csv")))),
+    extensions(("x-only-reads" = json!(true)))
+)]
+async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
+    let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let (access, export, started) = (context.access.clone(), request.export, Instant::now());
+    let page = read_as(&access, caller, surface(export), move |reader| Ok(search(&context, reader, &request)?)).await?;
+    // The index also finds hidden objects, and ruling one out takes a moment.
+    pad_search(started).await;
+    let mut response = respond(&page, export, SearchPage::to_csv);
+    response.headers_mut().insert(RESULT_COUNT, page.hits.len().into());
+    if let Some(next) = page.next.as_deref().and_then(|next| HeaderValue::from_str(next).ok()) {
+        response.headers_mut().insert("x-next-cursor", next);
+    }
+    Ok(response)
+}
+
+/// Says for up to 10,000 values which are known, from where and since when.
+#[utoipa::path(
+    post,
+    path = "/search/values",
+    tag = "Search",
+    request_body = LookupRequest,
+    responses((status = 200, description = "A row for each value.", content((LookupTable = "application/json"), (String = "text/csv")))),
+    extensions(("x-only-reads" = json!(true)))
+)]
+async fn values(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
+    // JSON writes a line break or a backslash in two bytes.
+    let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
+    let (access, export, started) = (context.access.clone(), request.export, Instant::now());
+    let table =
+        read_as(&access, caller, surface(export), move |reader| Ok(look_up(&context, reader, &request)?)).await?;
+    pad_search(started).await;
+    Ok(respond(&table, export, LookupTable::to_csv))
+}
+
+async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, HttpError> {
+    let body = read_body(body, bytes_max).await?;
+    serde_json::from_slice(&body)
+        .map_err(|error| HttpError::bad_request(format!("The request cannot be read: {error}.")))
+}
+
+fn respond<T: Serialize>(answer: &T, export: Option<Export>, to_csv: fn(&T) -> String) -> Response {
+    match export {
+        None => Json(answer).into_response(),
+        Some(Export::Json) => {
+            ([(CONTENT_DISPOSITION, "attachment; filename=\"search.json\"")], Json(answer)).into_response()
+        }
+        Some(Export::Csv) => {
+            let name = (CONTENT_DISPOSITION, "attachment; filename=\"search.csv\"");
+            ([(CONTENT_TYPE, "text/csv; charset=utf-8"), name], to_csv(answer)).into_response()
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! An object as a row of a list.
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AuthorisedView, Grant, Listed, Memo, ObjectHandle, Reader};
+use cresset_hub::catalog::{source_name, title};
+use cresset_interop::fields::labels;
+use cresset_interop::short_name;
+use cresset_protocol::ids::Country;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::FieldRoles;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Tags in a row, and the bytes of the longest.
+const TAGS_MAX: usize = 32;
+const TAG_BYTES_MAX: usize = 256;
+
+/// The current version of an object, as far as the reader sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ObjectRow {
+    /// Its UUID.
+    pub uuid: String,
+    /// Shortened; empty if it has none, or if that is withheld.
+    pub title: String,
+    /// Such as `misp`, `stix`, `csaf` or `alert`.
+    pub format: String,
+    /// The strictest label of what is shown, such as `TLP:AMBER`.
+    #[serde(with = "tlp_label")]
+    #[schema(value_type = String)]
+    pub tlp: Tlp,
+    /// The country of the hub that published it; `null` if that must not be named.
+    pub country: Option<String>,
+    /// The organisation that created it; `null` if the object does not say, or if it must not be named.
+    pub organisation: Option<String>,
+    /// When this hub stored this version, in POSIX seconds.
+    pub stored_at: u64,
+    /// The first tags on the object as a whole, sorted.
+    pub tags: Vec<String>,
+}
+
+/// What a row takes from the content.
+#[derive(Clone)]
+struct Heading {
+    title: String,
+    organisation: String,
+    tags: Vec<String>,
+}
+
+/// The country of the hub that published an object, unless policy withholds it.
+pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &Grant) -> Option<Country> {
+    let snapshot = context.hub.membership();
+    snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous()).map(|hub| hub.country)
+}
+
+impl ObjectRow {
+    /// The row of an object that is open.
+    pub fn of_view(context: &GatewayContext, shown: &AuthorisedView) -> Self {
+        Self::new(context, shown.handle(), shown.grant(), Heading::of(context, shown))
+    }
+
+    /// The same row for an object that this reader has listed. It is opened only if a part of it is withheld. Reading TLP:RED is
+    /// logged. `None` if it cannot be read.
+    pub fn of(context: &GatewayContext, reader: &Reader<'_>, listed: &Listed) -> Result<Option<Self>, StoreError> {
+        let Listed { handle, grant } = listed;
+        let heading = if grant.shows_all() {
+            let described = reader.describe(handle, grant)?;
+            Some(Heading {
+                title: described.title.unwrap_or_default().to_owned(),
+                organisation: described.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
+                tags: first_tags(described.tags.into_iter().map(str::to_owned).collect()),
+            })
+        } else if grant.strictest_tlp() == Tlp::Red {
+            // A memoised heading would not be logged if only a tag is TLP:RED.
+            reader.open(handle)?.map(|shown| Heading::of(context, &shown))
+        } else {
+            reader.derive(handle, |shown| Some(Heading::of(context, &shown)))?.as_deref().cloned()
+        };
+        Ok(heading.map(|heading| Self::new(context, handle, grant, heading)))
+    }
+
+    fn new(context: &GatewayContext, handle: &ObjectHandle, grant: &Grant, heading: Heading) -> Self {
+        Self {
+            uuid: handle.object.uuid.hyphenated(),
+            title: heading.title,
+            format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
+            tlp: grant.strictest_tlp(),
+            country: origin_country(context, handle, grant).map(|country| country.to_string()),
+            organisation: Some(heading.organisation).filter(|name| !name.is_empty()),
+            stored_at: handle.stored.0,
+            tags: heading.tags,
+        }
+    }
+}
+
+impl Heading {
+    fn of(context: &GatewayContext, shown: &AuthorisedView) -> Self {
+        let (schema, units) = (context.access.formats().schema(&shown.view().share().media_type), shown.view().units());
+        let tags = first_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
+        Self { title: title(schema, units), organisation: source_name(schema, units), tags }
+    }
+}
+
+impl Memo for Heading {
+    fn bytes(&self) -> usize {
+        let tags: usize = self.tags.iter().map(|tag| size_of::<String>() + tag.len()).sum();
+        self.title.len() + self.organisation.len() + tags
+    }
+}
+
+fn first_tags(mut tags: Vec<String>) -> Vec<String> {
+    tags.retain(|tag| tag.len() <= TAG_BYTES_MAX);
+    tags.sort_unstable();
+    tags.dedup();
+    tags.truncate(TAGS_MAX);
+    tags
+}
+
+/// A label as FIRST writes it.
+mod tlp_label {
+    use cresset_protocol::object::marking::Tlp;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(tlp: &Tlp, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(tlp.label())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
+        let label = String::deserialize(deserializer)?;
+        Tlp::ALL.into_iter().find(|tlp| tlp.label() == label).ok_or_else(|| D::Error::custom("expected a TLP label"))
+    }
+}

@@ -1,0 +1,33 @@
+//! Where a page ends. A cursor says no more than the last hit does, so it needs no key and outlasts a restart.
+
+use cresset_hub::access::Position;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+
+use crate::error::QueryError;
+
+/// The last hit of a page, and how the words were read.
+#[derive(Clone, Copy)]
+pub(super) struct Cursor {
+    pub(super) after: Position,
+    pub(super) as_prefixes: bool,
+}
+
+impl Cursor {
+    pub(super) fn encode(self) -> String {
+        let Position { stored, uuid } = self.after;
+        format!("{}{:016x}{:032x}", u8::from(self.as_prefixes), stored.0, u128::from_be_bytes(uuid.0))
+    }
+
+    pub(super) fn decode(text: &str) -> Result<Self, QueryError> {
+        let read = || {
+            let stored = UnixSeconds(u64::from_str_radix(text.get(1..17)?, 16).ok()?);
+            let uuid = ObjectUuid(u128::from_str_radix(text.get(17..)?, 16).ok()?.to_be_bytes());
+            Some(Self { after: Position { stored, uuid }, as_prefixes: text.starts_with('1') })
+        };
+        read().filter(|cursor| cursor.encode() == text).ok_or_else(invalid)
+    }
+}
+
+pub(super) fn invalid() -> QueryError {
+    QueryError::new("cursor", "it does not continue this search; start again without it")
+}

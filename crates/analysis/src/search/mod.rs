@@ -1,0 +1,207 @@
+//! The search for objects by words, values, topics and filters.
+//!
+//! Pages, cursors, totals and limits count only what the reader sees.
+
+mod cursor;
+mod request;
+mod snippet;
+mod text;
+
+use std::ops::ControlFlow;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{Direction, Matcher, Position, Reader, Term, Timeline};
+use cresset_hub::catalog::PREFIX_CHARS_INDEXED;
+use cresset_hub::text::time;
+use cresset_interop::words::Words;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use self::cursor::Cursor;
+pub use self::request::{HITS_MAX, PAGE_HITS, SearchRequest, Sort};
+pub use self::snippet::Snippet;
+use self::text::Condition;
+pub use self::text::{CONDITIONS_MAX, TEXT_BYTES_MAX};
+use crate::error::{AnalysisError, QueryError};
+use crate::export::{csv_row, narrowed};
+use crate::row::ObjectRow;
+
+/// Objects with similarly beginning words that are looked at to decide whether prefixes would find anything.
+const SIMILAR_MAX: usize = 200;
+
+/// A page of hits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SearchPage {
+    /// In the order that was asked for.
+    pub hits: Vec<Hit>,
+    /// The `cursor` of the next page; `null` on the last.
+    pub next: Option<String>,
+    /// The hits of all pages, if they were counted: when there is one page, or the order is by title.
+    pub total: Option<usize>,
+    /// Whether no object has the words whole, so that these have words that begin with them.
+    pub as_prefixes: bool,
+    /// Whether the hub is still indexing after an upgrade. The hits are complete, but searches are slow.
+    pub indexing: bool,
+    /// Whether the hub cannot read some of its objects, so that hits may be missing.
+    pub incomplete: bool,
+}
+
+/// An object that a search found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = SearchHit)]
+pub struct Hit {
+    /// The object.
+    pub object: ObjectRow,
+    /// Where it matched; `null` if only filters selected it.
+    pub snippet: Option<Snippet>,
+}
+
+/// Answers a search. The reader is one for the [`surface`](crate::export::surface) of the request. It blocks.
+pub fn search(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    request: &SearchRequest,
+) -> Result<SearchPage, AnalysisError> {
+    let (conditions, reader) = (text::read(&request.text)?, narrowed(reader, request.export));
+    let search = Search { context, reader, request, conditions, limit: request.page_size()? };
+    if let Some(cursor) = &request.cursor {
+        let Cursor { after, as_prefixes } = Cursor::decode(cursor)?;
+        return search.page(Some(after), as_prefixes);
+    }
+    let page = search.page(None, false)?;
+    if page.hits.is_empty() && search.finds_prefixes()? { search.page(None, true) } else { Ok(page) }
+}
+
+impl SearchPage {
+    /// The hits with a header row.
+    pub fn to_csv(&self) -> String {
+        let mut csv = csv_row([
+            "uuid",
+            "title",
+            "format",
+            "tlp",
+            "country",
+            "organisation",
+            "stored_at",
+            "tags",
+            "field",
+            "match",
+        ]);
+        for Hit { object, snippet } in &self.hits {
+            csv += &csv_row([
+                &object.uuid,
+                &object.title,
+                &object.format,
+                object.tlp.label(),
+                object.country.as_deref().unwrap_or_default(),
+                object.organisation.as_deref().unwrap_or_default(),
+                &time(object.stored_at),
+                &object.tags.join(" | "),
+                snippet.as_ref().map_or("", |snippet| snippet.field.as_str()),
+                &snippet.as_ref().map(Snippet::line).unwrap_or_default(),
+            ]);
+        }
+        csv
+    }
+}
+
+struct Search<'s, 'a> {
+    context: &'s GatewayContext,
+    reader: Reader<'a>,
+    request: &'s SearchRequest,
+    conditions: Vec<Condition>,
+    limit: usize,
+}
+
+/// Hits in their order, and whether further ones follow.
+struct Hits {
+    found: Vec<(Position, Hit)>,
+    more: bool,
+}
+
+impl Search<'_, '_> {
+    fn page(&self, after: Option<Position>, as_prefixes: bool) -> Result<SearchPage, AnalysisError> {
+        let timeline = self.request.timeline(self.context, self.terms(as_prefixes.then_some(usize::MAX)))?;
+        let (Hits { found, more }, total) = if self.request.sort == Sort::Title {
+            self.by_title(&timeline, after)?
+        } else {
+            let hits = self.hits(&Timeline { after, ..timeline }, self.limit)?;
+            let total = (after.is_none() && !hits.more).then_some(hits.found.len());
+            (hits, total)
+        };
+        let next = found.last().filter(|_| more).map(|(last, _)| Cursor { after: *last, as_prefixes }.encode());
+        let (hits, access) = (found.into_iter().map(|(_, hit)| hit).collect(), &self.context.access);
+        Ok(SearchPage {
+            hits,
+            next,
+            total,
+            as_prefixes,
+            indexing: access.is_indexing(),
+            incomplete: access.is_incomplete(),
+        })
+    }
+
+    /// Titles are encrypted, so no index has their order: every page reads all hits.
+    fn by_title(&self, timeline: &Timeline, after: Option<Position>) -> Result<(Hits, Option<usize>), AnalysisError> {
+        let Hits { mut found, more } = self.hits(timeline, HITS_MAX)?;
+        if more {
+            let reason = format!("more than {HITS_MAX} objects match; narrow the search, or sort by time");
+            return Err(QueryError::new("sort", reason).into());
+        }
+        let total = found.len();
+        found.sort_by_cached_key(|(at, hit)| (hit.object.title.is_empty(), Words::of(&hit.object.title), at.uuid));
+        if let Some(after) = after {
+            let last = found.iter().position(|(at, _)| at.uuid == after.uuid).ok_or_else(cursor::invalid)?;
+            found.drain(..=last);
+        }
+        let more = found.len() > self.limit;
+        found.truncate(self.limit);
+        Ok((Hits { found, more }, Some(total)))
+    }
+
+    fn hits(&self, timeline: &Timeline, limit: usize) -> Result<Hits, StoreError> {
+        let (context, mut hits) = (self.context, Hits { found: Vec::new(), more: false });
+        self.reader.timeline(timeline, limit + 1, |listed, shown| {
+            if hits.found.len() == limit {
+                hits.more = true;
+                return Ok(ControlFlow::Break(()));
+            }
+            let hit = match shown {
+                Some(shown) => {
+                    let schema = context.access.formats().schema(&shown.view().share().media_type);
+                    let snippet = Snippet::of(schema, shown.view().units(), &timeline.query.terms);
+                    Some(Hit { object: ObjectRow::of_view(context, &shown), snippet })
+                }
+                None => ObjectRow::of(context, &self.reader, &listed)?.map(|object| Hit { object, snippet: None }),
+            };
+            hits.found.extend(hit.map(|hit| (listed.handle.position(), hit)));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(hits)
+    }
+
+    /// Whether the plain words are the beginnings of some object's words.
+    ///
+    /// The index knows only the first characters of a prefix, so a misspelled common word would have every object with the right one
+    /// opened. This asks for those characters alone, which makes each candidate a visible match that may count towards a limit.
+    fn finds_prefixes(&self) -> Result<bool, AnalysisError> {
+        if !self.conditions.iter().any(|condition| matches!(condition, Condition::Plain(_))) {
+            return Ok(false);
+        }
+        let similar = self.request.timeline(self.context, self.terms(Some(PREFIX_CHARS_INDEXED)))?;
+        let (similar, prefixes) =
+            (Timeline { direction: Direction::NewestFirst, ..similar }, self.terms(Some(usize::MAX)));
+        let (matcher, count, mut seen, mut is_found) = (Matcher::new(&prefixes), prefixes.len(), 0, false);
+        self.reader.timeline(&similar, self.limit, |_, shown| {
+            is_found = shown.is_some_and(|shown| self.reader.values_of(&shown, &matcher, count).len() == count);
+            seen += 1;
+            Ok(if is_found || seen == SIMILAR_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(is_found)
+    }
+
+    fn terms(&self, prefix_chars: Option<usize>) -> Vec<Vec<Term>> {
+        self.conditions.iter().map(|condition| condition.terms(prefix_chars)).collect()
+    }
+}

@@ -1,0 +1,190 @@
+//! What is asked for, and how that becomes a timeline of the hub.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{Direction, Query, Term, Timeline};
+use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, SECTORS};
+use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_interop::topic::{Topic, TopicKind};
+use cresset_interop::{short_name, typed_time};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::marking::Tlp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::text::CONDITIONS_MAX;
+use crate::error::QueryError;
+use crate::export::Export;
+use crate::lookup::value_terms;
+
+/// Hits on a page, unless the request says otherwise.
+pub const PAGE_HITS: usize = 50;
+/// Hits of one answer, which is also the size of an export and the most that are sorted by title.
+pub const HITS_MAX: usize = 10_000;
+
+const DAY_S: u64 = 86_400;
+
+/// A search for objects. All its conditions must hold; without any it lists every object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SearchRequest {
+    /// Words, `"phrases"`, `prefixes*` and values such as addresses, all of which the object has. Case and accents do not matter.
+    pub text: String,
+    /// Values or tags, all of which the object has.
+    pub values: Vec<String>,
+    /// Topics such as `actor:APT28` or `technique:T1059.001`, all of which the object names.
+    pub topics: Vec<String>,
+    /// Country codes, of which one is that of the hub that published the object.
+    pub countries: Vec<String>,
+    /// Sectors such as `energy`, of which the object names one.
+    pub sectors: Vec<String>,
+    /// Formats such as `misp` or `csaf`, of which the object has one.
+    pub formats: Vec<String>,
+    /// Labels such as `amber`, of which one is the strictest that is shown of the object.
+    pub tlp: Vec<String>,
+    /// Stored at or after this: a duration before now (`24h`, `7d`), a day, a time in ISO 8601, or POSIX seconds.
+    pub since: Option<String>,
+    /// Stored at or before this. A day counts to its end, in UTC.
+    pub until: Option<String>,
+    /// The order of the hits.
+    pub sort: Sort,
+    /// Hits on the page: by default 50, in an export 10,000, which is also the most.
+    pub limit: Option<usize>,
+    /// The `next` of the page before, with the same conditions.
+    pub cursor: Option<String>,
+    /// Asks for a file.
+    pub export: Option<Export>,
+}
+
+/// The order of hits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = SearchSort)]
+pub enum Sort {
+    /// The most recently stored first.
+    #[default]
+    Newest,
+    /// The other way round.
+    Oldest,
+    /// By title, without regard to case and accents.
+    Title,
+}
+
+impl Sort {
+    /// Every order.
+    pub const ALL: [Self; 3] = [Self::Newest, Self::Oldest, Self::Title];
+
+    /// Its name in requests.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Newest => "newest",
+            Self::Oldest => "oldest",
+            Self::Title => "title",
+        }
+    }
+}
+
+impl FromStr for Sort {
+    type Err = QueryError;
+
+    fn from_str(name: &str) -> Result<Self, QueryError> {
+        let found = Self::ALL.into_iter().find(|sort| sort.name() == name);
+        found.ok_or_else(|| QueryError::expected("sort", name, "newest, oldest or title"))
+    }
+}
+
+impl SearchRequest {
+    /// Adds its other conditions to the terms of its `text`.
+    pub(super) fn timeline(&self, context: &GatewayContext, mut terms: Vec<Vec<Term>>) -> Result<Timeline, QueryError> {
+        terms.extend(each("values", &self.values, |value| Ok(value_terms(value).1))?);
+        terms.extend(each("topics", &self.topics, |text| topic(text).map(|topic| vec![Term::Topic(topic)]))?);
+        terms.extend(Some(each("sectors", &self.sectors, sector)?).filter(|sectors| !sectors.is_empty()));
+        let origins = each("countries", &self.countries, |country| hubs_in(context, country))?.concat();
+        let now = context.hub.now().0;
+        let since = self.since.as_deref().map_or(Ok(0), |text| time("since", text, now))?;
+        let end_of_day =
+            |text: &str| if text.trim().len() == "2026-12-01".len() && text.contains('-') { DAY_S - 1 } else { 0 };
+        let until = match self.until.as_deref() {
+            Some(text) => time("until", text, now)?.saturating_add(end_of_day(text)),
+            None => u64::MAX,
+        };
+        if until < since {
+            return Err(QueryError::new("until", "it is before `since`; swap them"));
+        }
+        Ok(Timeline {
+            query: Query { terms, origins, stored: since..=until, ..Query::default() },
+            formats: each("formats", &self.formats, |name| media_type(context, name))?,
+            tlps: each("tlp", &self.tlp, tlp)?,
+            direction: if self.sort == Sort::Oldest { Direction::OldestFirst } else { Direction::NewestFirst },
+            after: None,
+        })
+    }
+
+    pub(super) fn page_size(&self) -> Result<usize, QueryError> {
+        match self.limit {
+            None => Ok(if self.export.is_some() { HITS_MAX } else { PAGE_HITS }),
+            Some(limit @ 1..=HITS_MAX) => Ok(limit),
+            Some(limit) => Err(QueryError::expected("limit", &limit.to_string(), format!("1 to {HITS_MAX}"))),
+        }
+    }
+}
+
+/// Reads each entry of a list. `read` says what it expected instead.
+fn each<T>(
+    field: &'static str,
+    entries: &[String],
+    read: impl Fn(&str) -> Result<T, String>,
+) -> Result<Vec<T>, QueryError> {
+    if entries.len() > CONDITIONS_MAX {
+        return Err(QueryError::new(field, format!("it has more than {CONDITIONS_MAX} entries; give fewer")));
+    }
+    let one = |entry: &String| read(entry.trim()).map_err(|expected| QueryError::expected(field, entry, expected));
+    entries.iter().map(one).collect()
+}
+
+fn one_of<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
+    format!("one of {}", Vec::from_iter(names).join(", "))
+}
+
+fn topic(text: &str) -> Result<Topic, String> {
+    Topic::parse(text).ok_or_else(|| {
+        let kinds = one_of(TopicKind::ALL.map(TopicKind::name));
+        format!("KIND:NAME, with {kinds}, and with an ATT&CK or CVE id as the name of a technique or vulnerability")
+    })
+}
+
+fn sector(name: &str) -> Result<Term, String> {
+    let known = SECTORS.into_iter().find(|known| known.eq_ignore_ascii_case(name));
+    known.map(|known| Term::Sector(known.to_owned())).ok_or_else(|| one_of(SECTORS))
+}
+
+fn hubs_in(context: &GatewayContext, country: &str) -> Result<Vec<HubId>, String> {
+    let snapshot = context.hub.membership();
+    let hubs = snapshot.roster.hubs();
+    let named = hubs.iter().filter(|hub| hub.country.as_str().eq_ignore_ascii_case(country));
+    let named = Vec::from_iter(named.map(|hub| hub.id));
+    if named.is_empty() {
+        return Err(one_of(BTreeSet::from_iter(hubs.iter().map(|hub| hub.country.as_str()))));
+    }
+    Ok(named)
+}
+
+fn media_type(context: &GatewayContext, name: &str) -> Result<String, String> {
+    let all = context.access.formats().media_types();
+    let searched = Vec::from_iter(all.filter(|it| ![MESSAGE_MEDIA_TYPE, SIGHTINGS_MEDIA_TYPE].contains(it)));
+    let named = searched.iter().find(|it| it.eq_ignore_ascii_case(name) || short_name(it).eq_ignore_ascii_case(name));
+    named.map(|it| (*it).to_owned()).ok_or_else(|| one_of(searched.iter().copied().map(short_name)))
+}
+
+fn tlp(name: &str) -> Result<Tlp, String> {
+    let colour = name.to_ascii_uppercase().replace("TLP:", "").replace("WHITE", "CLEAR");
+    let found = Tlp::ALL.into_iter().find(|tlp| tlp.label().strip_prefix("TLP:") == Some(colour.as_str()));
+    found.ok_or_else(|| "clear, green, amber, amber+strict or red".to_owned())
+}
+
+fn time(field: &'static str, text: &str, now: u64) -> Result<u64, QueryError> {
+    let expected = "a duration (24h, 7d), a day (2026-12-01) or a time (2026-12-01T08:00:00Z)";
+    typed_time(text, now).ok_or_else(|| QueryError::expected(field, text, expected))
+}

@@ -1,0 +1,119 @@
+//! Where an object matched.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use cresset_hub::access::Term;
+use cresset_interop::observable::{mentioned_in, of_unit_in};
+use cresset_interop::passage::{Passage, passages};
+use cresset_interop::topic::Topic;
+use cresset_interop::words::{Words, beginning};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Characters before the match, of it, and after it.
+const BEFORE_CHARS: usize = 40;
+const MATCH_CHARS_MAX: usize = 200;
+const AFTER_CHARS: usize = 80;
+
+/// A match with the text around it, on one line. `before`, `text` and `after` follow each other.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Snippet {
+    /// `title`, `tag`, `name`, `description`, `value`, or the kind of a topic such as `actor`.
+    pub field: String,
+    /// Begins with `…` if it is shortened.
+    pub before: String,
+    /// What matched, as the object spells it.
+    pub text: String,
+    /// Ends with `…` if it is shortened.
+    pub after: String,
+}
+
+impl Snippet {
+    /// Of the visible units of an object: the first passage with most of the words and topics, else the first value.
+    pub(super) fn of(schema: &dyn Schema, units: &Units, terms: &[Vec<Term>]) -> Option<Self> {
+        let terms = Vec::from_iter(terms.iter().flatten());
+        Self::of_passage(schema, units, &terms).or_else(|| Self::of_value(schema, units, &terms))
+    }
+
+    /// Its parts together.
+    pub fn line(&self) -> String {
+        format!("{}{}{}", self.before, self.text, self.after)
+    }
+
+    fn of_passage(schema: &dyn Schema, units: &Units, terms: &[&Term]) -> Option<Self> {
+        let terms = Vec::from_iter(terms.iter().copied().filter(|it| matches!(it, Term::Words(_) | Term::Topic(_))));
+        let (mut best, mut most, mut seen) = (None, 0, BTreeSet::new());
+        for unit in units.iter() {
+            if seen.len() == terms.len() {
+                break;
+            }
+            for passage in passages(schema, &unit) {
+                let words = Words::of(&passage.text);
+                let is_in = |term: &Term| match term {
+                    Term::Words(phrase) => words.contain(phrase),
+                    Term::Topic(topic) => Topic::all_in(&passage).contains(topic),
+                    _ => false,
+                };
+                let found = Vec::from_iter(terms.iter().copied().enumerate().filter(|(_, term)| is_in(term)));
+                seen.extend(found.iter().map(|(number, _)| *number));
+                if let Some((_, first)) = found.first().filter(|_| found.len() > most) {
+                    (best, most) = (Some(Self::around(&passage, range_in(&passage.text, first))), found.len());
+                }
+            }
+        }
+        best
+    }
+
+    fn of_value(schema: &dyn Schema, units: &Units, terms: &[&Term]) -> Option<Self> {
+        let sought = terms.iter().filter_map(|term| if let Term::Value(sought) = term { Some(sought) } else { None });
+        let sought = Some(Vec::from_iter(sought)).filter(|sought| !sought.is_empty())?;
+        let value = units.iter().find_map(|unit| {
+            let mut values = of_unit_in(schema, &unit).into_iter().chain(mentioned_in(schema, &unit));
+            values.find(|value| sought.iter().any(|sought| sought.accepts(value)))
+        })?;
+        let text = on_one_line(beginning(&value.to_string(), MATCH_CHARS_MAX));
+        Some(Self { field: "value".to_owned(), before: String::new(), text, after: String::new() })
+    }
+
+    fn around(passage: &Passage<'_>, range: Range<usize>) -> Self {
+        let whole: &str = &passage.text;
+        let text = beginning(whole.get(range.clone()).unwrap_or_default(), MATCH_CHARS_MAX);
+        let before = whole.get(..range.start).unwrap_or_default();
+        let after = whole.get(range.start + text.len()..).unwrap_or_default();
+        let start = before.char_indices().rev().nth(BEFORE_CHARS - 1).map_or(0, |(at, _)| at);
+        let (shown_before, shown_after) = (before.get(start..).unwrap_or_default(), beginning(after, AFTER_CHARS));
+        let mark = |shown: &str, all: &str| if shown.len() < all.len() { "…" } else { "" };
+        Self {
+            field: passage.place.name().to_owned(),
+            before: format!("{}{}", mark(shown_before, before), on_one_line(shown_before)),
+            text: on_one_line(text),
+            after: format!("{}{}", on_one_line(shown_after), mark(shown_after, after)),
+        }
+    }
+}
+
+/// Where a term stands in a text that has it. A topic that is spelled in another way is the whole text.
+fn range_in(text: &str, term: &Term) -> Range<usize> {
+    let found = match term {
+        Term::Words(phrase) => phrase.find(text),
+        Term::Topic(topic) => text.find(&topic.name).map(|start| start..start + topic.name.len()),
+        _ => None,
+    };
+    found.unwrap_or(0..text.len())
+}
+
+/// With one space for each run of white space and control characters.
+fn on_one_line(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        if !character.is_whitespace() && !character.is_control() {
+            line.push(character);
+        } else if !line.ends_with(' ') {
+            line.push(' ');
+        }
+    }
+    line
+}
