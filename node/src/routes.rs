@@ -15,8 +15,8 @@ use cresset_control::socket::Caller;
 use cresset_control::subject::{self, SubjectRequests};
 use cresset_control::{
     accounts, alerts, benign, blocklist, connectors, consent, contacts, contributions, convert, disk, explain, export,
-    holds, impact, lake, leaving, legal_holds, list, log, notify, objects, orders, plans, policy, publish, recovery,
-    renewal, review, roster, search, siem, status, taxii, withdrawals,
+    holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders, plans, policy,
+    publish, recovery, renewal, review, roster, search, siem, status, taxii, withdrawals,
 };
 use cresset_gateway::accounts::AccountAdmin;
 use cresset_hub::error::ServiceError;
@@ -108,6 +108,9 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
             context: context.clone(),
             block_lists: block_lists.clone(),
         })
+        .route(cresset_api::search::OBJECTS_ROUTE, post(object_search::objects))
+        .route(cresset_api::search::VALUES_ROUTE, post(object_search::values))
+        .with_state(context.clone())
         .route("/v1/benign", get(benign::list).post(benign::change))
         .route("/v1/benign/lists", post(benign::import))
         .with_state(control.benign.clone())

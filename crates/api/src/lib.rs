@@ -33,6 +33,7 @@ pub mod objects;
 pub mod orders;
 pub mod plans;
 pub mod policy;
+pub mod reading;
 pub mod recovery;
 pub mod renewal;
 pub mod review;

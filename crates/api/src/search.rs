@@ -1,4 +1,4 @@
-//! Searching objects by value.
+//! Searching objects by value, and by words.
 
 use cresset_hub::publish::response::UnitLabel;
 use cresset_protocol::ids::HubId;
@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::Anchoring;
 use crate::objects::ObjectSummary;
+
+/// `POST`: a [`SearchRequest`](cresset_analysis::search::SearchRequest) [as an account](crate::reading::AsAccount).
+pub const OBJECTS_ROUTE: &str = "/v1/search/objects";
+/// `POST`: a [`LookupRequest`](cresset_analysis::lookup::LookupRequest) likewise.
+pub const VALUES_ROUTE: &str = "/v1/search/values";
 
 /// `GET /v1/search?q=&limit=`.
 #[derive(Clone, Debug, Serialize, Deserialize)]

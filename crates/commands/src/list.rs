@@ -139,14 +139,13 @@ fn nothing(arguments: &ListArguments) -> String {
     }
 }
 
-fn heading() -> String {
+pub(crate) fn heading() -> String {
     columns(["STORED (UTC)", "FROM", "TLP", "OBJECT", "TITLE"])
 }
 
 /// One line for each object, however long its title, so that `grep` and `--follow` work on lines.
 fn row(object: &ListedObject) -> String {
-    let stored = i64::try_from(object.stored_at).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    let stored = stored.unwrap_or_default().strftime("%Y-%m-%d %H:%M").to_string();
+    let stored = minute(object.stored_at);
     let title = match (object.change, object.title.as_deref()) {
         (ObjectChange::Withdrawn, _) => "(withdrawn)".to_owned(),
         (ObjectChange::Erased, _) => "(erased)".to_owned(),
@@ -159,8 +158,14 @@ fn row(object: &ListedObject) -> String {
     columns([&stored, from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
 }
 
+/// POSIX seconds to the minute, in UTC.
+pub(crate) fn minute(seconds: u64) -> String {
+    let time = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+    time.unwrap_or_default().strftime("%Y-%m-%d %H:%M").to_string()
+}
+
 /// The widths are fixed, since `--follow` cannot know the rows to come.
-fn columns(cells: [&str; 5]) -> String {
+pub(crate) fn columns(cells: [&str; 5]) -> String {
     let [stored, from, tlp, uuid, title] = cells.map(clean);
     format!("{stored:<16}  {from:<4}  {tlp:<12}  {uuid:<36}  {title}\n")
 }

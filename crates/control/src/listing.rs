@@ -23,6 +23,7 @@ use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::Schema;
 
 use crate::http::{Answer, read_json};
+use crate::reading::account_named;
 use crate::search::{ORDER_BYTES_MAX, Search};
 
 /// Reports of one value that are shown for one object.
@@ -95,13 +96,7 @@ impl Listing {
             let account = AccountId::of_connector("search --explain");
             return Ok(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None });
         };
-        let accounts = self.context.accounts.snapshot();
-        let mut named = accounts.all().filter(|account| account.name == name || account.id.to_string() == name);
-        match (named.next(), named.next()) {
-            (Some(account), None) => Ok(account.principal()),
-            (Some(_), Some(_)) => Err(ServiceError::usage("several accounts have this name").hint("give its id")),
-            (None, _) => Err(ServiceError::not_found("that account").hint("`cresset account list` shows them")),
-        }
+        account_named(&self.context, name)
     }
 
     fn examine(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<Examined>, ServiceError> {

@@ -55,6 +55,8 @@ pub(super) const HELP: Help = Help {
         "cresset list --since 24h --from others --tlp amber,red",
         "cresset search 198.51.100.0/24 evil.example",
         "cresset search 203.0.113.7 --explain",
+        "cresset search --text 'ransom* hospital' --country EE,LU --since 7d",
+        "cresset search --file indicators.txt --csv",
         "cresset benign add 192.0.2.0/24 --reason \"national resolver\"",
         "cresset benign allow 203.0.113.7 --expires 7d --reason \"compromised\"",
         "cresset benign import misp-warninglists/lists/cisco_top20k --reason \"top domains\"",

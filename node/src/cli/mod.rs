@@ -126,7 +126,7 @@ pub(crate) enum Command {
     Held,
     /// Explain a document's TLP and other labels; works offline.
     Marking(marking::MarkingArguments),
-    /// Find objects that contain an address, network, domain, URL or hash.
+    /// Find objects by words, or by an address, network, domain, URL or hash.
     Search(search::SearchArguments),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]

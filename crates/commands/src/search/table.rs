@@ -1,0 +1,41 @@
+//! `cresset search --table`: which values of a list are known.
+
+use cresset_analysis::export::Export;
+use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable};
+use cresset_api::client::Client;
+use cresset_api::reading::AsAccount;
+use cresset_api::search::VALUES_ROUTE;
+
+use super::{SearchArguments, conclude};
+use crate::list::minute;
+use crate::output::counted;
+use crate::output::table::Table;
+use crate::{Outcome, Output, files};
+
+pub(super) fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
+    let list = arguments.file.as_deref().map(|file| files::read(file, LIST_BYTES_MAX)).transpose()?.unwrap_or_default();
+    let request = LookupRequest {
+        values: arguments.values.clone(),
+        text: String::from_utf8_lossy(&list).into_owned(),
+        export: arguments.csv.then_some(Export::Csv),
+    };
+    let table: LookupTable = client.post(VALUES_ROUTE, &AsAccount { account: arguments.account.clone(), request })?;
+    if arguments.csv {
+        Output { json: false }.print(&table, LookupTable::to_csv);
+    } else {
+        output.print(&table, text);
+    }
+    Ok(conclude(table.values.iter().any(LookupRow::is_known), table.incomplete))
+}
+
+fn text(found: &LookupTable) -> String {
+    let mut table = Table::headed(0, &["value", "read as", "objects", "from", "first (UTC)", "last (UTC)", "benign"]);
+    for row in &found.values {
+        let objects = format!("{}{}", row.objects, if row.more { "+" } else { "" });
+        let [first, last] = [row.first_report, row.last_report].map(|time| time.map(minute).unwrap_or_default());
+        let benign = row.benign.as_deref().unwrap_or_default();
+        table.row([&row.value, &row.kind, &objects, &row.countries.join(" "), &first, &last, benign]);
+    }
+    let known = found.values.iter().filter(|row| row.is_known()).count();
+    format!("{}\nKnown: {known} of {}\n", table.render(), counted(found.values.len(), "value"))
+}

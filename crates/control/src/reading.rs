@@ -1,0 +1,50 @@
+//! Whose view an operator's command reads.
+
+use std::sync::Arc;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AccountId, Principal, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_policy::{Client, ClientKind, Surface};
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::http::blocking;
+
+/// Reads on a blocking thread what the account with a name or id sees; without one, what a person of the own organisation does.
+///
+/// The reader never shows TLP:RED: the operator may not be cleared, and the access log would name somebody else.
+pub async fn read_as_account<T: Send + 'static>(
+    context: &GatewayContext,
+    account: Option<&str>,
+    surface: Surface,
+    work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    let principal = match account {
+        Some(name) => account_named(context, name)?,
+        None => Principal {
+            account: AccountId::of_connector("the operator"),
+            organisation: ObjectUuid([0; 16]),
+            client: Client::new(ClientKind::Person),
+            assets: None,
+        },
+    };
+    let (permit, request) = (context.access.permit().await.map_err(ServiceError::internal)?, Arc::new(()));
+    let (context, waiting) = (context.clone(), Arc::downgrade(&request));
+    blocking(move || {
+        let _permit = permit;
+        let reader = context.access.reader(principal, surface, waiting).without_red();
+        work(&context, &reader)
+    })
+    .await
+}
+
+/// The account with a name or id.
+pub fn account_named(context: &GatewayContext, name: &str) -> Result<Principal, ServiceError> {
+    let accounts = context.accounts.snapshot();
+    let mut named = accounts.all().filter(|account| account.name == name || account.id.to_string() == name);
+    match (named.next(), named.next()) {
+        (Some(account), None) => Ok(account.principal()),
+        (Some(_), Some(_)) => Err(ServiceError::usage("several accounts have this name").hint("give its id")),
+        (None, _) => Err(ServiceError::not_found("that account").hint("`cresset account list` shows them")),
+    }
+}
