@@ -109,6 +109,24 @@ pub(crate) fn extend_roster(
     Ok(office.roster(version))
 }
 
+/// Makes a version of the roster in which a hub has a role; gives the chain's file.
+pub(crate) fn give_role(
+    programs: &Programs,
+    topology: &Topology,
+    consortium: &str,
+    version: u64,
+    (site, role): (&HubSite, &str),
+) -> Result<PathBuf> {
+    let office = Office { programs, topology };
+    let body = topology.root.join(format!("roster-{version}.body.cbor"));
+    let mut next = programs.command("cresset-pki");
+    next.args(["roster", "next", "--roles", &format!("{}={role}", site.country), "--out"]).arg(&body);
+    next.arg("--officer").arg(keyholder(&topology.officers[0]));
+    office.run_as(&topology.officers[0], office.with_chain(&mut next, version - 1, consortium))?;
+    office.sign_and_assemble(&body, version, consortium)?;
+    Ok(office.roster(version))
+}
+
 /// Revokes a hub's certificates; gives the list's file.
 pub(crate) fn revoke(
     programs: &Programs,

@@ -54,7 +54,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let group = founded.group.context("the roster has no group")?;
     let group_uuid = fixture::hyphenated(&group)?;
     story.say(&format!("The sharing group has the UUID {group_uuid}."));
-    topology.consortium = Some(founded.consortium);
+    topology.consortium = Some(founded.consortium.clone());
     for site in &mut topology.hubs {
         site.console_port = Some(site.add_console()?);
     }
@@ -73,6 +73,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Ok(network)
     })?;
     if let Some(clock) = &programs.clock {
+        // Early warnings go to members with this role.
+        if let Some(site) = topology.hubs.get(1) {
+            let roster = founding::give_role(&programs, &topology, &founded.consortium, 2, (site, "csirts-network"))?;
+            network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
+        }
         story.step("Share a month of invented traffic", || month::pass(&mut network, clock, &group))?;
     }
     if options.samples {

@@ -30,7 +30,7 @@ const fn alert(day: u64, hub: usize, title: &'static str, description: &'static 
 }
 
 #[rustfmt::skip]
-const PLAN: [Planned; 9] = [
+static PLAN: [Planned; 9] = [
     alert(5, 2, "Loader spreads through ferry booking mails", "Port agents in two countries opened the attachment.",
         "--severity medium --label green --kind threat --sector transport --country EE,FI --aware-at 3h"),
     alert(11, 1, "Phishing wave against online banking", "Text messages lead to a copy of the login page.",
@@ -56,16 +56,17 @@ const PLAN: [Planned; 9] = [
 pub(super) struct History(Vec<(&'static Planned, String)>);
 
 impl History {
-    /// Sends, acknowledges and clears what belongs to a day.
-    pub(super) fn on_day(&mut self, day: u64, network: &mut Network<'_>) -> Result<()> {
+    /// Sends, acknowledges and clears what belongs to a day. The last alert of the month refers to `related`.
+    pub(super) fn on_day(&mut self, day: u64, network: &mut Network<'_>, related: &[String]) -> Result<()> {
         let hubs = network.hubs().count();
         for (planned, id) in self.0.iter().filter(|(planned, _)| planned.day < OPEN_FROM && planned.day + 3 == day) {
             network
                 .hub(planned.hub % hubs)
                 .run(&["alert", "clear", id, "--note", "No new cases for two days."], &[0])?;
         }
-        for planned in PLAN.iter().filter(|planned| planned.day == day) {
-            let id = send(&network.hub(planned.hub % hubs), planned)?;
+        for (number, planned) in PLAN.iter().enumerate().filter(|(_, planned)| planned.day == day) {
+            let related = if number + 1 == PLAN.len() { related } else { &[] };
+            let id = send(&network.hub(planned.hub % hubs), planned, related)?;
             // The first hub is the one that people look at.
             for n in (usize::from(day == LAST_DAY)..hubs).filter(|n| *n != planned.hub % hubs) {
                 network.wait(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
@@ -85,10 +86,11 @@ impl History {
     }
 }
 
-fn send(hub: &Hub<'_>, planned: &Planned) -> Result<String> {
+fn send(hub: &Hub<'_>, planned: &Planned, related: &[String]) -> Result<String> {
     let mut command =
         hub.command(&["--json", "alert", "send", "--title", planned.title, "--description", planned.description]);
     command.args(planned.options.split_whitespace());
+    command.args(related.iter().flat_map(|uuid| ["--related", uuid]));
     if let Some(position) = planned.position {
         let file = hub.site.directory.join("position.json");
         std::fs::write(&file, json!({ "type": "Point", "coordinates": position }).to_string())?;

@@ -17,7 +17,10 @@ const FLAWS: [&str; 3] = ["Command injection", "Authentication bypass", "Unauthe
 
 /// An attack that several hubs observe, so that their values overlap.
 pub(super) struct Campaign {
-    name: &'static str,
+    pub(super) name: &'static str,
+    actor: &'static str,
+    /// Of MITRE ATT&CK, as MISP's galaxy names them.
+    techniques: [&'static str; 2],
     titles: [&'static str; 3],
     /// As MISP's galaxy names it.
     sector: &'static str,
@@ -29,27 +32,38 @@ pub(super) struct Campaign {
 }
 
 macro_rules! campaigns {
-    ($($name:literal $sector:literal $reporter:literal $domain:literal $peak:literal $titles:expr;)+) => {
-        [$(Campaign { name: $name, sector: $sector, reporter: $reporter, domain: $domain, peak: $peak, titles: $titles }),+]
+    ($($name:literal $sector:literal $reporter:literal $domain:literal $peak:literal $actor:literal $techniques:expr, $titles:expr;)+) => {
+        [$(Campaign { name: $name, sector: $sector, reporter: $reporter, domain: $domain, peak: $peak,
+            actor: $actor, techniques: $techniques, titles: $titles }),+]
     };
 }
 
 static CAMPAIGNS: [Campaign; 7] = campaigns! {
-    "Ferrywright" "Maritime" "Transport ISAC" "ferry-refund" 4
+    "Ferrywright" "Maritime" "Transport ISAC" "ferry-refund" 4 "Harbour Moth"
+        ["Spearphishing Attachment - T1566.001", "Malicious File - T1204.002"],
         ["refund lures sent to port agents", "loader in booking confirmations", "new download servers"];
-    "Tallyman" "Bank" "Finance CERT" "bank-verify" 10
+    "Tallyman" "Bank" "Finance CERT" "bank-verify" 10 "Copper Magpie"
+        ["Spearphishing Link - T1566.002", "Web Portal Capture - T1056.003"],
         ["phishing kit imitates online banking", "text messages lead to a fake login", "kit moves to new hosting"];
-    "Nightward" "Health" "Health CERT" "clinic-portal" 16
+    "Nightward" "Health" "Health CERT" "clinic-portal" 16 "Grey Lantern"
+        ["Data Encrypted for Impact - T1486", "Remote Access Software - T1219"],
         ["ransomware staging in hospital networks", "remote access tool before encryption", "exfiltration servers"];
-    "Paperkite" "Government, Administration" "National CERT" "tender-docs" 20
+    "Paperkite" "Government, Administration" "National CERT" "tender-docs" 20 "Velvet Heron"
+        ["Password Spraying - T1110.003", "Spearphishing Attachment - T1566.001"],
         ["tender documents with a backdoor", "password spraying against ministries", "command servers"];
-    "Mudlark" "Water" "Utilities SOC" "plc-firmware" 23
+    "Mudlark" "Water" "Utilities SOC" "plc-firmware" 23 "Silt Otter"
+        ["Default Accounts - T1078.001", "Active Scanning - T1595"],
         ["scans for exposed pump controllers", "logins with default passwords", "fake firmware updates"];
-    "Relaycrow" "Telecoms" "National CERT" "router-check" 26
+    "Relaycrow" "Telecoms" "National CERT" "router-check" 26 "Tin Starling"
+        ["Multi-hop Proxy - T1090.003", "Botnet - T1584.005"],
         ["home routers used as proxies", "botnet exploits edge devices", "new relay nodes"];
-    "Coldspark" "Energy" "Utilities SOC" "grid-maintenance" 30
+    "Coldspark" "Energy" "Utilities SOC" "grid-maintenance" 30 "Frost Marten"
+        ["Exploit Public-Facing Application - T1190", "Web Shell - T1505.003"],
         ["spear phishing of grid operators", "web shell on VPN gateways", "reconnaissance of substations"];
 };
+
+/// The campaign that peaks on the last day.
+pub(super) static LATEST_CAMPAIGN: &Campaign = &CAMPAIGNS[6];
 
 /// What one hub writes on one day.
 pub(super) struct Author<'a> {
@@ -65,9 +79,16 @@ impl Author<'_> {
     /// A MISP event with a TLP such as `green`.
     pub(super) fn event(&mut self, tlp: &str) -> Value {
         let campaign = self.campaign();
+        self.event_about(campaign, self.country, tlp)
+    }
+
+    /// The same about a given campaign, from an organisation in a given country.
+    pub(super) fn event_about(&mut self, campaign: &Campaign, country: &str, tlp: &str) -> Value {
         let mut tags = vec![format!("tlp:{tlp}"), "PAP:GREEN".to_owned()];
+        tags.push(format!("misp-galaxy:threat-actor=\"{}\"", campaign.actor));
+        tags.push(format!("misp-galaxy:mitre-attack-pattern=\"{}\"", self.random.pick(&campaign.techniques)));
         tags.extend(self.random.chance(850).then(|| format!("misp-galaxy:sector=\"{}\"", campaign.sector)));
-        let creator = format!("{} {}", campaign.reporter, self.country);
+        let creator = format!("{} {country}", campaign.reporter);
         let first_seen = self.hours_ago();
         let attributes = (0..self.random.within(3..12)).map(|_| {
             let (kind, category, value) = match self.random.below(4) {
@@ -147,12 +168,7 @@ impl Author<'_> {
 
     fn advisory(&mut self) -> String {
         let (product, number) = (*self.random.pick(&PRODUCTS), self.random.within(1_000..10_000));
-        ADVISORY
-            .replace("Pump Controller", product)
-            .replace("Command injection", self.random.pick::<&str>(&FLAWS))
-            .replace("0042", &number.to_string())
-            .replace("2026-09-14T08:00:00Z", &time(self.now))
-            .replace("; the case is called red-canary", "")
+        advisory(product, self.random.pick::<&str>(&FLAWS), number, self.now)
     }
 
     fn yara(&mut self, campaign: &Campaign) -> String {
@@ -193,6 +209,17 @@ impl Author<'_> {
     fn uuid(&mut self) -> String {
         uuid_of(&self.random.next().to_string())
     }
+}
+
+/// A CSAF advisory about version 4.1 of a product. The number is that of the advisory and the end of its CVE id.
+pub(super) fn advisory(product: &str, flaw: &str, number: u64, now: i64) -> String {
+    ADVISORY
+        .replace("Pump Controller", product)
+        .replace("pump_controller", &product.to_lowercase().replace(' ', "_"))
+        .replace("Command injection", flaw)
+        .replace("0042", &format!("{number:04}"))
+        .replace("2026-09-14T08:00:00Z", &time(now))
+        .replace("; the case is called red-canary", "")
 }
 
 /// RFC 3339.

@@ -3,6 +3,7 @@
 //! The consortium is founded a month ago and its clock is moved forward day by day, so every hub stores what it would have stored.
 
 mod alerts;
+mod incident;
 mod invented;
 
 use std::path::{Path, PathBuf};
@@ -47,8 +48,10 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
             // The hub refuses a sighting of a value that nobody has reported yet.
             let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": seen }).to_string()));
         }
+        let mut author = Author { random: &mut random, country: "", day, now };
+        let related = if day == DAYS { incident::publish(&hubs, &mut author)? } else { Vec::new() };
         network.wait_until_equal()?;
-        history.on_day(day, network)?;
+        history.on_day(day, network, &related)?;
     }
     for hub in &hubs {
         let mut author = Author { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };

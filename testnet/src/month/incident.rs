@@ -1,0 +1,84 @@
+//! The incident with which the month ends, and which the console's guide follows: a flaw in a VPN gateway is used against grid
+//! operators in several countries.
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use super::invented::{self, Author, LATEST_CAMPAIGN};
+use super::write;
+use crate::hub::Hub;
+
+const CVE: &str = "CVE-2026-990077";
+const COMMAND_SERVER: &str = "203.0.113.77";
+const COMMAND_DOMAIN: &str = "sync.grid-maintenance.example";
+const WEB_SHELL: &str = "5d2c0a4f1b7e93c86a1f04d7e2b95c3870a6e1d4f92b3c5e8a07d61f4b2c9e35";
+const GATEWAY: &str = "cpe:2.3:o:example:vpn_gateway";
+/// A server of the first constituent.
+const VICTIM: &str = "198.51.100.10";
+
+/// Account, organisation, network, and version of the gateway. The third has the fix.
+const CONSTITUENTS: [(&str, &str, &str, &str); 3] = [
+    ("soc.alpengrid.example", "Alpengrid Transmission", "198.51.100.0/28", "4.1"),
+    ("it.city-water.example", "City Waterworks", "198.51.100.16/28", "4.1"),
+    ("soc.harbour.example", "Harbour Authority", "198.51.100.32/28", "4.2"),
+];
+
+/// Publishes what the hubs found on the last day. Returns the UUIDs of the objects that the critical alert refers to.
+pub(super) fn publish(hubs: &[Hub<'_>], author: &mut Author<'_>) -> Result<Vec<String>> {
+    let hub = |n: usize| &hubs[n % hubs.len()];
+    let web_shell = [
+        ("ip-dst", "Network activity", COMMAND_SERVER, "Command server of the web shell"),
+        ("domain", "Network activity", COMMAND_DOMAIN, "Resolved to the command server"),
+        ("sha256", "Payload delivery", WEB_SHELL, "The web shell, stored as healthcheck.cgi"),
+        ("vulnerability", "External analysis", CVE, "Used for the first access"),
+    ];
+    let documents = [
+        (1, invented::advisory("VPN Gateway", "Authentication bypass", 77, author.now)),
+        (2, event(author, hub(2), "three grid operators breached through their VPN gateways", &web_shell).to_string()),
+        (
+            1,
+            event(author, hub(1), "a transmission operator's gateway calls a known server", &web_shell[..2])
+                .to_string(),
+        ),
+    ];
+    let mut related = Vec::new();
+    for (n, document) in documents {
+        let published = hub(n).publish(&write(hub(n), "incident.json", &document)?, &[])?;
+        related.push(published.objects.first().context("nothing was published")?.uuid.clone());
+    }
+    let seen = json!({ "feed.name": "Sinkhole", "tlp": "GREEN", "classification.type": "infected-system", "malware.name": "coldspark",
+        "source.ip": VICTIM, "destination.ip": COMMAND_SERVER, "time.source": invented::time(author.now - 3_600) });
+    hub(0).publish(&write(hub(0), "Sinkhole.ndjson", &format!("{seen}\n"))?, &[])?;
+    hubs.iter().try_for_each(|hub| prepare(hub, author.now))?;
+    Ok(related)
+}
+
+/// Gives a hub its constituents and a catalogue of exploited vulnerabilities.
+fn prepare(hub: &Hub<'_>, now: i64) -> Result<()> {
+    for (name, organisation, network, version) in CONSTITUENTS {
+        let add = ["account", "add", name, "--organisation", organisation, "--kind", "constituent", "--need-to-know"];
+        hub.run(&add, &[0])?;
+        hub.run(
+            &["account", "assets", name, "--network", network, "--product", &format!("{GATEWAY}:{version}")],
+            &[0],
+        )?;
+    }
+    let day = |seconds: i64| invented::time(seconds)[..10].to_owned();
+    let catalogue = json!({ "title": "Invented catalogue", "catalogVersion": day(now), "dateReleased": invented::time(now), "count": 1,
+        "vulnerabilities": [{ "cveID": CVE, "vendorProject": "Example Controls", "product": "VPN Gateway",
+            "vulnerabilityName": "Example Controls VPN Gateway Authentication Bypass", "dateAdded": day(now),
+            "shortDescription": "The diagnostics page needs no login.", "requiredAction": "Update to 4.2.",
+            "dueDate": day(now + 7 * super::DAY_S), "knownRansomwareCampaignUse": "Unknown" }] });
+    let file = write(hub, "exploited.json", &catalogue.to_string())?;
+    hub.run(&["exploited", "import", &file.to_string_lossy()], &[0]).map(drop)
+}
+
+fn event(author: &mut Author<'_>, hub: &Hub<'_>, title: &str, values: &[(&str, &str, &str, &str)]) -> Value {
+    let mut event = author.event_about(LATEST_CAMPAIGN, &hub.site.name, "green");
+    let attributes = values.iter().map(|(kind, category, value, comment)| {
+        json!({ "type": kind, "category": category, "value": value, "comment": comment, "to_ids": *kind != "vulnerability" })
+    });
+    event["Event"]["info"] = json!(format!("{}: {title}", LATEST_CAMPAIGN.name));
+    event["Event"]["Attribute"] = attributes.collect();
+    event
+}
