@@ -118,6 +118,8 @@ impl Console {
         let pages = pages.merge(inbox::routes(self.alerts.clone(), queue));
         let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
+        let pages = pages.merge(crate::search::routes());
+
         // Objects and the operation of the hub.
         let pages = self.operations.iter().fold(pages.merge(objects::routes()), |pages, operations| {
             pages

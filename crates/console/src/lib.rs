@@ -27,6 +27,7 @@ pub mod operations;
 mod participation;
 mod refusals;
 mod release;
+mod search;
 pub mod server;
 mod signin;
 mod situation;

@@ -8,7 +8,11 @@ use axum::routing::get;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-const STYLES: &str = concat!(include_str!("../../assets/console.css"), include_str!("../../assets/pages.css"));
+const STYLES: &str = concat!(
+    include_str!("../../assets/console.css"),
+    include_str!("../../assets/pages.css"),
+    include_str!("../../assets/search.css")
+);
 const ASSETS: [(&str, &str, &str); 3] = [
     ("/assets/console.css", "text/css; charset=utf-8", STYLES),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../../assets/console.js")),

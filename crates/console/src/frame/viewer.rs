@@ -91,8 +91,17 @@ impl Viewer {
         &self,
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
+        self.read_for(Surface::Misp, work).await
+    }
+
+    /// The same for what leaves the console in another form, about which policy may decide differently.
+    pub async fn read_for<T: Send + 'static>(
+        &self,
+        surface: Surface,
+        work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, PageError> {
         let caller = Caller::new(self.account.clone(), None);
-        read_as(&self.context().access, caller, Surface::Misp, |reader| Ok(work(reader))).await?
+        read_as(&self.context().access, caller, surface, |reader| Ok(work(reader))).await?
     }
 
     /// The same session with its account as it is now; `None` once it has ended.

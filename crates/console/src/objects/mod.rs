@@ -1,9 +1,8 @@
-//! Finding objects, reading one, and withdrawing it.
+//! Reading an object, and withdrawing it.
 
 mod object;
 pub(crate) mod pager;
 mod row;
-mod search;
 pub(crate) mod units;
 pub(crate) mod withdrawals;
 
@@ -12,6 +11,5 @@ use axum::routing::get;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/search", get(search::recent).post(search::search))
         .route("/objects/{uuid}", get(object::show).post(object::open_red))
 }

@@ -1,0 +1,67 @@
+//! A pasted list as a table of known and unknown values.
+
+use askama::Template;
+use cresset_analysis::lookup::{LookupRequest, LookupRow, LookupTable, look_up};
+
+use super::{ask, export, file, reject};
+use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render_with};
+
+/// Values on a page.
+const ROWS: usize = 50;
+
+#[derive(Template)]
+#[template(path = "search/list.html")]
+struct ListPage {
+    page: Page,
+    form: Fields,
+    is_cleared: bool,
+    table: Option<Table>,
+}
+
+/// One page of the values that the filter selects.
+struct Table {
+    rows: Vec<LookupRow>,
+    /// `all`, `known` or `unknown`.
+    filter: &'static str,
+    known: usize,
+    total: usize,
+    /// From 1.
+    number: usize,
+    pages: usize,
+    is_incomplete: bool,
+}
+
+pub(super) async fn check(viewer: Viewer, mut form: Fields) -> PageResult {
+    let request = LookupRequest { text: form.raw("values").to_owned(), export: export(&form), values: Vec::new() };
+    let found = ask(&viewer, &form, move |context, reader| look_up(context, reader, &request)).await?;
+    let found = found.map_err(|fault| reject(&mut form, "values", &fault)).ok();
+    if let (Some(found), Some(export)) = (&found, export(&form)) {
+        return file(found, export, LookupTable::to_csv);
+    }
+    let (page, table) = (viewer.page(Nav::Search, "Search"), found.map(|found| Table::new(found, form.text("show"))));
+    render_with(form.status(), &ListPage { page, is_cleared: viewer.account.cleared, table, form })
+}
+
+impl Table {
+    /// `show` is a filter and a page, as in `known-2`.
+    fn new(LookupTable { mut values, incomplete }: LookupTable, show: &str) -> Self {
+        let (known, total) = (values.iter().filter(|row| row.is_known()).count(), values.len());
+        let (filter, number) = show.split_once('-').unwrap_or((show, ""));
+        let filter = ["known", "unknown"].into_iter().find(|name| *name == filter).unwrap_or("all");
+        values.retain(|row| filter == "all" || row.is_known() == (filter == "known"));
+        values.sort_by_key(|row| !row.is_known());
+        let pages = values.len().div_ceil(ROWS).max(1);
+        let number = number.parse().unwrap_or(1).clamp(1, pages);
+        let rows = values.into_iter().skip((number - 1) * ROWS).take(ROWS).collect();
+        Self { rows, filter, known, total, number, pages, is_incomplete: incomplete }
+    }
+
+    /// Each filter with its name and the number of its values.
+    fn filters(&self) -> [(&'static str, &'static str, usize); 3] {
+        [("all", "All", self.total), ("known", "Known", self.known), ("unknown", "Unknown", self.total - self.known)]
+    }
+
+    fn is_filtered_by(&self, filter: &str) -> bool {
+        self.filter == filter
+    }
+}

@@ -1,0 +1,150 @@
+//! Objects by words and filters.
+
+use askama::Template;
+use cresset_alerts::SECTORS;
+use cresset_analysis::AnalysisError;
+use cresset_analysis::lookup::{LookupRequest, LookupRow, look_up};
+use cresset_analysis::search::{HITS_MAX, SearchPage, SearchRequest, search};
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::Reader;
+use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
+use cresset_interop::observable::Sought;
+use cresset_interop::short_name;
+use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_interop::topic::{Topic, TopicKind};
+use cresset_protocol::object::marking::Tlp;
+
+use super::{ask, export, file, reject};
+use crate::activity::format_title;
+use crate::alerts::present::sector_name;
+use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::ui::text::{country, number};
+
+/// Hits on a page.
+const ROWS: usize = 25;
+/// The fields that select and order objects. Paging and exports send them again.
+const CONDITIONS: [&str; 9] = ["text", "countries", "sectors", "formats", "tlp", "since", "until", "sort", "red"];
+/// The kinds of topic for which a text is offered as a name.
+const NAMED: [TopicKind; 4] = [TopicKind::Campaign, TopicKind::Actor, TopicKind::Malware, TopicKind::Technique];
+
+type Options = Vec<(String, String)>;
+
+#[derive(Template)]
+#[template(path = "search/words.html")]
+struct WordsPage {
+    page: Page,
+    form: Fields,
+    is_cleared: bool,
+    countries: Options,
+    sectors: Options,
+    formats: Options,
+    labels: Options,
+    answer: Option<Answer>,
+}
+
+struct Answer {
+    found: SearchPage,
+    /// What is known of the text, if it is one value.
+    value: Option<LookupRow>,
+    /// The topics that the text names and that some object has.
+    topics: Vec<Topic>,
+}
+
+pub(super) async fn newest(viewer: Viewer) -> PageResult {
+    find(viewer, Fields::default()).await
+}
+
+pub(super) async fn find(viewer: Viewer, mut form: Fields) -> PageResult {
+    let list = |name| Vec::from_iter(form.optional(name));
+    let request = SearchRequest {
+        text: form.text("text").to_owned(),
+        countries: list("countries"),
+        sectors: list("sectors"),
+        formats: list("formats"),
+        tlp: list("tlp"),
+        since: form.optional("since"),
+        until: form.optional("until"),
+        sort: form.text("sort").parse().unwrap_or_default(),
+        limit: export(&form).is_none().then_some(ROWS),
+        cursor: form.optional("cursor"),
+        export: export(&form),
+        ..SearchRequest::default()
+    };
+    let answer = ask(&viewer, &form, move |context, reader| Answer::to(context, reader, &request)).await?;
+    let answer = answer.map_err(|fault| reject(&mut form, fault.field, &fault)).ok();
+    if let (Some(Answer { found, .. }), Some(export)) = (&answer, export(&form)) {
+        if found.next.is_some() {
+            return Err(PageError::bad_request(format!("The search has more than {} hits.", number(HITS_MAX)))
+                .hint("Go back, and export one period or country at a time."));
+        }
+        return file(found, export, SearchPage::to_csv);
+    }
+    render_with(form.status(), &WordsPage::new(&viewer, form, answer))
+}
+
+impl Answer {
+    fn to(context: &GatewayContext, reader: &Reader<'_>, request: &SearchRequest) -> Result<Self, AnalysisError> {
+        let mut answer = Self { found: search(context, reader, request)?, value: None, topics: Vec::new() };
+        if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
+            return Ok(answer);
+        }
+        if Sought::read(&request.text).kind() != "text" {
+            let lookup = LookupRequest { values: vec![request.text.clone()], ..LookupRequest::default() };
+            answer.value = look_up(context, reader, &lookup)?.values.pop();
+            return Ok(answer);
+        }
+        for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, request.text.trim_matches('"'))) {
+            let topics = vec![format!("{}:{}", topic.kind.name(), topic.name)];
+            let any = search(context, reader, &SearchRequest { topics, limit: Some(1), ..SearchRequest::default() })?;
+            answer.topics.extend((!any.hits.is_empty()).then_some(topic));
+        }
+        Ok(answer)
+    }
+}
+
+impl WordsPage {
+    fn new(viewer: &Viewer, form: Fields, answer: Option<Answer>) -> Self {
+        let (context, is_cleared) = (viewer.context(), viewer.account.cleared);
+        let snapshot = context.hub.membership();
+        let countries = snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), country(hub.country)));
+        let formats = context.access.formats().media_types();
+        let formats = formats.filter(|it| ![MESSAGE_MEDIA_TYPE, SIGHTINGS_MEDIA_TYPE].contains(it)).map(short_name);
+        let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
+        Self {
+            page: viewer.page(Nav::Search, "Search"),
+            form,
+            is_cleared,
+            countries: or_any(sorted(countries)),
+            sectors: or_any(sorted(SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))))),
+            formats: or_any(sorted(formats.map(|name| (name.to_owned(), format_title(name))))),
+            labels: or_any(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
+            answer,
+        }
+    }
+
+    /// The conditions that were given.
+    fn conditions(&self) -> Vec<(&'static str, &str)> {
+        CONDITIONS.into_iter().map(|name| (name, self.form.text(name))).filter(|(_, value)| !value.is_empty()).collect()
+    }
+
+    /// Whether nothing has been asked yet.
+    fn is_start(&self) -> bool {
+        self.conditions().is_empty()
+    }
+
+    fn orders(&self) -> [(&'static str, &'static str); 3] {
+        [("newest", "Newest first"), ("oldest", "Oldest first"), ("title", "By title")]
+    }
+}
+
+fn sorted(options: impl Iterator<Item = (String, String)>) -> Options {
+    let mut options = Vec::from_iter(options);
+    options.sort_by(|one, other| one.1.cmp(&other.1));
+    options.dedup();
+    options
+}
+
+fn or_any(mut options: Options) -> Options {
+    options.insert(0, (String::new(), "Any".to_owned()));
+    options
+}
