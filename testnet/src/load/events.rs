@@ -1,6 +1,7 @@
 //! Synthetic events for the benchmarks, and publishing them as a feed would.
 
 use std::fmt::Write;
+use std::net::Ipv4Addr;
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
@@ -16,17 +17,61 @@ use crate::topology::HubSite;
 pub(super) const FIRST_TIMESTAMP: u64 = 1_700_000_000;
 /// Attributes that make an event of about 1 kB.
 pub(super) const KILOBYTE_ATTRIBUTES: usize = 3;
+/// Consecutive [`reported`] events that belong to one campaign.
+pub(super) const CLUSTER: usize = 10;
 /// Events of one request. Each is two leaves, and all requests in flight must fit into the log writer's queue.
 const EVENTS_PER_DOCUMENT: usize = 1_000;
 const DOCUMENTS_IN_FLIGHT: usize = 3;
 
 /// An event with the fields that PyMISP writes. UUIDs and values are as random as real ones, so they compress no better.
 pub(super) fn event(number: usize, attributes: usize, tag: Option<&str>) -> String {
-    let time = FIRST_TIMESTAMP + number as u64;
-    let (uuid, name) = identity(number, usize::MAX);
-    let tag = tag.map(|tag| format!(r#",{{"name":"{tag}"}}"#)).unwrap_or_default();
+    let title = format!("Phishing campaign {} (fictional)", identity(number, usize::MAX).1);
+    described(number, attributes, &title, "landing page", tag.as_slice())
+}
+
+/// An event that has something in common with others: an address with [`CLUSTER`] events, an actor and a word with one in a hundred,
+/// a technique with one in ten, and further words with all.
+pub(super) fn reported(number: usize, attributes: usize) -> String {
+    let actor = format!(r#"misp-galaxy:threat-actor=\"{}\""#, actor(number));
+    let technique = format!(r#"misp-galaxy:mitre-attack-pattern=\"Technique - T15{}6\""#, number % 10);
+    let event = described(number, attributes, &title(number), "landing page", &[&actor, &technique]);
+    let address =
+        format!(r#"{{"type":"ip-dst","category":"Network activity","to_ids":true,"value":"{}"}},"#, address(number));
+    event.replacen(r#""Attribute":["#, &format!(r#""Attribute":[{address}"#), 1)
+}
+
+/// The title of a [`reported`] event.
+pub(super) fn title(number: usize) -> String {
+    format!("Phishing campaign {} of {} against grid operators (fictional)", campaign(number), actor(number))
+}
+
+/// A word that [`CLUSTER`] events have.
+pub(super) fn campaign(number: usize) -> String {
+    name(number / CLUSTER, 1)
+}
+
+/// A word that one event in a hundred has.
+pub(super) fn actor(number: usize) -> String {
+    name(number / CLUSTER % 100, 2)
+}
+
+/// An address that [`CLUSTER`] events have, from the range for benchmarks (RFC 2544).
+pub(super) fn address(number: usize) -> Ipv4Addr {
+    Ipv4Addr::from_bits(0xc612_0000 + (number / CLUSTER % (1 << 17)) as u32)
+}
+
+/// Nine letters.
+fn name(number: usize, kind: u8) -> String {
+    let digest = Sha256::new_with_prefix(number.to_be_bytes()).chain_update([kind]).finalize();
+    digest[..9].iter().map(|byte| char::from(b'a' + byte % 26)).collect()
+}
+
+/// [`event`] with given texts, which are escaped for JSON.
+pub(super) fn described(number: usize, attributes: usize, title: &str, comment: &str, tags: &[&str]) -> String {
+    let (time, uuid) = (FIRST_TIMESTAMP + number as u64, uuid(number));
+    let tag = tags.iter().map(|tag| format!(r#",{{"name":"{tag}"}}"#)).collect::<Vec<_>>().concat();
     let mut text = format!(
-        r#"{{"Event":{{"uuid":"{uuid}","info":"Phishing campaign {name} (fictional)","date":"2023-11-14","timestamp":"{time}","publish_timestamp":"{time}","analysis":"2","threat_level_id":"3","distribution":"3","published":true,"Tag":[{{"name":"tlp:green"}}{tag}],"Attribute":["#
+        r#"{{"Event":{{"uuid":"{uuid}","info":"{title}","date":"2023-11-14","timestamp":"{time}","publish_timestamp":"{time}","analysis":"2","threat_level_id":"3","distribution":"3","published":true,"Tag":[{{"name":"tlp:green"}}{tag}],"Attribute":["#
     );
     for attribute in 0..attributes {
         let (uuid, name) = identity(number, attribute);
@@ -34,7 +79,7 @@ pub(super) fn event(number: usize, attributes: usize, tag: Option<&str>) -> Stri
         // Writing to a String cannot fail.
         let _ = write!(
             text,
-            r#"{comma}{{"uuid":"{uuid}","type":"domain","category":"Network activity","to_ids":true,"timestamp":"{time}","distribution":"5","comment":"landing page","deleted":false,"disable_correlation":false,"value":"{name}.example.org"}}"#
+            r#"{comma}{{"uuid":"{uuid}","type":"domain","category":"Network activity","to_ids":true,"timestamp":"{time}","distribution":"5","comment":"{comment}","deleted":false,"disable_correlation":false,"value":"{name}.example.org"}}"#
         );
     }
     text + "]}}"

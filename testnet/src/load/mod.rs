@@ -20,6 +20,7 @@ mod table;
 mod throughput;
 mod transfer;
 mod withdrawal;
+mod words;
 
 use std::path::Path;
 
@@ -62,7 +63,7 @@ pub(crate) struct Options {
     /// Urgent objects, published one by one; the part `withdrawal` withdraws as many, and `alerts` sends as many.
     #[arg(long, default_value_t = 200)]
     urgent: usize,
-    /// Objects of the parts `transfer`, `bulk` and `alerts`.
+    /// Objects of the parts `transfer`, `bulk`, `words` and `alerts`.
     #[arg(long, default_value_t = 20_000)]
     bulk: usize,
     /// Events that a MISP client pulls.
@@ -102,6 +103,8 @@ enum Part {
     Intelmq,
     /// Searches at two sizes; memory and start time.
     Reads,
+    /// Publishing events with prose, beside the same bytes without a word to index.
+    Words,
     /// Exports to a lake at two sizes, beside the MISP API; memory.
     Lake,
     /// Withdrawals one by one, until ten hubs have stopped serving.
@@ -132,6 +135,7 @@ pub(crate) struct Figures {
     large: Option<large::Large>,
     intelmq: Option<intelmq::IntelMq>,
     reads: Vec<reads::Reads>,
+    words: Option<words::WordIndex>,
     lake: Vec<lake::Lake>,
     withdrawal: Option<withdrawal::Withdrawal>,
     alerts: Option<alerts::Alerts>,
@@ -156,6 +160,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         large: None,
         intelmq: None,
         reads: vec![],
+        words: None,
         lake: vec![],
         withdrawal: None,
         alerts: None,
@@ -183,6 +188,14 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let mut network = start(&story, &programs, &topology)?;
             let load = ([options.baseline, options.events], usize::from(options.attributes));
             figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
+            network.stop_all()?;
+        }
+        if options.wants(Part::Words) {
+            let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
+            let mut network = start(&story, &programs, &topology)?;
+            network.stop(AWAY)?;
+            let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
+            figures.words = Some(story.step("Publish events with and without words", measure)?);
             network.stop_all()?;
         }
         if options.wants(Part::Lake) {

@@ -29,6 +29,9 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
         rows.extend(reads(small, large));
     }
     rows.extend(figures.console.iter().flat_map(console));
+    rows.extend(figures.words.iter().map(|it| {
+        beside("publishing events with words", it.with_words_per_s, "/s", it.without_words_per_s, "without words")
+    }));
     rows.extend(figures.transfer.iter().flat_map(transfer));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
     rows.extend(figures.intelmq.iter().flat_map(intelmq));

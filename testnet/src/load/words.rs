@@ -1,0 +1,39 @@
+//! What the word index costs: publishing events with prose, beside the same bytes without a word.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde::Serialize;
+
+use super::events::{self, KILOBYTE_ATTRIBUTES};
+use crate::topology::HubSite;
+
+/// Both kinds take turns, so that a growing store slows them equally.
+const TURNS: usize = 4;
+
+/// Events published in a second.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct WordIndex {
+    pub(crate) with_words_per_s: f64,
+    pub(crate) without_words_per_s: f64,
+}
+
+/// Publishes `count` events of each kind.
+pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndex> {
+    let (each, mut times) = (count.div_ceil(TURNS), [Duration::ZERO; 2]);
+    for turn in 0..2 * TURNS {
+        // With, without, without, with: neither kind is always the later one.
+        let has_words = matches!(turn % 4, 0 | 3);
+        let (first, began) = (turn * each, Instant::now());
+        events::publish(site, first..first + each, |n| event(n, has_words)).await?;
+        times[usize::from(has_words)] += began.elapsed();
+    }
+    let [without_words_per_s, with_words_per_s] = times.map(|time| (each * TURNS) as f64 / time.as_secs_f64());
+    Ok(WordIndex { with_words_per_s, without_words_per_s })
+}
+
+fn event(number: usize, has_words: bool) -> String {
+    let written = |text: &str| if has_words { text.to_owned() } else { "-".repeat(text.len()) };
+    let (title, comment) = (written(&events::title(number)), written("landing page"));
+    events::described(number, KILOBYTE_ATTRIBUTES, &title, &comment, &[])
+}
