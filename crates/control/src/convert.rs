@@ -29,9 +29,19 @@ fn convert(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, Se
     let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
     let record = catalog.current(&uuid)?.live().ok_or_else(|| ServiceError::not_found("the object"))?;
     let view = stored_view::open(catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+    converted(&catalog.formats, view, record.stored, format)
+}
+
+/// A view in the format `stix` or `misp`. `stored` is when its object came to this hub.
+pub fn converted(
+    formats: &Formats,
+    view: VerifiedView,
+    stored: UnixSeconds,
+    format: &str,
+) -> Result<Conversion, ServiceError> {
     let converted = match format {
-        "stix" => bundle(&catalog.formats, &view),
-        "misp" => event(&catalog.formats, view, record.stored),
+        "stix" => bundle(formats, &view),
+        "misp" => event(formats, view, stored),
         _ => return Err(ServiceError::usage("objects convert to `stix` and `misp` only")),
     };
     let converted = converted.map_err(ServiceError::internal)?;
