@@ -59,6 +59,12 @@ impl Planner {
         Ok(id)
     }
 
+    /// Whether the reader has supplied the document of a plan.
+    pub(crate) fn is_author(&self, reader: &Reader<'_>, id: u64) -> bool {
+        let is_own = |origin: &Origin| matches!(origin, Origin::Upload(author) if *author == user(reader));
+        self.plans.pending.all().iter().any(|plan| plan.id == id && is_own(&plan.input.origin))
+    }
+
     /// A plan with its document; `None` if it is absent or hidden.
     pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };

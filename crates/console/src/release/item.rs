@@ -88,7 +88,9 @@ async fn page(operations: Operations, viewer: Viewer, (kind, id): (WaitingKind, 
     let draw = move |reader: &Reader<'_>| {
         let summary = operations.queue.summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
         let is_red = summary.tlp == Tlp::Red;
-        if is_red && !form.has("open", "yes") {
+        // Nothing is disclosed to the person who has supplied it.
+        let is_author = kind == WaitingKind::Plan && operations.releases.is_author(reader, id);
+        if is_red && !is_author && !form.has("open", "yes") {
             return render_with(form.status(), &ClosedPage { page: person.page(Nav::Release, summary.title), form });
         }
         if kind == WaitingKind::Plan {
