@@ -6,6 +6,8 @@ use cresset_hub::access::AuthorisedView;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
 
+use crate::ui::text::without_options;
+
 /// Where a document comes from.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
@@ -152,7 +154,7 @@ pub(crate) struct ReleasedObject {
 impl Outcome {
     /// What its rule says.
     pub(crate) fn words(&self) -> String {
-        self.rule.as_ref().map_or_else(|| "no rule permits it".to_owned(), |rule| rule.words.clone())
+        self.rule.as_ref().map_or_else(|| "no rule permits it".to_owned(), |rule| without_options(&rule.words))
     }
 
     /// The id of its rule, and the clause of the consortium agreement.

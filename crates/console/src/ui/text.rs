@@ -151,6 +151,17 @@ pub fn sentence(text: impl Display) -> String {
     rest.next().into_iter().flat_map(char::to_uppercase).chain(rest).collect()
 }
 
+/// The words of a rule without the options of the command line, for which the console has fields.
+pub fn without_options(words: impl Display) -> String {
+    let plain = [
+        ("addressed with --to or --group", "that you name, alone or as a group,"),
+        ("named with --to", "that you name"),
+        ("--only: ", ""),
+    ];
+    let words = plain.into_iter().fold(words.to_string(), |words, (option, plain)| words.replace(option, plain));
+    words.trim_end_matches(',').to_owned()
+}
+
 /// A message cut at its backticks; `true` for the parts between them.
 pub fn code_spans(text: impl Display) -> Vec<(bool, String)> {
     text.to_string().split('`').enumerate().map(|(index, part)| (index % 2 == 1, part.to_owned())).collect()
@@ -190,6 +201,13 @@ mod tests {
         assert_eq!(written, ["just now", "5 min ago", "in 3 h", "in 3 days"]);
         assert_eq!([3_600u64, 4_200, 86_400].map(duration), ["1 h", "1 h 10 min", "1 d"]);
         assert_eq!(utc(u64::MAX), "never");
+    }
+
+    #[test]
+    fn rules_name_no_options() {
+        let plain = ["only hubs named with --to", "--only: limited to the hubs addressed with --to or --group"];
+        let expected = ["only hubs that you name", "limited to the hubs that you name, alone or as a group"];
+        assert_eq!(plain.map(without_options), expected);
     }
 
     #[test]
