@@ -2,6 +2,7 @@
 
 mod browser;
 mod connections;
+mod objects;
 mod provider;
 mod roles;
 
@@ -247,10 +248,13 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
     operator.post(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
     assert!(bench.record(1).is_some() && control.reviews.review().unwrap().cases.is_empty());
 
-    let incomplete = operator.post("/withdrawals", &[("object", "42"), ("reason", "wrong host")]).await;
+    assert!(operator.post("/withdrawals", &[("object", "42")]).await.text().contains("Invalid UUID"));
+    let incomplete = operator.post("/withdrawals", &[("object", &uuid(1)), ("reason", "wrong host")]).await;
     assert_eq!(incomplete.status, StatusCode::UNPROCESSABLE_ENTITY);
     assert!(
-        ["Invalid UUID", r##"href="#class""##, r#"value="wrong host""#].iter().all(|it| incomplete.text().contains(it))
+        ["Campaign &#60;1&#62;", r##"href="#class""##, r#"value="wrong host""#]
+            .iter()
+            .all(|it| incomplete.text().contains(it))
     );
     let receipts =
         operator.submit("/withdrawals", &[("object", &uuid(1)), ("class", "error"), ("reason", "wrong host")]).await;

@@ -4,6 +4,7 @@ import * as admin from "./admin.js";
 import { launch } from "./browser.js";
 import * as duty from "./duty.js";
 import { up } from "./network.js";
+import * as objects from "./objects.js";
 import * as pages from "./pages.js";
 import * as sharing from "./sharing.js";
 import * as signin from "./signin.js";
@@ -22,6 +23,7 @@ const TESTS = [
   duty.aWarningRingsAndIsAcknowledged,
   sharing.searchFindsADefangedValue,
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
+  objects.aValueIsSightedDownloadedAndItsCopyDestroyed,
   duty.anEarlyWarningGoesToTheCsirtsNetwork,
   admin.aConstituentIsAddedWithItsAssets,
   admin.constituentsAreImportedAfterADryRun,

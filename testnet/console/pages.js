@@ -25,6 +25,11 @@ async function allPages(page, ids) {
     "account-new": "/accounts/new",
     "account-new-person": "/accounts/new?kind=person",
     "account-import": "/accounts/import",
+    "object-parts": `/objects/${ids.phishing}/parts`,
+    "object-stix": `/objects/${ids.stix}`,
+    "object-advisory": `/objects/${ids.advisory}`,
+    "object-rule": `/objects/${ids.rule}`,
+    "object-events": `/objects/${ids.events}`,
     "sign-in": "/signin",
   };
 }

@@ -1,5 +1,6 @@
 // Invented content for the pages to show.
 import { randomUUID } from "node:crypto";
+import { publishOneOfEachKind } from "./kinds.js";
 
 /** Text that would break out of an element, an attribute, a text area, an SVG title or a template. */
 export const HOSTILE = [
@@ -72,6 +73,7 @@ export async function populate({ at, lu, ee }) {
   };
   ids.request = (await ee.cresset("alert", "ask", phishing, "--text", "Have your grid operators seen these domains?")).id;
   ids.hostileRequest = (await lu.cresset("alert", "ask", "--label", "green", "--text", HOSTILE[2])).id;
+  Object.assign(ids, await publishOneOfEachKind(ee));
   await Promise.all(Object.values(ids).map((id) => at.receive(id)));
   await ee.receive(ids.overdue);
   await ee.cresset("alert", "ack", ids.overdue);

@@ -1,38 +1,41 @@
-//! One object: its units, markings, versions, sightings and provenance.
-
-use std::collections::BTreeMap;
+//! The page of one object: its content, who sent it, who has seen it, and what can be done with it.
 
 use askama::Template;
 use axum::extract::Path;
+use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_latency;
-use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
+use cresset_hub::access::{AnchoringSummary, AuthorisedView, Listed, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
-use cresset_hub::detection::Detector;
 use cresset_hub::log::anchoring::Level;
-use cresset_hub::sightings::{Reporter, VisibleSighting};
-use cresset_interop::indicator::{Indicator, indicators};
-use cresset_interop::short_name;
-use cresset_interop::sightings::SightingKind;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_interop::alert::ALERT_MEDIA_TYPE;
+use cresset_interop::fields::of_object;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::FieldRoles;
 use tokio::time::Instant;
 
-use super::pager::Pager;
-use super::row::{CLOSED, origin};
+use super::content::{Content, Kind};
+use super::download::conversions;
+use super::outline::{Names, shortened};
+use super::row::{CLOSED, ObjectRow, object_id, origin};
+use super::sightings::{Sightings, Tally};
 use super::units::{self, UnitRow};
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render};
 use crate::ui::Tone;
-use crate::ui::text::{counted, country};
+use crate::ui::text::counted;
 
 /// Versions that are listed, the newest first.
 const VERSIONS_MAX: usize = 20;
+const DATE_CHARS_MAX: usize = 32;
 
 #[derive(Template)]
 #[template(path = "objects/object.html")]
 struct ObjectPage {
     page: Page,
     uuid: String,
+    /// Whether it lists all parts instead of presenting the object.
+    as_parts: bool,
     /// Whether it has TLP:RED that the viewer may open and has not.
     has_closed_red: bool,
     /// `None` while all of it is closed.
@@ -41,63 +44,85 @@ struct ObjectPage {
 
 struct Details {
     title: String,
+    /// What it is, such as "Security advisory".
+    what: &'static str,
+    may_concern_constituents: bool,
     tlp: Tlp,
     limits: Vec<String>,
-    units: Vec<UnitRow>,
-    pager: Pager,
-    format: String,
+    content: Content,
+    conversions: Vec<(&'static str, &'static str)>,
+    /// The day that it is about, as it is written.
+    date: String,
     creator: String,
     origin: String,
+    stored: UnixSeconds,
     is_local: bool,
     /// The origin of its log and its index there, unless that would name an anonymous publisher.
     leaf: Option<(String, u64)>,
     anchoring: (Tone, String),
     versions: Vec<ObjectHandle>,
     sightings: Sightings,
+    /// The objects that it was derived from.
+    inputs: Vec<ObjectRow>,
 }
 
-/// Tallies of sightings.
-#[derive(Default)]
-struct Sightings {
-    by_reporter: BTreeMap<String, Tally>,
-    by_unit: BTreeMap<ObjectUuid, Tally>,
+/// What a request asks for.
+struct Request {
+    fields: Fields,
+    as_parts: bool,
+    opens_red: bool,
 }
 
-#[derive(Clone, Copy, Default)]
-struct Tally {
-    seen: u64,
-    false_positives: u64,
-    last: UnixSeconds,
-}
-
-pub(super) async fn show(viewer: Viewer, Path(uuid): Path<String>, query: Fields) -> PageResult {
-    page(viewer, &uuid, query, false).await
+pub(super) async fn show(viewer: Viewer, Path(uuid): Path<String>, fields: Fields) -> PageResult {
+    page(viewer, &uuid, Request { fields, as_parts: false, opens_red: false }).await
 }
 
 /// Only a form opens TLP:RED: a link or a prefetch must not write to the reading log.
-pub(super) async fn open_red(viewer: Viewer, Path(uuid): Path<String>, form: Form) -> PageResult {
-    page(viewer, &uuid, form.fields, true).await
+pub(super) async fn open_red(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
+    page(viewer, &uuid, Request { fields, as_parts: false, opens_red: true }).await
 }
 
-async fn page(viewer: Viewer, uuid: &str, request: Fields, opens_red: bool) -> PageResult {
-    let (started, context) = (Instant::now(), viewer.context().clone());
-    let id = ObjectUuid::parse_hyphenated(&uuid.to_lowercase()).map_err(|_| PageError::not_found())?;
+pub(super) async fn parts(viewer: Viewer, Path(uuid): Path<String>, fields: Fields) -> PageResult {
+    page(viewer, &uuid, Request { fields, as_parts: true, opens_red: false }).await
+}
+
+pub(super) async fn red_parts(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
+    page(viewer, &uuid, Request { fields, as_parts: true, opens_red: true }).await
+}
+
+async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
+    let (started, id, person) = (Instant::now(), object_id(uuid)?, viewer.clone());
     let read = viewer.read(move |reader| {
         let Some(handle) = reader.current(&id)? else { return Ok(None) };
         let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+        if handle.media_type() == Some(ALERT_MEDIA_TYPE) && !request.as_parts {
+            return Ok(Some(Redirect::to(&format!("/alerts/{}", id.hyphenated())).into_response()));
+        }
         let (has_red, quiet) = (grant.strictest_tlp() == Tlp::Red, reader.without_red());
-        let reader = if opens_red { reader } else { &quiet };
-        let details = |shown| Details::new(&context, reader, &shown, &request, has_red && opens_red);
-        let details = reader.open(&handle)?.map(details).transpose()?;
-        let has_closed_red = has_red && !opens_red;
-        Ok((has_closed_red || details.is_some()).then_some((has_closed_red, details)))
+        let request = Request { opens_red: has_red && request.opens_red, ..request };
+        let shown = if request.opens_red { reader.open(&handle)? } else { quiet.open(&handle)? };
+        let reader = if request.opens_red { reader } else { &quiet };
+        let details = shown.map(|shown| Details::new(person.context(), reader, &shown, &request)).transpose()?;
+        let has_closed_red = has_red && !request.opens_red;
+        if !has_closed_red && details.is_none() {
+            return Ok(None);
+        }
+        let page = person.page(Nav::Search, details.as_ref().map_or(CLOSED, |details| &details.title));
+        render(&ObjectPage { page, uuid: id.hyphenated(), as_parts: request.as_parts, has_closed_red, details })
+            .map(Some)
     });
-    let Some((has_closed_red, details)) = read.await? else {
+    let Some(response) = read.await? else {
         pad_latency(started).await;
         return Err(PageError::not_found());
     };
-    let title = details.as_ref().map_or(CLOSED, |details| &details.title);
-    render(&ObjectPage { page: viewer.page(Nav::Search, title), uuid: id.hyphenated(), has_closed_red, details })
+    Ok(response)
+}
+
+impl ObjectPage {
+    /// The page of a topic or a tag.
+    fn url_of(&self, names: &Names, name: &str) -> String {
+        names.kind.map_or_else(|| self.page.tag_url(name), |kind| self.page.topic_url(kind.name(), name))
+    }
 }
 
 impl Details {
@@ -105,11 +130,9 @@ impl Details {
         context: &GatewayContext,
         reader: &Reader<'_>,
         shown: &AuthorisedView,
-        request: &Fields,
-        is_opened: bool,
+        request: &Request,
     ) -> Result<Self, PageError> {
         let (handle, grant, snapshot) = (shown.handle(), shown.grant(), context.hub.membership());
-        let pager = Pager::new(request, shown.view().units().len(), is_opened);
         let logs = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous()).map(|hub| &hub.logs);
         let log = logs.and_then(|logs| logs.iter().find(|log| log.id == handle.object.log));
         let mut versions = Vec::new();
@@ -118,83 +141,51 @@ impl Details {
                 versions.push(version);
             }
         }
-        let mut rows = units::rows(context, shown, pager.range());
-        add_scores(context, reader, shown, &mut rows)?;
+        let mut inputs = Vec::new();
+        for handle in reader.inputs(handle)? {
+            let Some(grant) = reader.visibility(&handle)?.grant() else { continue };
+            inputs.push(ObjectRow::new(reader, &context.hub, &Listed { handle, grant })?);
+        }
+        let (schema, all) = (units::schema(context, shown), shown.view().units());
+        let media_type = shown.view().share().media_type.as_str();
+        let (kind, what) = Kind::of(media_type);
+        let content = Content::new(context, reader, shown, &request.fields, request.as_parts, request.opens_red)?;
         Ok(Self {
             title: units::heading(context, shown),
+            what,
+            may_concern_constituents: kind.may_concern_constituents(),
             tlp: grant.strictest_tlp(),
             limits: units::object_limits(context, shown),
-            units: rows,
-            pager,
-            format: short_name(&shown.view().share().media_type).to_uppercase(),
-            creator: source_name(units::schema(context, shown), shown.view().units()),
+            conversions: if content.overview.has_indicators { conversions(media_type) } else { Vec::new() },
+            content,
+            date: shortened(&of_object(schema, all, FieldRoles::DATE).unwrap_or_default(), DATE_CHARS_MAX),
+            creator: source_name(schema, all),
             origin: origin(&context.hub, handle, grant),
+            stored: handle.stored,
             is_local: handle.origin == context.hub.id(),
             leaf: log.map(|log| (log.origin.to_string(), handle.object.index.0)),
             anchoring: anchoring(context.access.anchoring(handle)?),
             versions,
             sightings: Sightings::new(context, context.sightings.visible(reader, handle)?),
+            inputs,
         })
     }
 
     fn sightings_of(&self, unit: &UnitRow) -> Tally {
         unit.uuid.and_then(|uuid| self.sightings.by_unit.get(&uuid).copied()).unwrap_or_default()
     }
-}
 
-/// Says below each value for detection what its score is, or why it is not used.
-fn add_scores(
-    context: &GatewayContext,
-    reader: &Reader<'_>,
-    shown: &AuthorisedView,
-    rows: &mut [UnitRow],
-) -> Result<(), PageError> {
-    let mut rows: BTreeMap<ObjectUuid, &mut UnitRow> =
-        rows.iter_mut().filter_map(|row| Some((row.uuid?, row))).collect();
-    let all = indicators(units::schema(context, shown), shown.view());
-    let on_page: Vec<Indicator> = all.filter(|it| it.to_detect && rows.contains_key(&it.uuid)).collect();
-    let detector = Detector::new(reader, &context.sightings)?.with_scores();
-    for (indicator, decision) in on_page.iter().zip(detector.decide_each(Some(shown.handle()), &on_page)?) {
-        let remark = match (decision.is_fit(), decision.assessment.hubs) {
-            (false, _) => format!("not for detection: {decision}"),
-            (true, 0 | 1) => format!("score {}", decision.score),
-            (true, hubs) => format!("score {}, from {hubs} hubs", decision.score),
-        };
-        if let Some(row) = rows.get_mut(&indicator.uuid) {
-            row.remarks.push(remark);
-        }
+    /// Whether a part needs a label of its own: the page's is the strictest of all.
+    fn differs(&self, unit: &UnitRow) -> bool {
+        unit.tlp != self.tlp || !unit.limits.is_empty()
     }
-    Ok(())
 }
 
 fn anchoring(summary: AnchoringSummary) -> (Tone, String) {
     match summary.level {
         Level::Confirmed => (Tone::Ok, format!("Confirmed by {}", counted(summary.confirmed_by, "other state"))),
-        Level::Signed => (Tone::Info, "Signed, not confirmed yet".to_owned()),
+        Level::Signed => (Tone::Info, "Signed by its hub".to_owned()),
         Level::Pending => (Tone::Idle, "Not signed yet".to_owned()),
-        Level::Held => (Tone::Bad, "Its log has forked".to_owned()),
-    }
-}
-
-impl Sightings {
-    fn new(context: &GatewayContext, visible: Vec<VisibleSighting>) -> Self {
-        let (snapshot, mut tallies) = (context.hub.membership(), Self::default());
-        for VisibleSighting { reported, is_attributable } in visible {
-            let reporter = match &reported.reporter {
-                Reporter::Account { .. } => "This hub".to_owned(),
-                Reporter::Hub { hub, .. } => {
-                    let hub = snapshot.roster.hub(hub).filter(|_| is_attributable);
-                    hub.map_or_else(|| "Not named".to_owned(), |hub| country(hub.country))
-                }
-            };
-            let sighting = reported.sighting;
-            let by_reporter = tallies.by_reporter.entry(reporter).or_default();
-            for tally in [by_reporter, tallies.by_unit.entry(sighting.attribute).or_default()] {
-                tally.seen += u64::from(sighting.kind == SightingKind::Seen);
-                tally.false_positives += u64::from(sighting.kind == SightingKind::FalsePositive);
-                tally.last = tally.last.max(sighting.seen);
-            }
-        }
-        tallies
+        Level::Held => (Tone::Bad, "Its hub's records conflict".to_owned()),
     }
 }

@@ -15,17 +15,23 @@ pub(crate) struct Pager {
     pub(crate) total: usize,
     /// Whether TLP:RED was opened. Other pages of it are then asked for by POST too, so that no link opens any.
     pub(crate) is_opened: bool,
+    per_page: usize,
 }
 
 impl Pager {
     /// At the page that a request names, or the nearest one.
     pub(crate) fn new(request: &Fields, total: usize, is_opened: bool) -> Self {
-        let pages = total.div_ceil(UNITS_PER_PAGE).max(1);
-        Self { page: request.text("page").parse().unwrap_or(1usize).clamp(1, pages), pages, total, is_opened }
+        Self::of(request, total, UNITS_PER_PAGE, is_opened)
+    }
+
+    /// The same for items of which another number fills a page.
+    pub(crate) fn of(request: &Fields, total: usize, per_page: usize, is_opened: bool) -> Self {
+        let pages = total.div_ceil(per_page).max(1);
+        Self { page: request.text("page").parse().unwrap_or(1usize).clamp(1, pages), pages, total, is_opened, per_page }
     }
 
     pub(crate) fn range(&self) -> Range<usize> {
-        (self.page - 1) * UNITS_PER_PAGE..(self.page * UNITS_PER_PAGE).min(self.total)
+        (self.page - 1) * self.per_page..(self.page * self.per_page).min(self.total)
     }
 }
 

@@ -2,11 +2,12 @@
 
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{Grant, Listed, ObjectHandle, Reader};
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::units::UNTITLED;
+use crate::frame::PageError;
 use crate::ui::text::country;
 
 /// The title of an object that is TLP:RED as a whole.
@@ -34,6 +35,11 @@ impl ObjectRow {
         let (uuid, origin) = (handle.object.uuid.hyphenated(), origin(hub, handle, grant));
         Ok(Self { uuid, title, tlp: grant.strictest_tlp(), origin, stored: handle.stored })
     }
+}
+
+/// The UUID in a path. One that is invalid names nothing.
+pub(super) fn object_id(text: &str) -> Result<ObjectUuid, PageError> {
+    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
 }
 
 /// The country of the hub that published an object, unless policy withholds it.

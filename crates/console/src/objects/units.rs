@@ -41,20 +41,25 @@ pub(crate) struct UnitRow {
     pub(crate) folded: Vec<String>,
     pub(crate) is_cut: bool,
     pub(crate) tlp: Tlp,
+    pub(crate) role: Option<IdentifierRole>,
     /// What its marking says beyond the TLP and the marking of the whole object.
     pub(crate) limits: Vec<String>,
 }
 
 /// The units in a range of positions.
 pub(crate) fn rows(context: &GatewayContext, shown: &AuthorisedView, range: Range<usize>) -> Vec<UnitRow> {
+    at(context, shown, &Vec::from_iter(range.start..range.end.min(shown.view().units().len())))
+}
+
+/// The units at some positions, which ascend.
+pub(super) fn at(context: &GatewayContext, shown: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
     let (schema, units, general) = (schema(context, shown), shown.view().units(), object_limits(context, shown));
-    let range = range.start..range.end.min(units.len());
-    let row = |(position, unit): (usize, &Unit)| {
+    let row = |position: usize, unit: &Unit| {
         let mut limits = limits(context, &unit.marking);
         limits.retain(|limit| !general.contains(limit));
         UnitRow { limits, ..UnitRow::new(schema, position, unit) }
     };
-    range.clone().zip(units.at(range)).map(|(position, unit)| row((position, &unit))).collect()
+    positions.iter().zip(units.at(positions.iter().copied())).map(|(position, unit)| row(*position, &unit)).collect()
 }
 
 /// The title of what is shown.
@@ -115,6 +120,7 @@ impl UnitRow {
             folded: Vec::new(),
             is_cut: false,
             tlp: unit.marking.tlp,
+            role: unit.marking.identifier_role,
             limits: Vec::new(),
         };
         let mut room = UNIT_CHARS_MAX;

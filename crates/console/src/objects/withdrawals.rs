@@ -1,5 +1,6 @@
-//! Withdrawing an object, and the receipts of the hubs that had it.
+//! Withdrawing an object, the receipts of the hubs that had it, what other hubs withdrew, and destroying a copy.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
@@ -7,18 +8,21 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
-use cresset_api::withdrawals::{CopyState, CopyStatus, HubReceipt, OwnWithdrawal, UNSEEN_CHANNELS};
-use cresset_hub::access::Listed;
+use cresset_api::withdrawals::{CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS};
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::row::ObjectRow;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
+use super::pager::Pager;
+use super::row::object_id;
+use super::withdrawn::Named;
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
 use crate::operations::{Operations, WithdrawalList, WithdrawalRegister};
 use crate::ui::Tone;
 use crate::ui::text::{counted, sentence, utc};
 
+/// Stands for the title of an object of which nothing is left.
+const DESTROYED: &str = "Destroyed object";
 /// Withdrawals of each kind in the list.
 const LISTED: usize = 50;
 const CLASSES: [(&str, &str); 5] = [
@@ -36,47 +40,77 @@ type Register = State<Arc<WithdrawalRegister>>;
 struct ListPage {
     page: Page,
     form: Fields,
-    classes: &'static [(&'static str, &'static str)],
-    /// The object that the form names.
-    named: Option<ObjectRow>,
     list: WithdrawalList,
+    /// By UUID.
+    names: BTreeMap<String, Named>,
+}
+
+#[derive(Template)]
+#[template(path = "objects/withdraw.html")]
+struct ConfirmPage {
+    page: Page,
+    form: Fields,
+    classes: &'static [(&'static str, &'static str)],
+    named: Named,
 }
 
 #[derive(Template)]
 #[template(path = "objects/receipts.html")]
 struct ReceiptsPage {
     page: Page,
+    form: Fields,
     withdrawal: OwnWithdrawal,
     unseen: &'static [&'static str],
 }
 
+#[derive(Template)]
+#[template(path = "objects/withdrawn.html")]
+struct ReceivedPage {
+    page: Page,
+    form: Fields,
+    withdrawal: ReceivedWithdrawal,
+    named: Option<Named>,
+    /// Types and values, on this page.
+    values: Vec<(String, String)>,
+    pager: Pager,
+}
+
 pub(crate) fn routes(operations: &Operations) -> Router {
     Router::new()
-        .route("/withdrawals", get(list).post(withdraw))
-        .route("/withdrawals/{uuid}", get(receipts))
+        .route("/withdrawals", get(start).post(withdraw))
+        .route("/withdrawals/{uuid}", get(show).post(destroy))
         .with_state(operations.withdrawals.clone())
 }
 
-async fn list(State(register): Register, viewer: Viewer, form: Fields) -> PageResult {
-    let (hub, named) = (viewer.context().hub.clone(), uuid(form.text("object")).ok());
-    let read = viewer.read(move |reader| {
-        let mut row = None;
-        if let Some(handle) = named.map_or(Ok(None), |uuid| reader.current(&uuid))?
-            && let Some(grant) = reader.visibility(&handle)?.grant()
-        {
-            row = Some(ObjectRow::new(reader, &hub, &Listed { handle, grant })?);
+/// The list; or, for the object that a request names, its title and the form that withdraws it.
+async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> PageResult {
+    let person = viewer.clone();
+    let draw = viewer.read(move |reader| {
+        if let Some(object) = form.parse("object", uuid).filter(|_| person.may_act()) {
+            let hub = person.context().hub.id();
+            if let Some(named) = Named::new(reader, &object)?.filter(|named| named.handle.origin == hub) {
+                let page = person.page(Nav::Withdrawals, "Withdraw this object?");
+                return render_with(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named });
+            }
+            if form.error("object").is_none() {
+                form.reject("object", "This hub has published no such object that your account may see.");
+            }
         }
-        Ok((row, register.list(reader, LISTED)?))
+        let (list, mut names) = (register.list(reader, LISTED)?, BTreeMap::new());
+        for object in list.own.iter().map(|one| &one.object).chain(list.received.iter().map(|one| &one.object)) {
+            names.extend(Named::new(reader, &object_id(object)?)?.map(|named| (object.clone(), named)));
+        }
+        render_with(form.status(), &ListPage { page: person.page(Nav::Withdrawals, "Withdrawals"), form, list, names })
     });
-    let ((named, list), page) = (read.await?, viewer.page(Nav::Withdrawals, "Withdrawals"));
-    render_with(form.status(), &ListPage { page, form, classes: &CLASSES, named, list })
+    draw.await
 }
 
 async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
-    form.required("object");
+    // The page that comes back says so if the UUID is invalid.
+    let object = uuid(&form.required("object")).ok();
     form.required("class");
-    let (object, class, reason) = (form.parse("object", uuid), form.parse("class", parse_class), form.reason());
+    let (class, reason) = (form.parse("class", parse_class), form.reason());
     if let Some((object, class)) = object.zip(class).filter(|_| form.is_valid()) {
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.withdraw(reader, &object, class, &reason))).await? {
@@ -85,13 +119,52 @@ async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }
             Err(error) => form.refuse("", error)?,
         }
     }
-    list(state, viewer, form).await
+    start(state, viewer, form).await
 }
 
-async fn receipts(State(register): Register, viewer: Viewer, Path(object): Path<String>) -> PageResult {
-    let (object, unseen) = (uuid(&object).map_err(|_| PageError::not_found())?, &UNSEEN_CHANNELS);
-    let withdrawal = viewer.read(move |reader| register.own(reader, &object)?.ok_or_else(PageError::not_found)).await?;
-    render(&ReceiptsPage { page: viewer.page(Nav::Withdrawals, "Withdrawal"), withdrawal, unseen })
+async fn show(State(register): Register, viewer: Viewer, Path(object): Path<String>, form: Fields) -> PageResult {
+    let (object, person) = (object_id(&object)?, viewer.clone());
+    let draw = viewer.read(move |reader| {
+        let named = Named::new(reader, &object)?;
+        let page = person.page(Nav::Withdrawals, named.as_ref().map_or(DESTROYED, |named| &named.title));
+        if let Some(withdrawal) = register.own(reader, &object)? {
+            return render_with(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
+        }
+        let withdrawal = register.received(reader, &object)?.ok_or_else(PageError::not_found)?;
+        let all = named.as_ref().map_or(Ok(Vec::new()), |named| named.to_unblock(person.context(), reader))?;
+        let pager = Pager::new(&form, all.len(), false);
+        let values = all.get(pager.range()).unwrap_or_default().to_vec();
+        render_with(form.status(), &ReceivedPage { page, form, withdrawal, named, values, pager })
+    });
+    draw.await
+}
+
+async fn destroy(
+    state: Register,
+    viewer: Viewer,
+    path: Path<String>,
+    Form { fields: mut form, .. }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    let (object, reason) = (object_id(&path.0)?, form.optional("reason").is_some().then(|| form.reason()));
+    if !form.has("confirm", "yes") {
+        form.reject("confirm", "Tick the box to destroy the copy.");
+    }
+    if form.is_valid() {
+        let register = state.0.clone();
+        match viewer.read(move |reader| Ok(register.destroy(reader, &object, reason))).await? {
+            // Its page may be gone: nothing says any more who could see the object.
+            Ok(()) => return Ok(Redirect::to("/withdrawals?done=destroyed").into_response()),
+            Err(error) => form.refuse("", error)?,
+        }
+    }
+    show(state, viewer, path, form).await
+}
+
+impl ListPage {
+    fn title_of(&self, object: &str) -> &str {
+        self.names.get(object).map_or(DESTROYED, |named| &named.title)
+    }
 }
 
 fn uuid(text: &str) -> Result<ObjectUuid, &'static str> {
@@ -103,6 +176,11 @@ trait ShowCopy {
     fn tone(&self) -> Tone;
     fn words(&self) -> &str;
     fn detail(&self) -> String;
+
+    /// Whether a person here can destroy it now.
+    fn is_destroyable(&self) -> bool {
+        false
+    }
 }
 
 impl ShowCopy for CopyStatus {
@@ -134,6 +212,10 @@ impl ShowCopy for CopyStatus {
             (_, Some(time)) => utc(time),
             (_, None) => self.ground.clone().unwrap_or_default(),
         }
+    }
+
+    fn is_destroyable(&self) -> bool {
+        matches!(self.state, CopyState::Revoked | CopyState::Scheduled | CopyState::AwaitsPerson)
     }
 }
 

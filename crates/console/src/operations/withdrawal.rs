@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_api::withdrawals::{OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest};
+use cresset_api::withdrawals::{ConfirmRequest, CopyState, OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest};
 use cresset_control::withdrawals::Recalls;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::Reader;
@@ -64,9 +64,8 @@ impl WithdrawalRegister {
                 break;
             }
             let name = object.uuid.hyphenated();
-            if list.received.iter().all(|known| known.object != name) && self.could_see(reader, &object.uuid)? {
-                let cases = self.withdrawals.cases_of(&object.uuid)?.into_iter().filter(|case| case.origin != self.hub);
-                list.received.extend(self.recalls.received(cases)?.pop());
+            if list.received.iter().all(|known| known.object != name) {
+                list.received.extend(self.received(reader, &object.uuid)?);
             }
         }
         Ok(list)
@@ -75,6 +74,39 @@ impl WithdrawalRegister {
     /// This hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
     pub(crate) fn own(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<OwnWithdrawal>, ServiceError> {
         self.withdrawals.recall(object)?.map_or(Ok(None), |recall| self.shown(reader, &recall))
+    }
+
+    /// Another hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
+    pub(crate) fn received(
+        &self,
+        reader: &Reader<'_>,
+        object: &ObjectUuid,
+    ) -> Result<Option<ReceivedWithdrawal>, ServiceError> {
+        if !self.could_see(reader, object)? {
+            return Ok(None);
+        }
+        let cases = self.withdrawals.cases_of(object)?.into_iter().filter(|case| case.origin != self.hub);
+        Ok(self.recalls.received(cases)?.pop())
+    }
+
+    /// Destroys this hub's copy of a withdrawn object that the reader could see.
+    pub(crate) fn destroy(
+        &self,
+        reader: &Reader<'_>,
+        object: &ObjectUuid,
+        reason: Option<String>,
+    ) -> Result<(), ServiceError> {
+        let copy = match self.own(reader, object)? {
+            Some(own) => own.here,
+            None => self.received(reader, object)?.map(|received| received.here),
+        };
+        let copy = copy.ok_or_else(|| ServiceError::not_found_text("this hub has no such withdrawn copy"))?;
+        if copy.state == CopyState::Held {
+            return Err(ServiceError::usage("the copy is under a legal hold")
+                .hint("release the hold first, with `cresset legal-hold release`"));
+        }
+        let request = ConfirmRequest { object: Some(object.hyphenated()), from: None, reason };
+        self.recalls.confirm(caller(reader), request).map(drop)
     }
 
     fn shown(&self, reader: &Reader<'_>, recall: &Recall) -> Result<Option<OwnWithdrawal>, ServiceError> {

@@ -1,0 +1,231 @@
+//! A CSAF advisory as people read it: which vulnerabilities, in which products, and what to do.
+
+use std::collections::HashMap;
+
+use serde_json::Value;
+
+use super::outline::{Prose, shortened};
+use crate::ui::Tone;
+use crate::ui::text::label;
+
+/// Notes and references of the advisory, and remediations of one vulnerability.
+const ITEMS_MAX: usize = 8;
+/// Products that one list names. A distribution's advisory has thousands of builds.
+const PRODUCTS_MAX: usize = 40;
+/// A name or a URL, and a paragraph.
+const NAME_CHARS_MAX: usize = 300;
+const PARAGRAPH_CHARS_MAX: usize = 1_200;
+/// The statuses of a product, under what they mean for its user.
+const STATUSES: [(&str, Tone, &[&str]); 4] = [
+    ("Affected", Tone::Bad, &["known_affected", "first_affected", "last_affected"]),
+    ("Fixed", Tone::Ok, &["fixed", "first_fixed", "recommended"]),
+    ("Under investigation", Tone::Warn, &["under_investigation"]),
+    ("Not affected", Tone::Idle, &["known_not_affected"]),
+];
+
+pub(super) struct Advisory {
+    /// Names and values.
+    pub(super) facts: Vec<(&'static str, String)>,
+    pub(super) notes: Vec<Prose>,
+    /// Summaries and URLs.
+    pub(super) references: Vec<(String, String)>,
+    /// The most severe first.
+    pub(super) vulnerabilities: Vec<Vulnerability>,
+}
+
+#[derive(Clone)]
+pub(super) struct Vulnerability {
+    pub(super) cve: Option<String>,
+    pub(super) title: String,
+    pub(super) summary: String,
+    /// The highest base score.
+    cvss: Option<f64>,
+    /// Whether the advisory itself gives a date of exploitation.
+    pub(super) is_stated_exploited: bool,
+    pub(super) statuses: Vec<(&'static str, Tone, Products)>,
+    pub(super) remediations: Vec<Remediation>,
+    pub(super) remediations_omitted: usize,
+}
+
+#[derive(Clone)]
+pub(super) struct Remediation {
+    pub(super) kind: String,
+    pub(super) details: String,
+    pub(super) url: String,
+    pub(super) products: Products,
+}
+
+#[derive(Clone)]
+pub(super) struct Products {
+    pub(super) names: Vec<String>,
+    pub(super) total: usize,
+}
+
+/// The names of products by their ids, and the products of each group.
+#[derive(Default)]
+struct ProductTree<'d> {
+    names: HashMap<&'d str, &'d str>,
+    groups: HashMap<&'d str, &'d [Value]>,
+}
+
+impl Advisory {
+    /// Reads CSAF 2.0 and 2.1. What is absent stays empty.
+    pub(super) fn new(document: &Value) -> Self {
+        let mut tree = ProductTree::default();
+        tree.add(document.get("product_tree").unwrap_or(&Value::Null));
+        let day = |pointer: &str| text(document, pointer).chars().take(10).collect::<String>();
+        let name = |pointer: &str| shortened(text(document, pointer), NAME_CHARS_MAX);
+        let facts = [
+            ("Advisory", name("/document/tracking/id")),
+            ("Severity", label(name("/document/aggregate_severity/text"))),
+            ("Status", label(name("/document/tracking/status"))),
+            ("Published", day("/document/tracking/initial_release_date")),
+            ("Revised", day("/document/tracking/current_release_date")),
+        ];
+        let mut notes: Vec<&Value> = list(document, "/document/notes").iter().collect();
+        notes.retain(|note| text(note, "/category") != "legal_disclaimer");
+        notes.sort_by_key(|note| text(note, "/category") != "summary");
+        let note = |note: &Value| Prose::new(text(note, "/title"), text(note, "/text"));
+        let reference = |it: &Value| ["/summary", "/url"].map(|key| shortened(text(it, key), NAME_CHARS_MAX)).into();
+        let vulnerabilities = list(document, "/vulnerabilities").iter().map(|it| Vulnerability::new(it, &tree));
+        let mut vulnerabilities: Vec<Vulnerability> = vulnerabilities.collect();
+        vulnerabilities.sort_by(|a, b| b.cvss.unwrap_or(-1.0).total_cmp(&a.cvss.unwrap_or(-1.0)));
+        Self {
+            facts: facts.into_iter().filter(|(_, value)| !value.is_empty()).collect(),
+            notes: notes.into_iter().take(ITEMS_MAX).map(note).collect(),
+            references: list(document, "/document/references").iter().take(ITEMS_MAX).map(reference).collect(),
+            vulnerabilities,
+        }
+    }
+
+    /// About the memory that it takes.
+    pub(super) fn bytes(&self) -> usize {
+        let names = |products: &Products| products.names.iter().map(|it| size_of::<String>() + it.len()).sum::<usize>();
+        let one = |it: &Vulnerability| {
+            let statuses: usize = it.statuses.iter().map(|(_, _, products)| names(products)).sum();
+            let remedies: usize = it.remediations.iter().map(|one| one.details.len() + names(&one.products)).sum();
+            size_of::<Vulnerability>() + it.summary.len() + statuses + remedies
+        };
+        self.notes.iter().map(Prose::bytes).chain(self.vulnerabilities.iter().map(one)).sum()
+    }
+}
+
+impl Vulnerability {
+    fn new(item: &Value, tree: &ProductTree<'_>) -> Self {
+        let metrics = list(item, "/metrics").iter().filter_map(|metric| metric.get("content"));
+        let scores = list(item, "/scores").iter().chain(metrics).filter_map(|score| {
+            let newest = ["/cvss_v4/baseScore", "/cvss_v3/baseScore", "/cvss_v2/baseScore"];
+            newest.into_iter().find_map(|pointer| score.pointer(pointer)?.as_f64())
+        });
+        let note = |category: &str| list(item, "/notes").iter().find(|note| text(note, "/category") == category);
+        let summary = ["summary", "description", "details"].into_iter().find_map(note);
+        let status = |(name, tone, keys): (&'static str, Tone, &[&str])| {
+            let ids = keys.iter().flat_map(|key| list(item, &format!("/product_status/{key}")));
+            (name, tone, tree.products(ids))
+        };
+        let remediation = |it: &Value| {
+            let groups = list(it, "/group_ids").iter().filter_map(|id| tree.groups.get(id.as_str()?).copied());
+            Remediation {
+                kind: label(shortened(text(it, "/category"), NAME_CHARS_MAX)),
+                details: shortened(text(it, "/details"), PARAGRAPH_CHARS_MAX),
+                url: shortened(text(it, "/url"), NAME_CHARS_MAX),
+                products: tree.products(list(it, "/product_ids").iter().chain(groups.flatten())),
+            }
+        };
+        let mut remediations: Vec<&Value> = list(item, "/remediations").iter().collect();
+        remediations.sort_by_key(|it| text(it, "/category") != "vendor_fix");
+        let titles = ["/title", "/cwe/name", "/cwes/0/name"].map(|pointer| text(item, pointer));
+        let (title, cve) = (titles.into_iter().find(|title| !title.is_empty()), text(item, "/cve"));
+        Self {
+            cve: (!cve.is_empty()).then(|| shortened(cve, NAME_CHARS_MAX)),
+            title: shortened(title.filter(|title| *title != cve).unwrap_or_default(), NAME_CHARS_MAX),
+            summary: shortened(summary.map_or("", |note| text(note, "/text")), PARAGRAPH_CHARS_MAX),
+            cvss: scores.max_by(f64::total_cmp),
+            is_stated_exploited: !list(item, "/first_known_exploitation_dates").is_empty(),
+            statuses: STATUSES.into_iter().map(status).filter(|(_, _, products)| products.total > 0).collect(),
+            remediations_omitted: remediations.len().saturating_sub(ITEMS_MAX),
+            remediations: remediations.into_iter().take(ITEMS_MAX).map(remediation).collect(),
+        }
+    }
+
+    /// Its score in words, by the scale of CVSS 3 and 4.
+    pub(super) fn severity(&self) -> Option<(Tone, String)> {
+        let score = self.cvss?;
+        let (tone, name) = match score {
+            9.0.. => (Tone::Bad, "Critical"),
+            7.0.. => (Tone::Warn, "High"),
+            4.0.. => (Tone::Info, "Medium"),
+            _ => (Tone::Idle, "Low"),
+        };
+        Some((tone, format!("CVSS {score:.1} {name}")))
+    }
+}
+
+impl<'d> ProductTree<'d> {
+    /// The JSON parser limits the depth.
+    fn add(&mut self, node: &'d Value) {
+        match node {
+            Value::Array(members) => members.iter().for_each(|member| self.add(member)),
+            Value::Object(members) => {
+                let id = |key: &str| members.get(key).and_then(Value::as_str);
+                self.names.extend(id("product_id").zip(id("name")));
+                self.groups.extend(id("group_id").map(|group| (group, list(node, "/product_ids"))));
+                members.values().for_each(|member| self.add(member));
+            }
+            _ => {}
+        }
+    }
+
+    fn products<'i>(&self, ids: impl Iterator<Item = &'i Value>) -> Products {
+        let mut names: Vec<&str> = Vec::new();
+        for id in ids.filter_map(Value::as_str) {
+            names.push(self.names.get(id).copied().unwrap_or(id));
+        }
+        names.sort_unstable();
+        names.dedup();
+        let shown = names.iter().take(PRODUCTS_MAX).map(|name| shortened(name, NAME_CHARS_MAX));
+        Products { names: shown.collect(), total: names.len() }
+    }
+}
+
+fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+fn list<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
+    value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn products_have_their_names_and_the_worst_vulnerability_comes_first() {
+        let advisory = Advisory::new(&json!({
+            "product_tree": {
+                "branches": [{ "name": "Acme", "branches": [{ "product": { "product_id": "P1", "name": "Gate 1" } }] }],
+                "full_product_names": [{ "product_id": "P2", "name": "Gate 2" }],
+                "product_groups": [{ "group_id": "G", "product_ids": ["P1", "P2"] }],
+            },
+            "vulnerabilities": [
+                { "title": "Unrated" },
+                { "cve": "CVE-2026-1111", "scores": [{ "cvss_v2": { "baseScore": 10 }, "cvss_v3": { "baseScore": 5.3 } }] },
+                {
+                    "cve": "CVE-2026-2222", "metrics": [{ "content": { "cvss_v4": { "baseScore": 9 } } }],
+                    "product_status": { "known_affected": ["P1"], "last_affected": ["P1"], "fixed": ["P2"] },
+                    "remediations": [{ "category": "vendor_fix", "details": "Update", "group_ids": ["G"] }],
+                },
+            ],
+        }));
+        let severities =
+            Vec::from_iter(advisory.vulnerabilities.iter().map(|it| it.severity().unwrap_or((Tone::Ok, "".into())).1));
+        assert_eq!(severities, ["CVSS 9.0 Critical", "CVSS 5.3 Medium", ""]);
+        let worst = &advisory.vulnerabilities[0];
+        let statuses = Vec::from_iter(worst.statuses.iter().map(|it| format!("{} {}", it.0, it.2.names.join(","))));
+        assert_eq!(statuses, ["Affected Gate 1", "Fixed Gate 2"]);
+        assert_eq!(worst.remediations[0].products.names, ["Gate 1", "Gate 2"]);
+    }
+}

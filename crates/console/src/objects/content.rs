@@ -1,0 +1,182 @@
+//! An object as what it is: a report, an advisory, a file of rules or a batch of events.
+
+use std::sync::Arc;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AuthorisedView, Memo, Reader};
+use cresset_interop::csaf::CSAF_MEDIA_TYPE;
+use cresset_interop::files::FileKind;
+use cresset_interop::indicator::indicators;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::object::cti::{Unit, UnitKind};
+
+use super::advisory::{Advisory, Vulnerability};
+use super::indicators::{self as rows, IndicatorRow};
+use super::outline::{Outline, Prose};
+use super::pager::Pager;
+use super::rules::Rule;
+use super::units::{self, UnitRow};
+use crate::frame::{Fields, PageError};
+
+/// Items on a page.
+const INDICATORS_PER_PAGE: usize = 50;
+const VULNERABILITIES_PER_PAGE: usize = 10;
+const RULES_PER_PAGE: usize = 10;
+
+/// How an object is presented.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Report,
+    Advisory,
+    Rules,
+    Events,
+    File,
+    /// Only its parts are listed.
+    Other,
+}
+
+/// What is read from all of an object, once for everybody who sees the same of it.
+pub(super) struct Overview {
+    pub(super) outline: Outline,
+    pub(super) advisory: Option<Advisory>,
+    /// Whether it converts to MISP and STIX.
+    pub(super) has_indicators: bool,
+}
+
+/// One page of an object. At most one of the lists has items.
+pub(super) struct Content {
+    pub(super) kind: Kind,
+    pub(super) overview: Arc<Overview>,
+    pub(super) pager: Pager,
+    pub(super) indicators: Vec<IndicatorRow>,
+    /// Each with who knows it to be exploited.
+    pub(super) vulnerabilities: Vec<(Vulnerability, Vec<String>)>,
+    pub(super) rules: Vec<Rule>,
+    pub(super) parts: Vec<UnitRow>,
+}
+
+impl Memo for Overview {
+    fn bytes(&self) -> usize {
+        self.outline.bytes() + self.advisory.as_ref().map_or(0, Advisory::bytes)
+    }
+}
+
+impl Kind {
+    /// With the name for people.
+    pub(super) fn of(media_type: &str) -> (Self, &'static str) {
+        match media_type {
+            MISP_MEDIA_TYPE => (Self::Report, "MISP event"),
+            STIX_MEDIA_TYPE => (Self::Report, "STIX report"),
+            CSAF_MEDIA_TYPE => (Self::Advisory, "Security advisory"),
+            INTELMQ_MEDIA_TYPE => (Self::Events, "IntelMQ events"),
+            other if other == FileKind::Yara.media_type() => (Self::Rules, "YARA rules"),
+            other if other == FileKind::Sigma.media_type() => (Self::Rules, "Sigma rules"),
+            other if other == FileKind::File.media_type() => (Self::File, "File"),
+            _ => (Self::Other, "Object"),
+        }
+    }
+
+    /// Whether constituents' networks, domains or products can match it.
+    pub(super) fn may_concern_constituents(self) -> bool {
+        matches!(self, Self::Report | Self::Advisory | Self::Events)
+    }
+
+    fn lists(self, unit: &Unit) -> bool {
+        match self {
+            Self::Report => unit.kind == UnitKind::Attribute,
+            Self::Events => unit.kind == UnitKind::Attribute && unit.uuid.is_some(),
+            Self::Rules => unit.kind == UnitKind::Object,
+            Self::Advisory | Self::File | Self::Other => false,
+        }
+    }
+}
+
+impl Overview {
+    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: Kind) -> Self {
+        let (schema, view) = (units::schema(context, shown), shown.view());
+        let document = (kind == Kind::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
+        let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
+        Self {
+            outline: Outline::new(schema, view.units(), |unit| kind.lists(unit)),
+            advisory: document.as_ref().map(Advisory::new),
+            has_indicators: indicators(schema, view).next().is_some(),
+        }
+    }
+
+    pub(super) fn descriptions(&self) -> &[Prose] {
+        self.advisory.as_ref().map_or(self.outline.descriptions.as_slice(), |advisory| &advisory.notes)
+    }
+
+    pub(super) fn has_summary(&self) -> bool {
+        !self.descriptions().is_empty() || !self.outline.names.is_empty()
+    }
+}
+
+impl Content {
+    /// The page that a request names: of the object as what it is, or of all its parts.
+    pub(super) fn new(
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        shown: &AuthorisedView,
+        request: &Fields,
+        as_parts: bool,
+        is_opened: bool,
+    ) -> Result<Self, PageError> {
+        let ((kind, _), all) = (Kind::of(&shown.view().share().media_type), shown.view().units());
+        let overview = reader.memoise(shown.grant(), || Overview::new(context, shown, kind));
+        let is_unreadable = kind == Kind::Advisory && overview.advisory.is_none();
+        let kind = if as_parts || is_unreadable { Kind::Other } else { kind };
+        let vulnerabilities = overview.advisory.as_ref().map(|it| it.vulnerabilities.as_slice()).unwrap_or_default();
+        let listed = &overview.outline.listed;
+        let pager = match kind {
+            Kind::Report | Kind::Events | Kind::File => {
+                Pager::of(request, listed.len(), INDICATORS_PER_PAGE, is_opened)
+            }
+            Kind::Advisory => Pager::of(request, vulnerabilities.len(), VULNERABILITIES_PER_PAGE, is_opened),
+            Kind::Rules => Pager::of(request, listed.len(), RULES_PER_PAGE, is_opened),
+            Kind::Other => Pager::new(request, all.len(), is_opened),
+        };
+        let (range, positions) = (pager.range(), listed.get(pager.range()).unwrap_or_default());
+        let mut content = Self {
+            kind,
+            overview: overview.clone(),
+            pager,
+            indicators: Vec::new(),
+            vulnerabilities: Vec::new(),
+            rules: Vec::new(),
+            parts: Vec::new(),
+        };
+        match kind {
+            Kind::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
+            Kind::Events => {
+                content.indicators = rows::rows(context, reader, shown, positions)?;
+                rows::add_events(context, shown, &mut content.indicators);
+            }
+            Kind::Advisory => {
+                for vulnerability in vulnerabilities.get(range).unwrap_or_default() {
+                    content.vulnerabilities.push((vulnerability.clone(), exploited(reader, vulnerability)?));
+                }
+            }
+            Kind::Rules => content.rules = all.at(positions.iter().copied()).map(|unit| Rule::new(&unit)).collect(),
+            Kind::File => {}
+            Kind::Other => content.parts = units::rows(context, shown, range),
+        }
+        Ok(content)
+    }
+
+    pub(super) fn is_events(&self) -> bool {
+        self.kind == Kind::Events
+    }
+
+    pub(super) fn is_parts(&self) -> bool {
+        self.kind == Kind::Other
+    }
+}
+
+/// Who knows a vulnerability to be exploited.
+fn exploited(reader: &Reader<'_>, vulnerability: &Vulnerability) -> Result<Vec<String>, PageError> {
+    let _ = reader;
+    Ok(Vec::from_iter(vulnerability.is_stated_exploited.then(|| "this advisory".to_owned())))
+}

@@ -1,0 +1,76 @@
+//! What a person may see of an object, as a file.
+
+use axum::extract::Path;
+use axum::http::header;
+use axum::response::IntoResponse;
+use cresset_control::convert::converted;
+use cresset_gateway::limits::pad_latency;
+use cresset_hub::access::AuthorisedView;
+use cresset_interop::files::{FileKind, file_of};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::{Formats, short_name};
+use tokio::time::Instant;
+
+use super::row::object_id;
+use crate::frame::{Fields, Form, PageError, PageResult, Viewer};
+
+/// The formats that objects convert to: media type, name in requests, and name for people.
+const CONVERSIONS: [(&str, &str, &str); 2] = [(MISP_MEDIA_TYPE, "misp", "MISP"), (STIX_MEDIA_TYPE, "stix", "STIX")];
+/// Files that travel as they are, each with its extension and with what starts a comment in it.
+const FILES: [(FileKind, &str, Option<&str>); 3] =
+    [(FileKind::Yara, "yar", Some("//")), (FileKind::Sigma, "yml", Some("#")), (FileKind::File, "bin", None)];
+
+/// The other formats that an object with indicators is offered in: their names in requests and for people.
+pub(super) fn conversions(media_type: &str) -> Vec<(&'static str, &'static str)> {
+    CONVERSIONS.into_iter().filter(|(known, ..)| *known != media_type).map(|(_, name, label)| (name, label)).collect()
+}
+
+pub(super) async fn without_red(viewer: Viewer, Path(uuid): Path<String>, query: Fields) -> PageResult {
+    download(viewer, &uuid, query, false).await
+}
+
+/// Only a form opens TLP:RED.
+pub(super) async fn with_red(viewer: Viewer, Path(uuid): Path<String>, form: Form) -> PageResult {
+    download(viewer, &uuid, form.fields, true).await
+}
+
+async fn download(viewer: Viewer, uuid: &str, request: Fields, opens_red: bool) -> PageResult {
+    let (started, id, context) = (Instant::now(), object_id(uuid)?, viewer.context().clone());
+    let read = viewer.read(move |reader| {
+        let shown = if opens_red { reader.get(&id)? } else { reader.without_red().get(&id)? };
+        shown.map(|shown| file(context.access.formats(), shown, request.text("as"))).transpose()
+    });
+    let Some((name, content)) = read.await? else {
+        pad_latency(started).await;
+        return Err(PageError::not_found());
+    };
+    // Never a type that a browser would show: the content is somebody else's.
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+    ];
+    Ok((headers, content).into_response())
+}
+
+/// Its name, which begins with the strictest TLP in it, and its content. An empty `format` is the object's own.
+fn file(formats: &Formats, shown: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
+    let (tlp, stored, media_type) =
+        (shown.grant().strictest_tlp(), shown.handle().stored, shown.view().share().media_type.clone());
+    let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), shown.handle().object.uuid.hyphenated());
+    // MISP and STIX take this way too, because it writes out the labels that the hub has assumed.
+    let own = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
+    if let Some(format) = Some(format).filter(|format| !format.is_empty()).or(own) {
+        let conversion = converted(formats, shown.into_view(), stored, format)?;
+        return Ok((format!("{stem}.{format}.json"), conversion.native.to_string().into_bytes()));
+    }
+    let Some((kind, extension, comment)) = FILES.into_iter().find(|(kind, ..)| kind.media_type() == media_type) else {
+        let document = formats.rebuild(shown.view()).map_err(|error| PageError::internal(&error))?;
+        return Ok((format!("{stem}.{}.json", short_name(&media_type)), document));
+    };
+    let content = file_of(kind, shown.view().units()).filter(|content| !content.is_empty());
+    let content = content.ok_or_else(PageError::not_found)?;
+    let Some(comment) = comment else { return Ok((format!("{stem}.{extension}"), content)) };
+    let rules = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&content);
+    Ok((format!("{stem}.{extension}"), [format!("{comment} {}\n\n", tlp.label()).as_bytes(), rules].concat()))
+}

@@ -1,0 +1,112 @@
+//! The indicators of a report and the events of an IntelMQ batch, each with its score.
+
+use std::collections::BTreeMap;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AuthorisedView, Reader};
+use cresset_hub::detection::Detector;
+use cresset_interop::indicator::{Indicator, indicators};
+use cresset_interop::observable::values_in;
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_provenance::StoreError;
+
+use super::outline::{field, shortened};
+use super::units::{self, UnitRow};
+use crate::ui::text::{counted, label};
+
+/// Units of one IntelMQ event that are looked at for further values.
+const EVENT_UNITS_MAX: usize = 8;
+const FIELD_CHARS_MAX: usize = 200;
+
+pub(super) struct IndicatorRow {
+    pub(super) unit: UnitRow,
+    /// `None` unless it is used for detection.
+    pub(super) score: Option<u8>,
+    /// Why it is not, or how many hubs report it.
+    pub(super) verdict: String,
+    pub(super) event: Option<Event>,
+}
+
+/// What an IntelMQ event says beside its main value.
+pub(super) struct Event {
+    pub(super) time: String,
+    pub(super) classification: String,
+    pub(super) malware: Option<String>,
+    pub(super) values: Vec<String>,
+}
+
+/// The rows of the units at some positions, which ascend.
+pub(super) fn rows(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    shown: &AuthorisedView,
+    positions: &[usize],
+) -> Result<Vec<IndicatorRow>, StoreError> {
+    let row = |unit| IndicatorRow { unit, score: None, verdict: String::new(), event: None };
+    let mut rows: Vec<IndicatorRow> = units::at(context, shown, positions).into_iter().map(row).collect();
+    let mut by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
+    // A unit is at most one indicator, so the rest of a large object need not be read.
+    let all = indicators(units::schema(context, shown), shown.view()).take(positions.last().map_or(0, |at| at + 1));
+    let on_page: Vec<Indicator> = all.filter(|it| it.to_detect && by_uuid.contains_key(&it.uuid)).collect();
+    let detector = Detector::new(reader, &context.sightings)?.with_scores();
+    for (indicator, decision) in on_page.iter().zip(detector.decide_each(Some(shown.handle()), &on_page)?) {
+        let Some(row) = by_uuid.get_mut(&indicator.uuid) else { continue };
+        row.score = decision.is_fit().then_some(decision.score);
+        row.verdict = match (decision.is_fit(), decision.assessment.hubs) {
+            (false, _) => format!("Not for detection: {decision}"),
+            (true, 0 | 1) => String::new(),
+            (true, hubs) => format!("Reported by {}", counted(u64::from(hubs), "hub")),
+        };
+    }
+    Ok(rows)
+}
+
+/// Adds what IntelMQ's fields say to the rows of a batch.
+pub(super) fn add_events(context: &GatewayContext, shown: &AuthorisedView, rows: &mut [IndicatorRow]) {
+    let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
+    let (range, schema) = (first.unit.position..last.unit.position + EVENT_UNITS_MAX, units::schema(context, shown));
+    let mut rows: BTreeMap<[u8; 16], _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?.0, row))).collect();
+    for unit in shown.view().units().at(range) {
+        let Some(PathStep::Uuid(id)) = unit.attributes.first().and_then(|field| field.path.get(1)) else { continue };
+        let Some(row) = rows.get_mut(id) else { continue };
+        if unit.uuid.is_some() {
+            row.event = Some(Event::new(&unit));
+            row.unit.remarks = Event::remarks(&unit);
+        } else if let Some(event) = &mut row.event
+            && unit.kind == UnitKind::Attribute
+            // A target's address would look like the attacker's. It is among all parts, with its marking.
+            && unit.marking.identifier_role == row.unit.role
+        {
+            event.values.extend(values_in(schema, &unit).next());
+        }
+    }
+}
+
+impl Event {
+    fn new(unit: &Unit) -> Self {
+        let time = short(unit, "time.source").or_else(|| short(unit, "time.observation")).unwrap_or_default();
+        Self {
+            time: time.replacen('T', " ", 1).replace("+00:00", " UTC").replace('Z', " UTC"),
+            classification: label(short(unit, "classification.type").unwrap_or_else(|| "event".to_owned())),
+            malware: short(unit, "malware.name"),
+            values: Vec::new(),
+        }
+    }
+
+    fn remarks(unit: &Unit) -> Vec<String> {
+        let fields = [
+            ("", "classification.identifier"),
+            ("port ", "source.port"),
+            ("AS", "source.asn"),
+            ("", "source.as_name"),
+            ("", "source.geolocation.cc"),
+            ("", "event_description.text"),
+            ("", "comment"),
+        ];
+        fields.into_iter().filter_map(|(prefix, key)| Some(format!("{prefix}{}", short(unit, key)?))).collect()
+    }
+}
+
+fn short(unit: &Unit, key: &str) -> Option<String> {
+    field(unit, key).map(|text| shortened(&text, FIELD_CHARS_MAX))
+}

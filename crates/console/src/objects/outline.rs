@@ -1,0 +1,199 @@
+//! What an object of any format is about, and which of its units its page lists.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::text::clean;
+use cresset_interop::fields::text;
+use cresset_interop::json::keys;
+use cresset_interop::passage::{Place, passages};
+use cresset_interop::topic::{Topic, TopicKind};
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
+
+/// Descriptions on a page.
+const DESCRIPTIONS_MAX: usize = 6;
+/// The start of a text that is shown at once, and how much of it can be unfolded.
+const LEAD_CHARS_MAX: usize = 900;
+const TEXT_CHARS_MAX: usize = 20_000;
+/// Names of one kind that are shown at once, and with those that can be unfolded.
+const NAMES_SHOWN: usize = 12;
+const NAMES_MAX: usize = 200;
+/// A longer tag is among all parts only.
+const TAG_BYTES_MAX: usize = 512;
+/// Types of unit that describe an object, the most general first, each with the field that does.
+const DESCRIBING: [(&str, &str); 11] = [
+    ("EventReport", "content"),
+    ("file", "text"),
+    ("report", "description"),
+    ("grouping", "description"),
+    ("incident", "description"),
+    ("campaign", "description"),
+    ("intrusion-set", "description"),
+    ("threat-actor", "description"),
+    ("note", "content"),
+    ("Note", "note"),
+    ("malware", "description"),
+];
+
+pub(super) struct Outline {
+    pub(super) descriptions: Vec<Prose>,
+    /// Topics by kind, then tags.
+    pub(super) names: Vec<Names>,
+    /// The positions of the units that the page lists.
+    pub(super) listed: Vec<usize>,
+}
+
+/// A text of somebody else.
+pub(super) struct Prose {
+    pub(super) heading: String,
+    pub(super) lead: String,
+    /// What follows the lead, folded away.
+    pub(super) rest: String,
+    pub(super) is_cut: bool,
+    /// If the text has a marking of its own.
+    pub(super) tlp: Option<Tlp>,
+}
+
+/// The topics of one kind, or the tags.
+pub(super) struct Names {
+    /// `None` for tags.
+    pub(super) kind: Option<TopicKind>,
+    pub(super) shown: Vec<String>,
+    pub(super) folded: Vec<String>,
+    pub(super) omitted: usize,
+}
+
+impl Outline {
+    /// Reads every unit once.
+    pub(super) fn new(schema: &dyn Schema, units: &Units, is_listed: impl Fn(&Unit) -> bool) -> Self {
+        let (mut topics, mut tags, mut listed) = (BTreeSet::<Topic>::new(), BTreeSet::new(), Vec::new());
+        let (mut descriptions, mut general) = (BTreeMap::new(), None);
+        for (position, unit) in units.iter().enumerate() {
+            let general = *general.get_or_insert(unit.marking.tlp);
+            if schema.is_deleted(&unit) && unit.kind != UnitKind::Container {
+                continue;
+            }
+            listed.extend(is_listed(&unit).then_some(position));
+            for passage in passages(schema, &unit) {
+                let named = Topic::all_in(&passage);
+                if passage.place == Place::Tag && named.is_empty() && is_listed_tag(&passage.text) {
+                    tags.insert(passage.text.into_owned());
+                }
+                for topic in named {
+                    // Of a technique's spellings, that with its name.
+                    if topics.get(&topic).is_none_or(|known| known.name.len() < topic.name.len()) {
+                        topics.replace(topic);
+                    }
+                }
+            }
+            if let Some((rank, mut prose)) = description(&unit) {
+                prose.tlp = Some(unit.marking.tlp).filter(|tlp| *tlp != general);
+                descriptions.insert((rank, position), prose);
+                if descriptions.len() > DESCRIPTIONS_MAX {
+                    descriptions.pop_last();
+                }
+            }
+        }
+        let of_kind = |kind: TopicKind| {
+            Names::new(Some(kind), topics.iter().filter(|topic| topic.kind == kind).map(|topic| topic.name.clone()))
+        };
+        let names = TopicKind::ALL.into_iter().map(of_kind).chain([Names::new(None, tags.into_iter())]);
+        let names = names.filter(|names| !names.shown.is_empty()).collect();
+        Self { descriptions: descriptions.into_values().collect(), names, listed }
+    }
+
+    /// About the memory that it takes.
+    pub(super) fn bytes(&self) -> usize {
+        let names = self.names.iter().flat_map(|names| names.shown.iter().chain(&names.folded));
+        let names: usize = names.map(|name| size_of::<String>() + name.len()).sum();
+        names + size_of_val(self.listed.as_slice()) + self.descriptions.iter().map(Prose::bytes).sum::<usize>()
+    }
+}
+
+/// The text of a unit's field. What STIX says of an external reference is not about the unit.
+pub(super) fn field(unit: &Unit, key: &str) -> Option<String> {
+    let mut fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
+    let found = fields.find(|field| {
+        let mut path = keys(field).rev();
+        path.next() == Some(key) && path.next() != Some("external_references")
+    });
+    text(found?).filter(|text| !text.trim().is_empty()).map(String::from)
+}
+
+/// Not the TLP: the page shows the one in force, which a tag may understate.
+fn is_listed_tag(tag: &str) -> bool {
+    tag.len() <= TAG_BYTES_MAX && !tag.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("tlp:"))
+}
+
+/// With its rank in [`DESCRIBING`].
+fn description(unit: &Unit) -> Option<(usize, Prose)> {
+    let (rank, (_, key)) = DESCRIBING.into_iter().enumerate().find(|(_, (name, _))| unit.type_name == *name)?;
+    let body = field(unit, key)?;
+    Some((rank, Prose::new(&field(unit, "name").unwrap_or_default(), &body)))
+}
+
+impl Prose {
+    pub(super) fn new(heading: &str, text: &str) -> Self {
+        let (kept, is_cut) = lines(text.trim(), TEXT_CHARS_MAX);
+        let end = match kept.char_indices().nth(LEAD_CHARS_MAX) {
+            Some((at, _)) => kept.get(..at).and_then(|lead| lead.rfind('\n').or(lead.rfind(' '))).unwrap_or(at),
+            None => kept.len(),
+        };
+        let (lead, rest) = kept.split_at(end);
+        let heading = shortened(heading, LEAD_CHARS_MAX);
+        Self { heading, lead: lead.trim_end().to_owned(), rest: rest.trim_start().to_owned(), is_cut, tlp: None }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.heading.len() + self.lead.len() + self.rest.len()
+    }
+}
+
+/// The start of a text with its line breaks and indentation, and whether there is more.
+pub(super) fn lines(text: &str, chars_max: usize) -> (String, bool) {
+    let kept: String = text.chars().take(chars_max).collect();
+    let lines: Vec<String> = kept.lines().map(|line| clean(&line.replace('\t', "    "))).collect();
+    (lines.join("\n"), kept.len() < text.len())
+}
+
+/// The start of a text, on one line.
+pub(super) fn shortened(text: &str, chars_max: usize) -> String {
+    let (kept, is_cut) = lines(text.trim(), chars_max);
+    kept.replace('\n', " ") + if is_cut { "…" } else { "" }
+}
+
+impl Names {
+    fn new(kind: Option<TopicKind>, mut all: impl Iterator<Item = String>) -> Self {
+        let shown = all.by_ref().take(NAMES_SHOWN).collect();
+        let folded = all.by_ref().take(NAMES_MAX - NAMES_SHOWN).collect();
+        Self { kind, shown, folded, omitted: all.count() }
+    }
+
+    pub(super) fn heading(&self) -> &'static str {
+        match self.kind {
+            Some(TopicKind::Actor) => "Actors",
+            Some(TopicKind::Malware) => "Malware",
+            Some(TopicKind::Campaign) => "Campaigns",
+            Some(TopicKind::Technique) => "Techniques",
+            Some(TopicKind::Vulnerability) => "Vulnerabilities",
+            Some(TopicKind::Product) => "Products",
+            None => "Tags",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_text_is_folded_between_words_and_then_cut() {
+        let prose = Prose::new("", &"äther ".repeat(TEXT_CHARS_MAX));
+        assert!(prose.lead.ends_with("äther") && prose.rest.starts_with("äther") && prose.is_cut);
+        assert!(prose.lead.chars().count() <= LEAD_CHARS_MAX);
+        let prose = Prose::new("", "one\r\n\ttwo\u{1b}");
+        assert_eq!((prose.lead.as_str(), prose.rest.as_str(), prose.is_cut), ("one\n    two\\u{1b}", "", false));
+    }
+}

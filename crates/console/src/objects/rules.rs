@@ -1,0 +1,92 @@
+//! A YARA or Sigma rule: its metadata, the values in it, and its source.
+
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::marking::Tlp;
+
+use super::outline::{field, lines, shortened};
+use crate::ui::text::label;
+
+/// Fields of metadata, and values, of one rule.
+const ITEMS_MAX: usize = 16;
+const FIELD_CHARS_MAX: usize = 600;
+const SOURCE_CHARS_MAX: usize = 20_000;
+/// What a Sigma rule says of itself, in the order in which it is shown.
+const SIGMA_KEYS: [&str; 8] =
+    ["description", "level", "status", "logsource", "falsepositives", "author", "date", "modified"];
+
+pub(super) struct Rule {
+    pub(super) name: String,
+    pub(super) tlp: Tlp,
+    /// Names and values.
+    pub(super) meta: Vec<(String, String)>,
+    /// Addresses, names and hashes.
+    pub(super) values: Vec<String>,
+    pub(super) source: String,
+    pub(super) is_cut: bool,
+}
+
+impl Rule {
+    pub(super) fn new(unit: &Unit) -> Self {
+        let [name, text, mentions] = ["name", "text", "mentions"].map(|key| field(unit, key).unwrap_or_default());
+        let (source, is_cut) = lines(text.trim_matches(['\r', '\n']), SOURCE_CHARS_MAX);
+        let meta = if unit.type_name == "sigma" { sigma_meta(&source) } else { yara_meta(&source) };
+        let meta = meta.into_iter().filter(|(_, value)| !value.is_empty()).take(ITEMS_MAX);
+        // The id of a rule is among its values, and no indicator.
+        let values = mentions.split_whitespace().filter(|it| !it.contains('-') || uuid::Uuid::try_parse(it).is_err());
+        Self {
+            name: shortened(&name, FIELD_CHARS_MAX),
+            tlp: unit.marking.tlp,
+            meta: meta.map(|(key, value)| (label(key), shortened(&value, FIELD_CHARS_MAX))).collect(),
+            values: values.take(ITEMS_MAX).map(str::to_owned).collect(),
+            source,
+            is_cut,
+        }
+    }
+}
+
+/// The source is shown too, so it is enough to read the usual layout: one field a line.
+fn yara_meta(source: &str) -> Vec<(&str, String)> {
+    let section = source.split_once("meta:").map_or("", |(_, rest)| rest).lines().map(str::trim);
+    let section = section.take_while(|line| !line.starts_with("strings:") && !line.starts_with("condition:"));
+    let fields = section.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.trim(), value.trim()));
+    let fields = fields.filter(|(key, _)| key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'));
+    fields.map(|(key, value)| (key, unquoted(value).to_owned())).collect()
+}
+
+fn sigma_meta(source: &str) -> Vec<(&str, String)> {
+    let value = |key: &str| {
+        let mut lines = source.lines();
+        let first = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?.trim();
+        let is_text = !first.is_empty();
+        let first = Some(unquoted(first)).filter(|first| !first.starts_with(['|', '>']));
+        let rest = lines.take_while(|line| !line.starts_with(char::is_alphabetic)).map(str::trim);
+        let rest = rest.filter(|line| !line.starts_with('#')).map(|line| unquoted(line.trim_start_matches("- ")));
+        let parts: Vec<&str> = first.into_iter().chain(rest).filter(|part| !part.is_empty()).collect();
+        Some(parts.join(if is_text { " " } else { "; " }))
+    };
+    let name = |key: &'static str| match key {
+        "logsource" => "log source",
+        "falsepositives" => "false positives",
+        other => other,
+    };
+    SIGMA_KEYS.into_iter().filter_map(|key| Some((name(key), value(key)?))).collect()
+}
+
+fn unquoted(text: &str) -> &str {
+    ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_is_read_in_both_languages() {
+        let yara = "rule a {\n meta:\n  author = \"A = B\"\n  // x = 1\n  score = 70\n strings:\n  $a = \"b\"\n condition: $a }";
+        assert_eq!(yara_meta(yara), [("author", "A = B".to_owned()), ("score", "70".to_owned())]);
+        let sigma =
+            "title: A\ndescription: |\n  One\n  two\nlogsource:\n  product: linux\n  service: sshd\nlevel: 'high'\n";
+        let expected = [("description", "One two"), ("level", "high"), ("log source", "product: linux; service: sshd")];
+        assert_eq!(sigma_meta(sigma), expected.map(|(key, value)| (key, value.to_owned())));
+    }
+}

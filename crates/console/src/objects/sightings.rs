@@ -1,0 +1,109 @@
+//! Who has seen the indicators of an object, and the form that reports a sighting.
+
+use std::collections::BTreeMap;
+
+use axum::extract::Path;
+use axum::response::{IntoResponse, Redirect};
+use cresset_gateway::GatewayContext;
+use cresset_hub::sightings::{Authority, Reporter, VisibleSighting};
+use cresset_interop::sightings::{Sighting, SightingKind};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::UnitKind;
+
+use super::row::object_id;
+use crate::frame::{Form, PageError, PageResult, Viewer};
+use crate::ui::text::country;
+
+/// The source that sightings from this form name.
+const SOURCE: &str = "console";
+
+/// Tallies of sightings.
+#[derive(Default)]
+pub(super) struct Sightings {
+    pub(super) by_reporter: BTreeMap<String, Tally>,
+    pub(super) by_unit: BTreeMap<ObjectUuid, Tally>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tally {
+    pub(super) seen: u64,
+    pub(super) false_positives: u64,
+    pub(super) last: UnixSeconds,
+    /// Whether this hub's own organisation has called it a false positive.
+    pub(super) is_disputed_here: bool,
+}
+
+/// What a button of the form does. Its name is that of the button, whose value names the indicator.
+#[derive(Clone, Copy)]
+enum Action {
+    Report(SightingKind),
+    UndoFalsePositive,
+}
+
+const ACTIONS: [(&str, Action); 3] = [
+    ("seen", Action::Report(SightingKind::Seen)),
+    ("false-positive", Action::Report(SightingKind::FalsePositive)),
+    ("undo", Action::UndoFalsePositive),
+];
+
+impl Sightings {
+    pub(super) fn new(context: &GatewayContext, visible: Vec<VisibleSighting>) -> Self {
+        let (snapshot, mut tallies) = (context.hub.membership(), Self::default());
+        for one in visible {
+            let reporter = match &one.reported.reporter {
+                Reporter::Account { .. } => "This hub".to_owned(),
+                Reporter::Hub { hub, .. } => {
+                    let hub = snapshot.roster.hub(hub).filter(|_| one.is_attributable);
+                    hub.map_or_else(|| "Not named".to_owned(), |hub| country(hub.country))
+                }
+            };
+            let (sighting, by_reporter) = (one.reported.sighting, tallies.by_reporter.entry(reporter).or_default());
+            for tally in [by_reporter, tallies.by_unit.entry(sighting.attribute).or_default()] {
+                tally.seen += u64::from(sighting.kind == SightingKind::Seen);
+                tally.false_positives += u64::from(sighting.kind == SightingKind::FalsePositive);
+                tally.last = tally.last.max(sighting.seen);
+                tally.is_disputed_here |= is_own_false_positive(&one);
+            }
+        }
+        tallies
+    }
+}
+
+fn is_own_false_positive(one: &VisibleSighting) -> bool {
+    one.reported.authority == Authority::Hub && one.reported.sighting.kind == SightingKind::FalsePositive
+}
+
+pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional(name)?)));
+    let (action, attribute) = pressed.ok_or_else(|| PageError::bad_request("The form names no indicator."))?;
+    let (event, attribute, context) = (object_id(&uuid)?, object_id(&attribute)?, viewer.context().clone());
+    let opens_red = fields.has("open", "yes");
+    let done = viewer.read(move |reader| {
+        let quiet = reader.without_red();
+        let reader = if opens_red { reader } else { &quiet };
+        let shown = reader.get(&event)?.ok_or_else(PageError::not_found)?;
+        if !shown.view().units().of_kind(UnitKind::Attribute).any(|unit| unit.uuid == Some(attribute)) {
+            return Err(PageError::not_found());
+        }
+        let (sightings, principal) = (&context.sightings, reader.principal());
+        match action {
+            Action::Report(kind) => {
+                let (uuid, seen) = (ObjectUuid(uuid::Uuid::new_v4().into_bytes()), context.hub.now());
+                let sighting = Sighting { uuid, event, attribute, seen, kind };
+                sightings.report(principal, vec![(sighting, SOURCE.to_owned())])?;
+            }
+            Action::UndoFalsePositive => {
+                let own = sightings.visible(reader, shown.handle())?.into_iter().filter(is_own_false_positive);
+                for sighting in own.map(|one| one.reported.sighting).filter(|it| it.attribute == attribute) {
+                    sightings.remove_own(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
+                }
+            }
+        }
+        Ok(())
+    });
+    done.await?;
+    let page = fields.text("page").parse().unwrap_or(1usize);
+    Ok(Redirect::to(&format!("/objects/{}?page={page}#i-{}", event.hyphenated(), attribute.hyphenated()))
+        .into_response())
+}
