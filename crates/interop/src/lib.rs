@@ -23,6 +23,7 @@ mod correction;
 pub mod csaf;
 mod error;
 pub mod extract;
+pub mod feature;
 pub mod fields;
 pub mod files;
 pub mod fingerprint;

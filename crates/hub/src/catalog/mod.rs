@@ -10,6 +10,7 @@ mod indexing;
 pub(crate) mod lineage;
 mod links;
 pub mod ownership;
+mod rare;
 pub mod stored_view;
 mod summary;
 mod terms;

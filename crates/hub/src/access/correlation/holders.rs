@@ -1,0 +1,143 @@
+//! Which visible objects have each of many features. Every object is opened once, and no more of them than shows a feature to be common.
+//!
+//! The index also lists hidden objects, so its numbers only choose how a feature is looked up. The result is the same either way.
+
+use std::collections::{BTreeSet, HashSet};
+
+use cresset_interop::feature::{Bearing, Feature};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::COMMON_ABOVE;
+use super::signature::{Counts, Key, Signature};
+use crate::access::handle::ObjectHandle;
+use crate::access::list::Listed;
+use crate::access::reader::{AuthorisedView, Reader};
+use crate::catalog::{Query, Term};
+
+/// Objects that are opened together, at least and at most.
+const BATCH_MIN: usize = 8;
+const BATCH_MAX: usize = 256;
+
+/// An object with any of the features.
+pub(super) struct Holder {
+    pub(super) object: Listed,
+    pub(super) counts: Counts,
+    pub(super) is_exercise: bool,
+}
+
+/// The objects other than the subject that have one feature.
+#[derive(Clone, Default)]
+struct Tally {
+    others: usize,
+    /// Numbers of the holders that it relates.
+    related: Vec<usize>,
+}
+
+pub(super) struct Holders {
+    /// The number of each feature, sorted by key.
+    numbers: Vec<(Key, usize)>,
+    tallies: Vec<Tally>,
+    holders: Vec<Holder>,
+    examined: HashSet<ObjectUuid>,
+}
+
+impl Holders {
+    pub(super) fn find(
+        reader: &Reader<'_>,
+        subject: ObjectUuid,
+        sought: &[(Key, Feature)],
+    ) -> Result<Self, StoreError> {
+        let mut numbers = Vec::from_iter(sought.iter().enumerate().map(|(number, (key, _))| (*key, number)));
+        numbers.sort_unstable();
+        let tallies = vec![Tally::default(); sought.len()];
+        let mut found = Self { numbers, tallies, holders: Vec::new(), examined: HashSet::from([subject]) };
+
+        let (catalog, terms) = (&reader.access.catalog, Vec::from_iter(sought.iter().map(|(_, it)| term(it))));
+        let candidates = catalog.few_candidates(&terms, COMMON_ABOVE)?;
+        let few = BTreeSet::from_iter(candidates.iter().flatten().flatten().copied().filter(|uuid| *uuid != subject));
+        for uuids in Vec::from_iter(few).chunks(BATCH_MAX).take_while(|_| !reader.is_cancelled()) {
+            let live = catalog.store.catalog.currents(uuids)?.into_iter().filter_map(|current| current.live());
+            found.examine(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
+        }
+        for (number, (term, candidates)) in terms.into_iter().zip(&candidates).enumerate() {
+            if candidates.is_none() && found.missing(number) > 0 {
+                found.scan(reader, number, term)?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// For each feature, how many objects have it, the subject included, and the holders that it relates. `None` if it is common.
+    pub(super) fn of_rare_features(&self) -> impl Iterator<Item = Option<(usize, &[usize])>> {
+        self.tallies.iter().map(|it| (it.others < COMMON_ABOVE).then_some((it.others + 1, it.related.as_slice())))
+    }
+
+    pub(super) fn get(&self, number: usize) -> Option<&Holder> {
+        self.holders.get(number)
+    }
+
+    /// Further objects that would make a feature common.
+    fn missing(&self, number: usize) -> usize {
+        self.tallies.get(number).map_or(0, |tally| COMMON_ABOVE.saturating_sub(tally.others))
+    }
+
+    fn scan(&mut self, reader: &Reader<'_>, number: usize, term: Term) -> Result<(), StoreError> {
+        let query = Query { terms: vec![vec![term]], ..Query::default() };
+        let mut batch = Vec::new();
+        for handle in reader.scan(&query) {
+            let handle = handle?;
+            if !self.examined.contains(&handle.object.uuid) {
+                batch.push(handle);
+            }
+            if batch.len() >= self.missing(number).max(BATCH_MIN) {
+                self.examine(reader, &std::mem::take(&mut batch))?;
+                if self.missing(number) == 0 {
+                    return Ok(());
+                }
+            }
+        }
+        self.examine(reader, &batch)
+    }
+
+    fn examine(&mut self, reader: &Reader<'_>, handles: &[ObjectHandle]) -> Result<(), StoreError> {
+        let sign =
+            |shown: &AuthorisedView| Signature::of(reader.access.schema_of(shown.view()), shown.view(), |_, _| ());
+        for (handle, shown) in handles.iter().zip(reader.open_small(handles)?) {
+            self.examined.insert(handle.object.uuid);
+            if handle.is_reference() {
+                continue;
+            }
+            if let Some(shown) = shown {
+                self.add(Listed { handle: handle.clone(), grant: shown.grant().clone() }, &sign(&shown));
+            } else if let Some(grant) = reader.visibility(handle)?.grant()
+                && let Some(signature) = reader.derive(handle, |shown| Some(sign(&shown)))?
+            {
+                self.add(Listed { handle: handle.clone(), grant }, &signature);
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, object: Listed, signature: &Signature) {
+        let mut is_related = false;
+        for (number, bearing) in signature.among(&self.numbers) {
+            let Some(tally) = self.tallies.get_mut(number) else { continue };
+            tally.others += 1;
+            if bearing == Bearing::Relates && tally.others < COMMON_ABOVE {
+                tally.related.push(self.holders.len());
+                is_related = true;
+            }
+        }
+        if is_related {
+            self.holders.push(Holder { object, counts: signature.counts, is_exercise: signature.is_exercise });
+        }
+    }
+}
+
+fn term(feature: &Feature) -> Term {
+    match feature {
+        Feature::Value(value) => Term::Exact(value.to_string()),
+        Feature::Technique(topic) => Term::Topic(topic.clone()),
+    }
+}

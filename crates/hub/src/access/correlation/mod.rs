@@ -1,0 +1,149 @@
+//! Which objects are related to one, and why. It is computed on request from what the reader sees, and no pair is stored.
+//!
+//! Two objects are related by the values and techniques that they share, unless those are benign or common. A feature that `n` objects
+//! have weighs log₅₀(100 / n): 1 if only these two have it. The weights of each kind are summed and divided by the geometric mean of
+//! both objects' numbers of such features. The score is √values + techniques.
+
+mod holders;
+mod signature;
+
+use std::collections::{BTreeMap, HashSet};
+
+use cresset_interop::benign::Guard;
+use cresset_interop::feature::Feature;
+use cresset_provenance::StoreError;
+
+use self::holders::{Holder, Holders};
+use self::signature::{Counts, Key, Signature};
+use super::list::Listed;
+use super::reader::{AuthorisedView, Reader};
+
+/// Related objects that are returned.
+pub const RELATED_MAX: usize = 20;
+/// Features of an object that are looked up.
+pub const FEATURES_MAX: usize = 1_000;
+/// A feature that more visible objects have relates none of them.
+pub const COMMON_ABOVE: usize = 50;
+
+/// The objects that are related to one.
+#[derive(Default)]
+pub struct Correlation {
+    /// The best [`RELATED_MAX`], best first.
+    pub hits: Vec<Hit>,
+    /// How many are related.
+    pub total: usize,
+    /// The distinct features of the object.
+    pub features: usize,
+    /// Those that were looked up: techniques first, then values in the order of the object, without benign ones.
+    pub looked_up: usize,
+    /// Of those, the ones that more than [`COMMON_ABOVE`] objects have.
+    pub common: usize,
+    /// Whether [`FEATURES_MAX`] left any out.
+    pub is_cut: bool,
+    /// Whether features were left out because the hub is still indexing its objects, so that each look-up would read all of them.
+    pub is_indexing: bool,
+}
+
+/// A related object.
+pub struct Hit {
+    /// Which one.
+    pub object: Listed,
+    /// Above 0, and 2 for objects with the same values and techniques that no other object has.
+    pub score: f64,
+    /// What both have, the rarest first.
+    pub shared: Vec<Shared>,
+}
+
+/// A feature of both objects.
+pub struct Shared {
+    /// Which one.
+    pub feature: Feature,
+    /// The visible objects that have it, both of these included.
+    pub objects: usize,
+}
+
+/// The features that are looked up.
+#[derive(Default)]
+struct Selection {
+    techniques: Vec<(Key, Feature)>,
+    values: Vec<(Key, Feature)>,
+    known: HashSet<Key>,
+    is_cut: bool,
+}
+
+impl Selection {
+    fn offer(&mut self, key: Key, feature: Feature, guard: &Guard) {
+        let list = if matches!(feature, Feature::Value(_)) { &mut self.values } else { &mut self.techniques };
+        let is_full = list.len() >= FEATURES_MAX;
+        if (is_full && self.is_cut) || !self.known.insert(key) {
+            return;
+        }
+        if matches!(&feature, Feature::Value(value) if guard.check(value).is_some()) {
+            return;
+        }
+        self.is_cut |= is_full;
+        list.extend((!is_full).then_some((key, feature)));
+    }
+}
+
+impl Reader<'_> {
+    /// The objects of any format that are related to one. TLP:RED in other objects never counts, and exercises are related only to
+    /// each other.
+    pub fn related(&self, subject: &AuthorisedView, guard: &Guard) -> Result<Correlation, StoreError> {
+        let (catalog, mut selection) = (&self.access.catalog, Selection::default());
+        let schema = self.access.schema_of(subject.view());
+        let own = Signature::of(schema, subject.view(), |key, feature| selection.offer(key, feature, guard));
+        let Selection { techniques, values, is_cut, .. } = selection;
+        let (has_values, has_techniques) = (!catalog.is_indexing(), !self.access.is_indexing());
+        let techniques = techniques.into_iter().filter(|_| has_techniques);
+        let mut sought = Vec::from_iter(techniques.chain(values.into_iter().filter(|_| has_values)));
+        let is_cut = is_cut || sought.len() > FEATURES_MAX;
+        sought.truncate(FEATURES_MAX);
+
+        let reader = self.of_all_formats().without_red();
+        let holders = Holders::find(&reader, subject.handle().object.uuid, &sought)?;
+        let mut shared = BTreeMap::<usize, Vec<(usize, &Feature)>>::new();
+        for ((_, feature), others) in sought.iter().zip(holders.of_rare_features()) {
+            let Some((objects, related)) = others else { continue };
+            related.iter().for_each(|holder| shared.entry(*holder).or_default().push((objects, feature)));
+        }
+        let ranked = shared.into_iter().filter_map(|(holder, shared)| {
+            let holder = holders.get(holder).filter(|holder| holder.is_exercise == own.is_exercise)?;
+            Some((score(own.counts, holder.counts, &shared), holder, shared))
+        });
+        let mut ranked = Vec::from_iter(ranked);
+        let newest = |holder: &Holder| (holder.object.handle.stored, holder.object.handle.object.uuid);
+        ranked.sort_by(|one, other| other.0.total_cmp(&one.0).then_with(|| newest(other.1).cmp(&newest(one.1))));
+        let total = ranked.len();
+        Ok(Correlation {
+            hits: ranked
+                .into_iter()
+                .take(RELATED_MAX)
+                .map(|(score, holder, shared)| hit(score, holder, shared))
+                .collect(),
+            total,
+            features: own.counts.values + own.counts.techniques,
+            looked_up: sought.len(),
+            common: holders.of_rare_features().filter(Option::is_none).count(),
+            is_cut,
+            is_indexing: !has_techniques,
+        })
+    }
+}
+
+fn hit(score: f64, holder: &Holder, mut shared: Vec<(usize, &Feature)>) -> Hit {
+    shared.sort_unstable();
+    let Listed { handle, grant } = &holder.object;
+    let shared = shared.into_iter().map(|(objects, feature)| Shared { feature: feature.clone(), objects });
+    Hit { object: Listed { handle: handle.clone(), grant: grant.clone() }, score, shared: shared.collect() }
+}
+
+fn score(one: Counts, other: Counts, shared: &[(usize, &Feature)]) -> f64 {
+    let (mut values, mut techniques) = (0.0_f64, 0.0_f64);
+    for (objects, feature) in shared {
+        let sum = if matches!(feature, Feature::Value(_)) { &mut values } else { &mut techniques };
+        *sum += (2.0 * COMMON_ABOVE as f64 / *objects as f64).log(COMMON_ABOVE as f64);
+    }
+    let mean = |one: usize, other: usize| (one as f64 * other as f64).sqrt().max(1.0);
+    (values / mean(one.values, other.values)).sqrt() + techniques / mean(one.techniques, other.techniques)
+}

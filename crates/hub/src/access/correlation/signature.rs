@@ -1,0 +1,79 @@
+//! The features of an object as hashes, which are small enough to cache for an object that is slow to open.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
+
+use cresset_interop::feature::{Bearing, Feature, features, is_exempt};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+
+use crate::access::cache::Memo;
+
+/// Secret, so that nobody can make two features collide.
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+
+/// Stands for a feature until the process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Key {
+    hash: u64,
+    is_value: bool,
+}
+
+/// The distinct features that relate an object to others.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Counts {
+    pub(super) values: usize,
+    pub(super) techniques: usize,
+}
+
+pub(super) struct Signature {
+    /// Sorted.
+    keys: Box<[(Key, Bearing)]>,
+    pub(super) counts: Counts,
+    pub(super) is_exercise: bool,
+}
+
+impl Memo for Signature {
+    fn bytes(&self) -> usize {
+        size_of_val(&*self.keys)
+    }
+}
+
+impl Signature {
+    /// `visit` gets each occurrence of a feature that relates.
+    pub(super) fn of(schema: &dyn Schema, view: &VerifiedView, mut visit: impl FnMut(Key, Feature)) -> Self {
+        let container = view.units().of_kind(UnitKind::Container).next();
+        let (is_muted, is_exercise) = container.map_or((false, false), |it| (is_exempt(&it), it.marking.exercise));
+        let mut keys = Vec::new();
+        for (feature, bearing) in view.units().iter().flat_map(|unit| features(schema, &unit)) {
+            let key = Key { hash: HASHER.hash_one(&feature), is_value: matches!(feature, Feature::Value(_)) };
+            let bearing = if is_muted { Bearing::Counts } else { bearing };
+            keys.push((key, bearing));
+            if bearing == Bearing::Relates {
+                visit(key, feature);
+            }
+        }
+        // Of equal keys, one that relates comes first and stays.
+        keys.sort_unstable();
+        keys.dedup_by_key(|(key, _)| *key);
+        let count = |is_value: bool| {
+            keys.iter().filter(|(key, bearing)| key.is_value == is_value && *bearing == Bearing::Relates).count()
+        };
+        let counts = Counts { values: count(true), techniques: count(false) };
+        Self { keys: keys.into(), counts, is_exercise }
+    }
+
+    /// The entries of a sorted list whose keys it has. The cost follows the shorter of the two.
+    pub(super) fn among<T: Copy>(&self, sought: &[(Key, T)]) -> Vec<(T, Bearing)> {
+        if self.keys.len() < sought.len() {
+            self.keys.iter().filter_map(|(key, bearing)| Some((find(sought, key)?, *bearing))).collect()
+        } else {
+            sought.iter().filter_map(|(key, entry)| Some((*entry, find(&self.keys, key)?))).collect()
+        }
+    }
+}
+
+fn find<T: Copy>(sorted: &[(Key, T)], key: &Key) -> Option<T> {
+    sorted.get(sorted.binary_search_by_key(key, |(key, _)| *key).ok()?).map(|(_, entry)| *entry)
+}
