@@ -21,7 +21,7 @@ use super::params::Params;
 use super::read::pad_not_found;
 use super::streaming::stream;
 use super::{Api, ApiState, schemas};
-use crate::reader::{Drafts, EventReader, EventView, Listing};
+use crate::reader::{Drafts, EventReader, EventView, Listing, RelatedEvents};
 
 /// The events that the caller may see, indicators of other formats among them; with `minimal` those that a server that pulls
 /// gets, as it compares them.
@@ -85,6 +85,8 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
         state => is_true(state),
     };
     let is_metadata = is_true(params.fields.get("metadata"));
+    let is_wanted = params.fields.get("includeEventCorrelations").is_none_or(|flag| is_true(Some(flag)));
+    let with_related = is_wanted && !is_pull && !is_metadata;
     if is_pull && with_deleted && !with_sightings && !is_metadata {
         return super::pull::event(api, caller, Surface::Misp, name).await;
     }
@@ -99,12 +101,14 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
                 event.add_annotations(others);
             }
         }
+        let mut related = if with_related { reader.related(&event)? } else { RelatedEvents::default() };
         let mut sightings: SightingsByAttribute = seen.into_iter().collect();
         let change = move |portion: &mut ServedEvent| {
             if is_pull {
                 portion.leave_out_own_notes();
             }
             portion.add_sightings(&mut sightings);
+            related.add_to(portion);
             if !with_deleted {
                 portion.retain(|element| !is_true(element.get("deleted")));
                 portion.drop_other_deleted_elements();

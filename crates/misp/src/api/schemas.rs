@@ -104,6 +104,9 @@ pub(super) struct Shown {
     /// Leave attributes and objects out.
     #[schema(required = false)]
     metadata: bool,
+    /// 0 leaves out the events that this hub relates to it, which are otherwise in `RelatedEvent`.
+    #[schema(required = false, rename = "includeEventCorrelations")]
+    include_event_correlations: bool,
 }
 
 /// One event in MISP's own form.

@@ -34,7 +34,7 @@ use super::streaming::{ResponseWriter, stream};
 use super::{Api, schemas};
 use crate::contributions::ContributionError;
 use crate::organisations::host;
-use crate::reader::{EventReader, EventView, Listed, Listing};
+use crate::reader::{EventReader, EventView, Listed, Listing, RelatedEvents};
 
 /// Searches events.
 #[utoipa::path(
@@ -238,6 +238,8 @@ impl Search<'_, '_> {
         shared: &mut Shared,
         out: &mut dyn Write,
     ) -> Result<Result<()>, StoreError> {
+        let with_related = self.form.with_related && self.form.format == Format::Json;
+        let mut related = if with_related { self.reader.related(event)? } else { RelatedEvents::default() };
         let mut failure = None;
         let change = |portion: &mut ServedEvent| {
             if let Some(Err(error)) = self.screen.map(|screen| screen.apply(portion)) {
@@ -248,6 +250,7 @@ impl Search<'_, '_> {
             if self.form.without_listed {
                 self.leave_out_listed(portion);
             }
+            related.add_to(portion);
             self.criteria.narrow(portion);
             if self.criteria.metadata {
                 portion.retain_metadata();

@@ -7,6 +7,7 @@ use cresset_gateway::config::EventFormat;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
 use cresset_hub::access::{Access, Action, Reader};
+use cresset_hub::benign::Benign;
 use cresset_hub::sightings::Sightings;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -29,6 +30,7 @@ pub struct Events {
     pub(crate) hub: HubInfo,
     pub(super) access: Arc<Access>,
     pub(super) sightings: Arc<Sightings>,
+    pub(super) benign: Arc<Benign>,
     pub(super) accounts: Arc<Accounts>,
     pub(crate) contributions: Arc<Contributions>,
     pub(crate) local_tags: LocalTags,
@@ -70,6 +72,7 @@ impl Events {
             hub,
             access,
             sightings,
+            benign: context.publisher.benign.clone(),
             accounts,
             contributions,
             local_tags,

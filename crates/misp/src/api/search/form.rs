@@ -24,8 +24,14 @@ const EMPTIED_BY_PAP: &str = "# Empty because of PAP: the matching attributes ar
     # The hub's operator can set a default for unlabelled events by source, in [national.default_pap].\n";
 
 /// The parameters of [`Form`].
-const PARAMETERS: [&str; 5] =
-    ["returnFormat", "requested_attributes", "headerless", "includeSightings", "enforceWarninglist"];
+const PARAMETERS: [&str; 6] = [
+    "returnFormat",
+    "requested_attributes",
+    "headerless",
+    "includeEventCorrelations",
+    "includeSightings",
+    "enforceWarninglist",
+];
 /// MISP's parameters that ask for what this server always does.
 const ALWAYS: [&str; 4] = ["includeAllTags", "includeAnalystData", "sgReferenceOnly", "disableSiteAdmin"];
 
@@ -81,6 +87,8 @@ pub(super) struct Form {
     pub(super) detail: Detail,
     pub(super) decay: Decay,
     pub(super) with_sightings: bool,
+    /// Fill `RelatedEvent` of whole events.
+    pub(super) with_related: bool,
     /// Leave out values that are on a warning list.
     pub(super) without_listed: bool,
     headerless: bool,
@@ -100,6 +108,7 @@ impl Form {
             detail: Detail::of(params),
             without_listed: is_true(params.get("enforceWarninglist")),
             with_sightings: is_true(params.get("includeSightings")),
+            with_related: is_true(params.get("includeEventCorrelations")),
             headerless: is_true(params.get("headerless")),
         })
     }
