@@ -8,6 +8,9 @@
 mod error;
 pub mod export;
 pub mod lookup;
+mod mention;
+pub mod profile;
+pub mod related;
 mod routes;
 mod row;
 pub mod search;
@@ -15,5 +18,6 @@ pub mod search;
 mod tests;
 
 pub use error::{AnalysisError, QueryError};
+pub use mention::Mention;
 pub use routes::AnalysisGateway;
 pub use row::{ObjectRow, origin_country};

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
-use axum::http::HeaderValue;
+use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::read_body;
-use cresset_gateway::limits::pad_search;
+use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, Gateway, GatewayContext, HttpError, RESULT_COUNT, read_as};
+use cresset_policy::Surface;
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,6 +23,8 @@ use utoipa_axum::routes;
 
 use crate::export::{Export, surface};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
+use crate::profile::{Profile, ProfileRequest, profile};
+use crate::related::{RelatedObjects, related};
 use crate::search::{SearchPage, SearchRequest, search};
 
 /// Bytes of a request that carries no list.
@@ -55,7 +58,11 @@ impl Gateway for AnalysisGateway {
 }
 
 fn routes() -> OpenApiRouter<GatewayContext> {
-    OpenApiRouter::new().routes(routes!(objects)).routes(routes!(values))
+    OpenApiRouter::new()
+        .routes(routes!(objects))
+        .routes(routes!(values))
+        .routes(routes!(subject_profile))
+        .routes(routes!(related_objects))
 }
 
 /// Finds objects of every format by words, values, topics and filters.
@@ -100,6 +107,50 @@ async fn values(State(context): State<GatewayContext>, caller: Caller, body: Bod
         read_as(&access, caller, surface(export), move |reader| Ok(look_up(&context, reader, &request)?)).await?;
     pad_search(started).await;
     Ok(respond(&table, export, LookupTable::to_csv))
+}
+
+/// Tells who reported a value, a tag or a topic when, who has seen it, how it scores, and what it is seen with.
+#[utoipa::path(
+    post,
+    path = "/search/profile",
+    tag = "Search",
+    request_body = ProfileRequest,
+    responses((status = 200, description = "What its newest objects say, also if there is none.", body = Profile)),
+    extensions(("x-only-reads" = json!(true)))
+)]
+async fn subject_profile(
+    State(context): State<GatewayContext>,
+    caller: Caller,
+    body: Body,
+) -> Result<Json<Profile>, HttpError> {
+    let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let (access, started) = (context.access.clone(), Instant::now());
+    let found = read_as(&access, caller, Surface::Misp, move |reader| Ok(profile(&context, reader, &request)?)).await?;
+    pad_search(started).await;
+    Ok(Json(found))
+}
+
+/// Finds the objects that share rare values or ATT&CK techniques with one, and gives the reasons for each.
+#[utoipa::path(
+    get,
+    path = "/search/related/{uuid}",
+    tag = "Search",
+    params(("uuid" = String, Path, description = "UUID of the object")),
+    responses((status = 200, description = "The best 20.", body = RelatedObjects))
+)]
+async fn related_objects(
+    State(context): State<GatewayContext>,
+    caller: Caller,
+    Path(uuid): Path<String>,
+) -> Result<Json<RelatedObjects>, HttpError> {
+    let (access, started) = (context.access.clone(), Instant::now());
+    let found = read_as(&access, caller, Surface::Misp, move |reader| Ok(related(&context, reader, &uuid)?)).await?;
+    let Some(found) = found else {
+        pad_latency(started).await;
+        return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such object."));
+    };
+    pad_search(started).await;
+    Ok(Json(found))
 }
 
 async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, HttpError> {

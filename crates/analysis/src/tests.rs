@@ -1,5 +1,7 @@
 //! The search and the look-up of lists, through their HTTPS routes.
 
+mod pivot;
+
 use std::sync::Arc;
 
 use axum::http::StatusCode;

@@ -1,0 +1,23 @@
+//! A value or topic in an answer.
+
+use std::fmt::Display;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A value or topic, with the number of objects that have it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Mention {
+    /// `actor`, `malware`, `campaign`, `technique`, `vulnerability` or `product`; for a value its type in words, such as `domain`.
+    pub kind: String,
+    /// A topic's name, or a value in canonical form.
+    pub name: String,
+    /// Objects that have it, of those that the answer covers.
+    pub objects: usize,
+}
+
+impl Mention {
+    pub(crate) fn new(kind: &str, name: impl Display, objects: usize) -> Self {
+        Self { kind: kind.to_owned(), name: name.to_string(), objects }
+    }
+}

@@ -1,0 +1,127 @@
+//! What the indicators and sightings of a subject's objects say about it.
+
+use std::collections::{BTreeMap, HashSet};
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
+use cresset_hub::detection::{Assessment, Detector, Exclusion, Report, assess};
+use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_interop::indicator::{Indicator, indicators};
+use cresset_interop::observable::Observable;
+use cresset_interop::sightings::SightingKind;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::schema::Schema;
+use cresset_provenance::StoreError;
+
+use super::answer::SightingTally;
+use super::subject::Subject;
+
+#[derive(Default)]
+pub(super) struct Evidence {
+    reports: Vec<(Option<HubId>, Report)>,
+    /// The indicator of the newest report, with no other value than the subject.
+    newest: Option<(ObjectHandle, Indicator)>,
+    /// By whether they are from elsewhere, and by country.
+    sightings: BTreeMap<(bool, Option<String>), SightingTally>,
+    /// The object and the attribute that a new sighting is recorded on.
+    pub(super) sighting_target: Option<(ObjectUuid, ObjectUuid)>,
+}
+
+impl Evidence {
+    /// Adds an object that is older than those before it.
+    pub(super) fn add(
+        &mut self,
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        subject: &Subject,
+        schema: &dyn Schema,
+        shown: &AuthorisedView,
+    ) -> Result<(), StoreError> {
+        let (handle, view) = (shown.handle(), shown.view());
+        let mut visible = context.sightings.visible(reader, handle)?;
+        if let Subject::Value { sought, itself, .. } = subject {
+            let is_sought =
+                |value: &Observable| sought.accepts(value) || value.parts().iter().any(|it| sought.accepts(it));
+            // An exercise says nothing about the real world.
+            let real = indicators(schema, view).filter(|indicator| !indicator.marking.exercise);
+            let found = Vec::from_iter(real.filter(|indicator| indicator.observables.iter().any(is_sought)));
+            let attributes = HashSet::<ObjectUuid>::from_iter(found.iter().map(|indicator| indicator.uuid));
+            visible.retain(|one| attributes.contains(&one.reported.sighting.attribute));
+
+            let sighted = context.sightings.summaries(reader, handle)?;
+            let sightable = view.units().of_kind(UnitKind::Attribute).take_while(|_| self.sighting_target.is_none());
+            let sightable = HashSet::<ObjectUuid>::from_iter(sightable.filter_map(|unit| unit.uuid));
+            for indicator in found {
+                let Some(value) = indicator.observables.iter().find(|it| stands_for(subject, itself, it)).cloned()
+                else {
+                    continue;
+                };
+                // A sighting of a network would keep all of its addresses young.
+                let is_wider = matches!(value, Observable::Network(_)) && !subject.is(&value);
+                if self.sighting_target.is_none() && !is_wider && sightable.contains(&indicator.uuid) {
+                    self.sighting_target = Some((handle.object.uuid, indicator.uuid));
+                }
+                if indicator.to_detect {
+                    let report = Report::of(&indicator, handle.stored);
+                    let hub = Some(handle.origin).filter(|_| !shown.grant().is_anonymous());
+                    self.reports.push((hub, report.with(sighted.get(&indicator.uuid).copied().unwrap_or_default())));
+                    self.newest
+                        .get_or_insert_with(|| (handle.clone(), Indicator { observables: vec![value], ..indicator }));
+                }
+            }
+        }
+        visible.iter().for_each(|one| self.count(context, one));
+        Ok(())
+    }
+
+    fn count(&mut self, context: &GatewayContext, VisibleSighting { reported, is_attributable }: &VisibleSighting) {
+        let hub = match &reported.reporter {
+            Reporter::Account { .. } => Some(context.hub.id()),
+            Reporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
+        };
+        let country = hub.and_then(|hub| context.hub.membership().roster.hub(&hub).map(|hub| hub.country.to_string()));
+        let this_hub = hub == Some(context.hub.id());
+        let new = || SightingTally { country: country.clone(), this_hub, ..SightingTally::default() };
+        let tally = self.sightings.entry((!this_hub, country.clone())).or_insert_with(new);
+        *match reported.sighting.kind {
+            SightingKind::Seen => &mut tally.seen,
+            SightingKind::FalsePositive => &mut tally.false_positives,
+            SightingKind::Expired => &mut tally.expired,
+        } += 1;
+        tally.last = tally.last.max(reported.sighting.seen.min(reported.stored).0);
+    }
+
+    /// This hub first.
+    pub(super) fn sightings(&self) -> Vec<SightingTally> {
+        self.sightings.values().cloned().collect()
+    }
+
+    /// `None` if no object marks it for detection. If older objects were left out, a false positive in one of them still counts.
+    pub(super) fn assessment(
+        &self,
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        is_partial: bool,
+    ) -> Result<Option<Assessment>, StoreError> {
+        let Some((handle, indicator)) = &self.newest else { return Ok(None) };
+        if is_partial {
+            let detector = Detector::new(reader, &context.sightings)?;
+            let decision = detector.decide_each(Some(handle), std::slice::from_ref(indicator))?.pop();
+            let is_disputed = |it: &Assessment| matches!(it.exclusion(0), Some(Exclusion::ReportedFalsePositive(_)));
+            if let Some(disputed) = decision.map(|decision| decision.assessment).filter(is_disputed) {
+                return Ok(Some(disputed));
+            }
+        }
+        Ok(Some(assess(self.reports.iter().copied(), context.hub.now().0)))
+    }
+}
+
+/// Whether a report of a value is one of the subject, as block lists take it: they have no ports, and a network blocks its addresses.
+fn stands_for(subject: &Subject, itself: &Observable, value: &Observable) -> bool {
+    match (value, itself) {
+        (Observable::Network(network), Observable::Address(address)) => network.contains(address),
+        (Observable::Service(host, _), _) if Observable::from(host.clone()) == *itself => true,
+        _ => subject.is(value),
+    }
+}

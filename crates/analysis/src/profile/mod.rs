@@ -1,0 +1,170 @@
+//! The profile of a value, a tag or a topic: who reported it when, who has seen it, how it scores, and what it is seen with.
+//!
+//! It covers the newest objects only, so that a tag on a million objects costs no more than one on a few hundred. Every limit counts
+//! what the reader sees.
+
+mod answer;
+mod evidence;
+mod seen_with;
+mod subject;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{Matcher, Query, Reader, Timeline};
+use cresset_hub::benign::parse_value;
+use cresset_hub::detection::{Assessment, Exclusion, RECOMMENDED_MIN_SCORE};
+use cresset_interop::benign::{Category, Reason};
+
+pub use self::answer::{DayTally, Profile, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally};
+use self::evidence::Evidence;
+use self::seen_with::SeenWith;
+pub use self::subject::ProfileRequest;
+use self::subject::Subject;
+use crate::error::{AnalysisError, QueryError};
+use crate::row::ObjectRow;
+
+/// Objects that a profile covers.
+pub const OBJECTS_MAX: usize = 200;
+/// It covers fewer once they have so many units together.
+const UNITS_MAX: usize = 20_000;
+/// Objects that are listed by default.
+const LISTED: usize = 20;
+const DAY_S: u64 = 86_400;
+
+/// Profiles a value, a tag or a topic. It blocks.
+pub fn profile(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    request: &ProfileRequest,
+) -> Result<Profile, AnalysisError> {
+    let (subject, limit) = (Subject::of(request)?, request.limit.unwrap_or(LISTED));
+    if limit > OBJECTS_MAX {
+        return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
+    }
+    // TLP:RED is opened only on request, and must not show in what is said about a value that travels further.
+    let reader = &reader.of_all_formats().without_red();
+    let query = Query { terms: vec![subject.terms()], ..Query::default() };
+    let timeline = Timeline { query, ..Timeline::default() };
+    let matcher = Matcher::new(&timeline.query.terms);
+    let (mut evidence, mut seen_with) = (Evidence::default(), SeenWith::default());
+    let (mut objects, mut units, mut more) = (Vec::new(), 0, false);
+    reader.timeline(&timeline, OBJECTS_MAX, |_, shown| {
+        let Some(shown) = shown else { return Ok(ControlFlow::Continue(())) };
+        more = objects.len() >= OBJECTS_MAX || units >= UNITS_MAX;
+        if more {
+            return Ok(ControlFlow::Break(()));
+        }
+        let schema = context.access.formats().schema(&shown.view().share().media_type);
+        evidence.add(context, reader, &subject, schema, &shown)?;
+        seen_with.add(&subject, &matcher, schema, shown.view());
+        objects.push(ObjectRow::of_view(context, &shown));
+        units += shown.view().units().len();
+        Ok(ControlFlow::Continue(()))
+    })?;
+
+    let guard = context.publisher.benign.guard();
+    let value = matches!(subject, Subject::Value { .. }).then(|| parse_value(subject.name()).ok()).flatten();
+    // Which names and networks are the constituents' is the hub's own knowledge.
+    let is_told = |reason: &Reason| reason.category != Category::Own || reader.principal().client.kind.is_own();
+    let benign = value.and_then(|value| guard.check(&value)).filter(|reason| is_told(reason) || !objects.is_empty());
+    let benign = benign.map(|reason| if is_told(&reason) { reason.to_string() } else { "known as benign".to_owned() });
+    let assessment = evidence.assessment(context, reader, more)?;
+    let exploited: Vec<String> = Vec::new(); // EXPLOITED
+    let coverage = ProfileCoverage {
+        objects: objects.len(),
+        more,
+        seen_with_objects: seen_with.objects,
+        incomplete: context.access.is_incomplete(),
+    };
+    let reporters = reporters(&objects);
+    let reported = reported(coverage, &reporters);
+    let (verdict, explanation) = match (benign, assessment) {
+        (Some(reason), _) => {
+            (ProfileVerdict::Benign, format!("It is {reason}, so it is never used for detection. {reported}"))
+        }
+        (None, Some(assessment)) => judged(&assessment, &reported),
+        _ if !exploited.is_empty() => {
+            (ProfileVerdict::Exploited, format!("Listed by {}. {reported}", exploited.join(" and ")))
+        }
+        _ if objects.is_empty() => (ProfileVerdict::Unknown, reported),
+        _ if matches!(subject, Subject::Value { .. }) => {
+            (ProfileVerdict::Reported, format!("{reported} The value itself is not marked for detection."))
+        }
+        _ => (ProfileVerdict::Reported, reported),
+    };
+    let days = days(&objects);
+    objects.truncate(limit);
+    Ok(Profile {
+        name: seen_with.spelling.clone().unwrap_or_else(|| subject.name().to_owned()),
+        kind: subject.kind().to_owned(),
+        verdict,
+        explanation,
+        score: assessment.filter(|_| verdict != ProfileVerdict::Benign).map(|assessment| assessment.score()),
+        exploited,
+        coverage,
+        reporters,
+        days,
+        sightings: evidence.sightings(),
+        seen_with_topics: seen_with.topics(),
+        seen_with_values: seen_with.values(&guard),
+        objects,
+        sighting_target: evidence.sighting_target,
+    })
+}
+
+fn judged(assessment: &Assessment, reported: &str) -> (ProfileVerdict, String) {
+    let Some(exclusion) = assessment.exclusion(RECOMMENDED_MIN_SCORE) else {
+        return (ProfileVerdict::Active, format!("{reported} It is marked for detection."));
+    };
+    let verdict = match exclusion {
+        Exclusion::LowScore { .. } => {
+            let explanation =
+                format!("{reported} Nobody has reported or seen it lately, so it may have changed hands.");
+            return (ProfileVerdict::Stale, explanation);
+        }
+        Exclusion::ReportedFalsePositive(_) => ProfileVerdict::FalsePositive,
+        Exclusion::NotYetValid(_) | Exclusion::Expired(_) | Exclusion::ReportedExpired(_) => ProfileVerdict::Expired,
+        Exclusion::NotForDetection => ProfileVerdict::Reported,
+        Exclusion::Benign => ProfileVerdict::Benign,
+    };
+    (verdict, format!("{reported} It is not used for detection: {exclusion}."))
+}
+
+/// In how many objects it is, and from where, as a sentence.
+fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
+    let countries = BTreeSet::from_iter(reporters.iter().filter_map(|reporter| reporter.country.as_deref()));
+    let from = if countries.is_empty() { "" } else { " from " };
+    let countries = Vec::from_iter(countries).join(", ");
+    match (coverage.objects, coverage.more) {
+        (0, _) => "No object that you may see has it.".to_owned(),
+        (1, false) => format!("It is in 1 object{from}{countries}."),
+        (objects, false) => format!("It is in {objects} objects{from}{countries}."),
+        (objects, true) => format!("It is in more than {objects} objects{from}{countries}."),
+    }
+}
+
+fn reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
+    let mut tallies = BTreeMap::new();
+    for ObjectRow { country, organisation, stored_at, .. } in objects {
+        let tally = tallies.entry((country, organisation)).or_insert_with(|| ReporterTally {
+            country: country.clone(),
+            organisation: organisation.clone(),
+            objects: 0,
+            first: *stored_at,
+            last: *stored_at,
+        });
+        tally.objects += 1;
+        (tally.first, tally.last) = (tally.first.min(*stored_at), tally.last.max(*stored_at));
+    }
+    let mut tallies = Vec::from_iter(tallies.into_values());
+    tallies.sort_by_key(|tally| tally.first);
+    tallies
+}
+
+fn days(objects: &[ObjectRow]) -> Vec<DayTally> {
+    let mut days = BTreeMap::<u64, usize>::new();
+    objects.iter().for_each(|object| *days.entry(object.stored_at - object.stored_at % DAY_S).or_default() += 1);
+    days.into_iter().map(|(day, objects)| DayTally { day, objects }).collect()
+}

@@ -1,0 +1,111 @@
+//! What a subject is seen with: the other values and topics of its objects.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::access::Matcher;
+use cresset_interop::benign::Guard;
+use cresset_interop::feature::{event_in_batch, stated_values};
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::observable::Observable;
+use cresset_interop::topic::{Topic, TopicKind, topics};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+
+use super::subject::Subject;
+use crate::mention::Mention;
+
+/// Once objects with so many units have been read, further ones add nothing.
+const UNITS_MAX: usize = 5_000;
+/// An object with more values, or more topics, is a list or a catalogue: being in it together says nothing.
+const PER_OBJECT_MAX: usize = 500;
+/// Values that are returned, and topics of each kind.
+const VALUES_MAX: usize = 20;
+const TOPICS_MAX: usize = 12;
+
+#[derive(Default)]
+pub(super) struct SeenWith {
+    values: Tallies<Observable>,
+    topics: Tallies<Topic>,
+    units: usize,
+    /// The objects that were read.
+    pub(super) objects: usize,
+    /// The subject as its newest object spells it, if it is a topic.
+    pub(super) spelling: Option<String>,
+}
+
+/// For each item its objects, and how many items the smallest of them has: that one says most about it.
+struct Tallies<T>(BTreeMap<T, (usize, usize)>);
+
+impl<T> Default for Tallies<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T: Ord> Tallies<T> {
+    fn add(&mut self, items: BTreeSet<T>) {
+        let size = items.len();
+        for item in items.into_iter().filter(|_| size <= PER_OBJECT_MAX) {
+            let (objects, smallest) = self.0.entry(item).or_insert((0, size));
+            (*objects, *smallest) = (*objects + 1, size.min(*smallest));
+        }
+    }
+
+    fn ranked(&self) -> impl Iterator<Item = (&T, usize)> {
+        let mut all = Vec::from_iter(&self.0);
+        all.sort_by_key(|(_, (objects, smallest))| (Reverse(*objects), *smallest));
+        all.into_iter().map(|(item, (objects, _))| (item, *objects))
+    }
+}
+
+impl SeenWith {
+    pub(super) fn add(&mut self, subject: &Subject, matcher: &Matcher<'_>, schema: &dyn Schema, view: &VerifiedView) {
+        if self.units >= UNITS_MAX {
+            return;
+        }
+        (self.units, self.objects) = (self.units + view.units().len(), self.objects + 1);
+        // `None` stands for the batch as a whole, whose tags hold for each of its events.
+        let events = (view.share().media_type == INTELMQ_MEDIA_TYPE).then(|| {
+            let matching = view.units().iter().filter(|unit| !matcher.values_in(schema, unit).is_empty());
+            BTreeSet::from_iter(matching.map(|unit| event_in_batch(&unit).cloned()))
+        });
+        let events = events.filter(|events| !events.contains(&None));
+        let (mut values, mut named) = (BTreeSet::new(), BTreeSet::new());
+        for unit in view.units().iter() {
+            let is_elsewhere = |events: &BTreeSet<_>| {
+                event_in_batch(&unit).is_some_and(|event| !events.contains(&Some(event.clone())))
+            };
+            if events.as_ref().is_some_and(is_elsewhere) || schema.is_deleted(&unit) {
+                continue;
+            }
+            if values.len() <= PER_OBJECT_MAX {
+                // Vulnerabilities are listed as topics.
+                let stated = stated_values(schema, &unit).filter(|it| !matches!(it, Observable::Vulnerability(_)));
+                values.extend(stated.filter(|value| !subject.is(value)));
+            }
+            named.extend(topics(schema, &unit));
+        }
+        if let Subject::Topic(topic) = subject
+            && let Some(spelled) = named.take(topic)
+        {
+            self.spelling.get_or_insert(spelled.name);
+        }
+        self.values.add(values);
+        self.topics.add(named);
+    }
+
+    /// The most frequent first, without benign ones.
+    pub(super) fn values(&self, guard: &Guard) -> Vec<Mention> {
+        let values = self.values.ranked().filter(|(value, _)| guard.check(value).is_none()).take(VALUES_MAX);
+        values.map(|(value, objects)| Mention::new(value.kind(), value, objects)).collect()
+    }
+
+    /// By kind, and the most frequent of each first.
+    pub(super) fn topics(&self) -> Vec<Mention> {
+        let ranked = Vec::from_iter(self.topics.ranked());
+        let of_kind = |kind| ranked.iter().filter(move |(topic, _)| topic.kind == kind).take(TOPICS_MAX);
+        let topics = TopicKind::ALL.into_iter().flat_map(of_kind);
+        topics.map(|(topic, objects)| Mention::new(topic.kind.name(), &topic.name, *objects)).collect()
+    }
+}

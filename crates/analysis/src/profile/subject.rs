@@ -1,0 +1,114 @@
+//! What a profile is about.
+
+use cresset_hub::access::Term;
+use cresset_interop::observable::{Observable, Sought};
+use cresset_interop::topic::{Topic, TopicKind};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::error::QueryError;
+
+/// Longest value, tag or topic.
+const TEXT_BYTES_MAX: usize = 8 << 10;
+
+/// What to look up: exactly one of `value`, `tag` and `topic`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProfileRequest {
+    /// An address, network, domain, URL, hash, CVE id or other value, in any spelling, defanged or not.
+    pub value: Option<String>,
+    /// A whole tag.
+    pub tag: Option<String>,
+    /// `KIND:NAME`, such as `actor:APT28` or `technique:T1566`. Other kinds are `malware`, `campaign`, `vulnerability` and `product`.
+    pub topic: Option<String>,
+    /// Objects that are listed: 20 by default, and 200 at most. It does not change what the profile covers.
+    pub limit: Option<usize>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Subject {
+    Value {
+        /// Canonical, unless it stands for several values.
+        name: String,
+        sought: Sought,
+        itself: Observable,
+    },
+    Tag(String),
+    Topic(Topic),
+}
+
+impl Subject {
+    pub(super) fn of(request: &ProfileRequest) -> Result<Self, QueryError> {
+        match (&request.value, &request.tag, &request.topic) {
+            (Some(value), None, None) => Ok(Self::of_value(checked("value", value)?)),
+            (None, Some(tag), None) => Ok(Self::Tag(checked("tag", tag)?.to_owned())),
+            (None, None, Some(topic)) => Topic::parse(checked("topic", topic)?).map(Self::Topic).ok_or_else(|| {
+                let kinds = TopicKind::ALL.map(TopicKind::name).join(", ");
+                let ids = "a technique needs its ATT&CK id, and a vulnerability its CVE id";
+                QueryError::expected("topic", topic, format!("KIND:NAME (KIND is one of {kinds}; {ids})"))
+            }),
+            _ => Err(QueryError::new("value", "give exactly one of `value`, `tag` and `topic`")),
+        }
+    }
+
+    /// A CVE id and an ATT&CK id are topics, however they are asked for.
+    fn of_value(text: &str) -> Self {
+        let (sought, itself) = (Sought::read(text), Observable::read(text));
+        let topic = match &itself {
+            Observable::Vulnerability(id) => Topic::new(TopicKind::Vulnerability, &id.to_string()),
+            Observable::Text(_) => {
+                Topic::new(TopicKind::Technique, text).filter(|it| it.name.eq_ignore_ascii_case(text))
+            }
+            _ => None,
+        };
+        let is_canonical = !matches!(itself, Observable::Text(_)) && sought.kind() == itself.kind();
+        let name = if is_canonical { itself.to_string() } else { text.to_owned() };
+        topic.map_or(Self::Value { name, sought, itself }, Self::Topic)
+    }
+
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::Value { name, .. } | Self::Tag(name) => name,
+            Self::Topic(topic) => &topic.name,
+        }
+    }
+
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Value { sought, .. } => sought.kind(),
+            Self::Tag(_) => "tag",
+            Self::Topic(topic) => topic.kind.name(),
+        }
+    }
+
+    /// Its CVE id, if it is a vulnerability.
+    pub(super) fn cve(&self) -> Option<&str> {
+        matches!(self, Self::Topic(topic) if topic.kind == TopicKind::Vulnerability).then(|| self.name())
+    }
+
+    /// An object is about it if it has any of these.
+    pub(super) fn terms(&self) -> Vec<Term> {
+        let term = match self {
+            Self::Value { sought, .. } => Term::Value(sought.clone()),
+            Self::Tag(name) => Term::Tag(name.clone()),
+            Self::Topic(topic) => Term::Topic(topic.clone()),
+        };
+        self.cve().map(|id| Term::Value(Sought::read(id))).into_iter().chain([term]).collect()
+    }
+
+    /// Whether a value is the subject itself.
+    pub(super) fn is(&self, value: &Observable) -> bool {
+        let Self::Value { name, itself, .. } = self else { return false };
+        value == itself || matches!(value, Observable::FileName(file) if file.eq_ignore_ascii_case(name))
+    }
+}
+
+fn checked<'t>(field: &'static str, text: &'t str) -> Result<&'t str, QueryError> {
+    match text.trim() {
+        "" => Err(QueryError::new(field, "it is empty")),
+        text if text.len() > TEXT_BYTES_MAX => {
+            Err(QueryError::new(field, format!("it has more than {TEXT_BYTES_MAX} bytes")))
+        }
+        text => Ok(text),
+    }
+}
