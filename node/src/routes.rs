@@ -15,7 +15,7 @@ use cresset_control::socket::Caller;
 use cresset_control::subject::{self, SubjectRequests};
 use cresset_control::{
     accounts, alerts, benign, blocklist, connectors, consent, contacts, contributions, convert, disk, explain, export,
-    holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders, plans, policy,
+    holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders, pivot, plans, policy,
     publish, recovery, renewal, review, roster, search, siem, status, taxii, withdrawals,
 };
 use cresset_gateway::accounts::AccountAdmin;
@@ -110,6 +110,8 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         })
         .route(cresset_api::search::OBJECTS_ROUTE, post(object_search::objects))
         .route(cresset_api::search::VALUES_ROUTE, post(object_search::values))
+        .route(cresset_api::pivot::RELATED_ROUTE, post(pivot::related))
+        .route(cresset_api::pivot::PROFILE_ROUTE, post(pivot::profile))
         .with_state(context.clone())
         .route("/v1/benign", get(benign::list).post(benign::change))
         .route("/v1/benign/lists", post(benign::import))

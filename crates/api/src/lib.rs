@@ -31,6 +31,7 @@ pub mod log;
 pub mod notify;
 pub mod objects;
 pub mod orders;
+pub mod pivot;
 pub mod plans;
 pub mod policy;
 pub mod reading;

@@ -32,6 +32,7 @@ pub mod notify;
 pub mod object_search;
 pub mod objects;
 pub mod orders;
+pub mod pivot;
 pub mod plans;
 pub mod policy;
 pub mod publish;

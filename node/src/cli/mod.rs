@@ -30,8 +30,8 @@ use cresset_commands::renew::{self, CrlCommand};
 use cresset_commands::roster::{self, RosterCommand};
 use cresset_commands::{
     account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, export, generation, impact,
-    lake, leaving, legal_hold, list, marking, misp, notify, orders, plan, policy, publish, review, search, siem,
-    static_log, subject, taxii, withdraw,
+    lake, leaving, legal_hold, list, lookup, marking, misp, notify, orders, plan, policy, publish, related, review,
+    search, siem, static_log, subject, taxii, withdraw,
 };
 
 use self::config::ConfigCommand;
@@ -128,6 +128,10 @@ pub(crate) enum Command {
     Marking(marking::MarkingArguments),
     /// Find objects by words, or by an address, network, domain, URL or hash.
     Search(search::SearchArguments),
+    /// Show who reported a value, tag or topic, and what it is seen with.
+    Lookup(lookup::LookupArguments),
+    /// List the objects that share values or techniques with one, and why.
+    Related(related::RelatedArguments),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::BenignCommand),
@@ -246,6 +250,8 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Marking(arguments) => marking::run(arguments, output),
         Command::List(arguments) => list::run(&client(config)?, arguments, output),
         Command::Search(arguments) => search::run(&client(config)?, arguments, output),
+        Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
+        Command::Related(arguments) => related::run(&client(config)?, arguments, output),
         Command::Benign(command) => benign::run(&client(config)?, command, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),
         Command::Log(LogArguments { command: Some(command), .. }) => match command {

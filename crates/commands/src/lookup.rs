@@ -1,0 +1,71 @@
+//! `cresset lookup`: all that is known about one value, tag or topic.
+
+use clap::{ArgGroup, Args};
+use cresset_analysis::profile::{Profile, ProfileRequest, ProfileVerdict};
+use cresset_api::client::Client;
+use cresset_api::pivot::PROFILE_ROUTE;
+use cresset_api::reading::AsAccount;
+use cresset_hub::text::{clean, time};
+
+use crate::related::{reporter, title};
+use crate::{ExitCode, Outcome, Output, Table};
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic"])))]
+pub struct LookupArguments {
+    /// An address, network, domain, URL, hash, CVE id or ATT&CK id, defanged or not.
+    value: Option<String>,
+    /// A whole tag instead.
+    #[arg(long)]
+    tag: Option<String>,
+    /// An actor, malware, campaign, technique, vulnerability or product instead, such as `actor:APT28`.
+    #[arg(long, value_name = "KIND:NAME")]
+    topic: Option<String>,
+    /// List this many of its objects, 200 at most [default: 20].
+    #[arg(long)]
+    limit: Option<usize>,
+    /// Answer with what this account sees [default: what a person of your own organisation sees].
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+}
+
+pub fn run(client: &Client, arguments: &LookupArguments, output: Output) -> Outcome {
+    let LookupArguments { value, tag, topic, limit, account } = arguments;
+    let request = ProfileRequest { value: value.clone(), tag: tag.clone(), topic: topic.clone(), limit: *limit };
+    let profile: Profile = client.post(PROFILE_ROUTE, &AsAccount { account: account.clone(), request })?;
+    output.print(&profile, text);
+    Ok(match (profile.verdict, profile.coverage.incomplete) {
+        (ProfileVerdict::Unknown, false) => ExitCode::NotFound,
+        (ProfileVerdict::Unknown, true) => ExitCode::Integrity,
+        _ => ExitCode::Ok,
+    })
+}
+
+fn text(profile: &Profile) -> String {
+    let mut reporters = Table::new(4);
+    for one in &profile.reporters {
+        let objects = if one.objects == 1 { "1 object".to_owned() } else { format!("{} objects", one.objects) };
+        let times = format!("{} to {}", time(one.first), time(one.last));
+        reporters.row([&objects, &times, &reporter(one.country.as_deref(), one.organisation.as_deref())]);
+    }
+    let mut sightings = Table::new(4);
+    for one in &profile.sightings {
+        let hub = if one.this_hub { "this hub".to_owned() } else { reporter(one.country.as_deref(), None) };
+        let counts = format!("{} seen, {} false positive, {} expired", one.seen, one.false_positives, one.expired);
+        sightings.row([&hub, &counts, &format!("last {}", time(one.last))]);
+    }
+    let mut seen_with = Table::new(4);
+    for one in profile.seen_with_topics.iter().chain(&profile.seen_with_values) {
+        seen_with.row([&one.kind, &format!("in {}", one.objects), &one.name]);
+    }
+    let mut objects = Table::new(4);
+    for one in &profile.objects {
+        objects.row([&one.uuid, one.tlp.label(), title(one)]);
+    }
+    let tables = [("Reported by", reporters), ("Sightings", sightings), ("Seen with", seen_with), ("Objects", objects)];
+    let sections: String = tables.iter().map(|(title, table)| table.section(title)).collect();
+    let score = profile.score.map(|score| format!(", score {score}")).unwrap_or_default();
+    let explanation = format!("{} {}", clean(&profile.explanation), profile.coverage.note());
+    let (name, verdict) = (clean(&profile.name), profile.verdict.label());
+    format!("{name} ({}): {verdict}{score}\n{}\n{sections}", profile.kind, explanation.trim_end())
+}

@@ -1,0 +1,62 @@
+//! `cresset related`: the objects that share values or techniques with one.
+
+use clap::Args;
+use cresset_analysis::ObjectRow;
+use cresset_analysis::related::{RelatedObject, RelatedObjects};
+use cresset_api::client::Client;
+use cresset_api::pivot::{RELATED_ROUTE, RelatedRequest};
+use cresset_api::reading::AsAccount;
+use cresset_hub::text::{clean, time};
+
+use crate::{Outcome, Output, Table};
+
+#[derive(Debug, Args)]
+pub struct RelatedArguments {
+    /// The object's UUID.
+    uuid: String,
+    /// Answer with what this account sees [default: what a person of your own organisation sees].
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+}
+
+pub fn run(client: &Client, arguments: &RelatedArguments, output: Output) -> Outcome {
+    let request = RelatedRequest { uuid: arguments.uuid.clone() };
+    let answer: RelatedObjects =
+        client.post(RELATED_ROUTE, &AsAccount { account: arguments.account.clone(), request })?;
+    output.finish(&answer, text)
+}
+
+fn text(answer: &RelatedObjects) -> String {
+    let count = match (answer.total, answer.related.len()) {
+        (0, _) => "no related object".to_owned(),
+        (1, _) => "1 related object".to_owned(),
+        (total, shown) if shown < total => format!("the best {shown} of {total} related objects"),
+        (total, _) => format!("{total} related objects"),
+    };
+    let hits: String = answer.related.iter().map(hit).collect();
+    format!("{}: {count}\n{hits}\n{}\n", clean(title(&answer.object)), answer.coverage.note())
+}
+
+fn hit(hit: &RelatedObject) -> String {
+    let (object, mut facts) = (&hit.object, Table::new(2));
+    facts.row(["title", title(object)]);
+    facts.row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
+    facts.row(["from", &reporter(object.country.as_deref(), object.organisation.as_deref())]);
+    facts.row(["here since", &time(object.stored_at)]);
+    facts.row(["score", &format!("{:.2}, for {}", hit.score, hit.in_common())]);
+    for (number, reason) in hit.reasons.iter().enumerate() {
+        let name = if number == 0 { "shares" } else { "" };
+        facts.row([name, &format!("{} ({}, in {} objects)", reason.name, reason.kind, reason.objects)]);
+    }
+    format!("\n{}", facts.render())
+}
+
+pub(crate) fn title(object: &ObjectRow) -> &str {
+    if object.title.is_empty() { "(no title)" } else { &object.title }
+}
+
+/// A hub's country and an organisation, either of which policy can withhold.
+pub(crate) fn reporter(country: Option<&str>, organisation: Option<&str>) -> String {
+    let country = country.unwrap_or("not named");
+    organisation.map_or_else(|| country.to_owned(), |organisation| format!("{country}, {organisation}"))
+}
