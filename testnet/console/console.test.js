@@ -6,6 +6,7 @@ import * as duty from "./duty.js";
 import { up } from "./network.js";
 import * as objects from "./objects.js";
 import * as pages from "./pages.js";
+import * as pivot from "./pivot.js";
 import * as sharing from "./sharing.js";
 import * as signin from "./signin.js";
 import { populate } from "./traffic.js";
@@ -22,6 +23,7 @@ const TESTS = [
   duty.aRequestIsAnswered,
   duty.aWarningRingsAndIsAcknowledged,
   sharing.searchFindsADefangedValue,
+  pivot.anAddressTellsWhoSawItAndWithWhat,
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
   objects.aValueIsSightedDownloadedAndItsCopyDestroyed,
   duty.anEarlyWarningGoesToTheCsirtsNetwork,
@@ -39,7 +41,7 @@ describe("the console", () => {
   before(async () => {
     Object.assign(world, await up("analyst --kind person"));
     world.browser = await launch();
-    world.ids = await populate(world);
+    world.ids = { ...(await populate(world)), ...(await pivot.reportCampaign(world)) };
   });
   after(async () => {
     await world.browser?.close();

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { NARROW, WIDE, accessibilityFindings, close, press, signIn, text } from "./browser.js";
 import { eventually } from "./network.js";
+import { pivotPages } from "./pivot.js";
 import { HOSTILE, alert, event, publish } from "./traffic.js";
 
 /** Names and paths: the navigation's, and one of each kind behind it. */
@@ -30,6 +31,7 @@ async function allPages(page, ids) {
     "object-advisory": `/objects/${ids.advisory}`,
     "object-rule": `/objects/${ids.rule}`,
     "object-events": `/objects/${ids.events}`,
+    ...(await pivotPages(page, ids)),
     "sign-in": "/signin",
   };
 }
@@ -108,7 +110,7 @@ export async function hiddenObjectsChangeNoPage({ browser, at, ee, ids }) {
   const before = new Map();
   for (const path of paths) before.set(path, await markup(path));
   await open.reload();
-  const secret = event("Hidden intrusion", "red", [["domain", "login.grid-portal.example"]], ['misp-galaxy:sector="Space"']);
+  const secret = event("Hidden intrusion", "red", [["domain", "login.grid-portal.example"], ["ip-dst", "198.51.100.44"]], ['misp-galaxy:sector="Space"']);
   const hidden = [await publish(ee, secret, "--to", "AT"), await alert(ee, "Hidden alert", "critical", "red", "--to", "AT", "--country", "MT")];
   await Promise.all(hidden.map((id) => at.receive(id)));
   for (const path of paths) assert.equal(await markup(path), before.get(path), path);

@@ -118,7 +118,7 @@ impl Console {
         let pages = pages.merge(inbox::routes(self.alerts.clone(), queue));
         let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
-        let pages = pages.merge(crate::search::routes());
+        let pages = pages.merge(crate::search::routes()).merge(crate::pivot::routes());
 
         // Objects and the operation of the hub.
         let pages = self.operations.iter().fold(pages.merge(objects::routes()), |pages, operations| {

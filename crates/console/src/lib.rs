@@ -25,6 +25,7 @@ mod objects;
 mod operate;
 pub mod operations;
 mod participation;
+mod pivot;
 mod refusals;
 mod release;
 mod search;

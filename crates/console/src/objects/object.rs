@@ -22,6 +22,7 @@ use super::row::{CLOSED, ObjectRow, object_id, origin};
 use super::sightings::{Sightings, Tally};
 use super::units::{self, UnitRow};
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render};
+use crate::pivot::Related;
 use crate::ui::Tone;
 use crate::ui::text::counted;
 
@@ -40,6 +41,7 @@ struct ObjectPage {
     has_closed_red: bool,
     /// `None` while all of it is closed.
     details: Option<Details>,
+    related: Option<Related>,
 }
 
 struct Details {
@@ -102,14 +104,23 @@ async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
         let request = Request { opens_red: has_red && request.opens_red, ..request };
         let shown = if request.opens_red { reader.open(&handle)? } else { quiet.open(&handle)? };
         let reader = if request.opens_red { reader } else { &quiet };
+        let related = shown.as_ref().filter(|_| !request.as_parts).map(|shown| Related::new(&person, reader, shown));
+        let related = related.transpose()?;
         let details = shown.map(|shown| Details::new(person.context(), reader, &shown, &request)).transpose()?;
         let has_closed_red = has_red && !request.opens_red;
         if !has_closed_red && details.is_none() {
             return Ok(None);
         }
         let page = person.page(Nav::Search, details.as_ref().map_or(CLOSED, |details| &details.title));
-        render(&ObjectPage { page, uuid: id.hyphenated(), as_parts: request.as_parts, has_closed_red, details })
-            .map(Some)
+        render(&ObjectPage {
+            page,
+            uuid: id.hyphenated(),
+            as_parts: request.as_parts,
+            has_closed_red,
+            details,
+            related,
+        })
+        .map(Some)
     });
     let Some(response) = read.await? else {
         pad_latency(started).await;

@@ -1,0 +1,130 @@
+//! The drawings of related objects. Horizontal positions are percentages, so that text keeps its size at every width.
+
+use std::cmp::Reverse;
+
+use cresset_analysis::Mention;
+use cresset_analysis::related::RelatedObjects;
+
+use super::link::{Link, origin, title};
+use crate::frame::Page;
+use crate::ui::text::formatted;
+
+/// Objects and shared features in the graph. The table has all.
+const OBJECTS_MAX: usize = 6;
+const FEATURES_MAX: usize = 8;
+/// Height of a row, and the room for the headings above, in pixels.
+const ROW: usize = 38;
+const TOP: usize = 24;
+/// Characters that fit into a box where the graph is narrowest.
+const FEATURE_CHARS: usize = 27;
+const TITLE_CHARS: usize = 32;
+
+/// The object, what it shares, and the objects that share it, in three columns.
+pub(super) struct Graph {
+    pub(super) height: usize,
+    /// The object's place.
+    pub(super) middle: usize,
+    pub(super) features: Vec<Node>,
+    pub(super) objects: Vec<Node>,
+    /// The places of a feature and an object, and the feature's class.
+    pub(super) edges: Vec<(usize, usize, &'static str)>,
+}
+
+pub(super) struct Node {
+    /// Its centre.
+    pub(super) y: usize,
+    pub(super) class: &'static str,
+    pub(super) label: String,
+    pub(super) full_label: String,
+    pub(super) url: String,
+}
+
+/// The objects by their arrival, with a row for each country.
+pub(super) struct TimeLine {
+    pub(super) height: usize,
+    /// Each with its place.
+    pub(super) rows: Vec<(usize, String)>,
+    pub(super) marks: Vec<Mark>,
+    pub(super) from: String,
+    pub(super) until: String,
+}
+
+pub(super) struct Mark {
+    pub(super) x: String,
+    pub(super) y: usize,
+    pub(super) is_subject: bool,
+    pub(super) label: String,
+}
+
+impl Graph {
+    pub(super) fn new(page: &Page, answer: &RelatedObjects) -> Self {
+        let hits = answer.related.get(..OBJECTS_MAX).unwrap_or(&answer.related);
+        let holders = |reason: &Mention| hits.iter().filter(|hit| hit.reasons.contains(reason)).count();
+        // Each object gets its best reason before any gets its second, so that none is left without a line.
+        let mut chosen: Vec<&Mention> = Vec::new();
+        for reason in (0..FEATURES_MAX).flat_map(|rank| hits.iter().filter_map(move |hit| hit.reasons.get(rank))) {
+            if chosen.len() < FEATURES_MAX && !chosen.contains(&reason) {
+                chosen.push(reason);
+            }
+        }
+        // Near their objects, so that few lines cross.
+        chosen
+            .sort_by_key(|reason| (hits.iter().position(|hit| hit.reasons.contains(reason)), Reverse(holders(reason))));
+        let rows = chosen.len().max(hits.len());
+        let place = |number: usize, count: usize| TOP + ((rows - count) * ROW + (2 * number + 1) * ROW) / 2;
+
+        let (mut features, mut edges) = (Vec::new(), Vec::new());
+        for (number, reason) in chosen.iter().enumerate() {
+            let (Link { url, text, is_value, .. }, y) = (Link::new(page, reason), place(number, chosen.len()));
+            let class = if is_value { "s2" } else { "s3" };
+            let holding = hits.iter().enumerate().filter(|(_, hit)| hit.reasons.contains(reason));
+            edges.extend(holding.map(|(number, _)| (y, place(number, hits.len()), class)));
+            features.push(Node { y, class, label: shortened(&text, FEATURE_CHARS), full_label: text, url });
+        }
+        let objects = hits.iter().enumerate().map(|(number, hit)| {
+            let (full_label, country) = (title(&hit.object).to_owned(), hit.object.country.as_deref());
+            let label = country.map_or_else(|| full_label.clone(), |country| format!("{country} · {full_label}"));
+            let (y, url) = (place(number, hits.len()), format!("/objects/{}", hit.object.uuid));
+            Node { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url }
+        });
+        Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects: objects.collect(), edges }
+    }
+}
+
+impl TimeLine {
+    pub(super) fn new(answer: &RelatedObjects) -> Self {
+        // The object itself comes last, so that it is drawn on top.
+        let objects = Vec::from_iter(answer.related.iter().map(|hit| &hit.object).chain([&answer.object]));
+        let mut by_time = objects.clone();
+        by_time.sort_by_key(|object| object.stored_at);
+        let (first, last) = by_time.first().zip(by_time.last()).map_or((0, 0), |(a, b)| (a.stored_at, b.stored_at));
+        let mut countries = Vec::new();
+        for country in by_time.iter().map(|object| object.country.as_deref()) {
+            if !countries.contains(&country) {
+                countries.push(country);
+            }
+        }
+        let place = |row: usize| 24 + row * 34;
+        let marks = objects.iter().map(|object| {
+            let share = if first == last { 0.5 } else { (object.stored_at - first) as f64 / (last - first) as f64 };
+            Mark {
+                x: format!("{:.1}%", 3.0 + 94.0 * share),
+                y: place(countries.iter().position(|country| *country == object.country.as_deref()).unwrap_or(0)),
+                is_subject: object.uuid == answer.object.uuid,
+                label: title(object).to_owned(),
+            }
+        });
+        let format = if last - first < 2 * 86_400 { "%-d %b, %H:%M" } else { "%-d %b %Y" };
+        Self {
+            height: place(countries.len()) - 6,
+            rows: countries.iter().enumerate().map(|(row, country)| (place(row), origin(*country))).collect(),
+            marks: marks.collect(),
+            from: formatted(first, format),
+            until: formatted(last, format),
+        }
+    }
+}
+
+fn shortened(text: &str, chars: usize) -> String {
+    if text.chars().count() <= chars { text.to_owned() } else { text.chars().take(chars - 1).chain(['…']).collect() }
+}

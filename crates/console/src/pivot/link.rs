@@ -1,0 +1,35 @@
+//! Values, topics and objects as the pages of this module name them.
+
+use cresset_analysis::{Mention, ObjectRow};
+use cresset_interop::topic::TopicKind;
+
+use crate::frame::Page;
+use crate::ui::text::{country, defang};
+
+/// A link to the page of a value or topic.
+pub(super) struct Link {
+    pub(super) url: String,
+    /// Defanged if it is a value.
+    pub(super) text: String,
+    pub(super) kind: String,
+    pub(super) is_value: bool,
+    pub(super) objects: usize,
+}
+
+impl Link {
+    pub(super) fn new(page: &Page, Mention { kind, name, objects }: &Mention) -> Self {
+        let is_value = TopicKind::named(kind).is_none();
+        let (url, text) =
+            if is_value { (page.value_url(name), defang(name)) } else { (page.topic_url(kind, name), name.clone()) };
+        Self { url, text, kind: kind.clone(), is_value, objects: *objects }
+    }
+}
+
+pub(super) fn title(object: &ObjectRow) -> &str {
+    if object.title.is_empty() { "Untitled" } else { &object.title }
+}
+
+/// The name of a hub's country, which policy can withhold.
+pub(super) fn origin(code: Option<&str>) -> String {
+    code.map_or_else(|| "Not named".to_owned(), country)
+}

@@ -1,0 +1,41 @@
+//! The card of an object's page that shows the related objects.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+use cresset_analysis::related::{RelatedObject, RelatedObjects, related_to};
+use cresset_hub::access::{AuthorisedView, Reader};
+
+use super::graph::{Graph, TimeLine};
+use super::link::Link;
+use crate::frame::{Nav, Page, PageError, Viewer};
+
+/// Reasons in a row of the table.
+const REASONS_MAX: usize = 4;
+
+/// A graph, a time line, and a table with the reasons. It is written into a template as `{{ related }}`.
+#[derive(Template)]
+#[template(path = "pivot/related.html")]
+pub(crate) struct Related {
+    page: Page,
+    answer: RelatedObjects,
+    graph: Graph,
+    time_line: TimeLine,
+}
+
+impl HtmlSafe for Related {}
+
+impl Related {
+    /// For an object that the viewer has opened. It blocks.
+    pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
+        let (page, answer) = (viewer.page(Nav::Search, ""), related_to(viewer.context(), reader, shown)?);
+        Ok(Self { graph: Graph::new(&page, &answer), time_line: TimeLine::new(&answer), page, answer })
+    }
+
+    fn reasons(&self, hit: &RelatedObject) -> Vec<Link> {
+        hit.reasons.iter().take(REASONS_MAX).map(|reason| Link::new(&self.page, reason)).collect()
+    }
+
+    fn further_reasons(hit: &RelatedObject) -> usize {
+        (hit.shared_values + hit.shared_techniques).saturating_sub(REASONS_MAX)
+    }
+}

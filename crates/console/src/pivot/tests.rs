@@ -1,0 +1,69 @@
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use cresset_alerts::Alerts;
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use serde_json::json;
+
+use crate::fixture::{Browser, account};
+use crate::frame::{Pivot, Site};
+use crate::{Console, ConsoleConfig};
+
+fn uuid(number: u8) -> String {
+    format!("0b1c2d3e-0000-4000-8000-{number:012}")
+}
+
+async fn publish(hub: &TestGateway, number: u8, title: &str, label: &str) {
+    let timestamp = hub.context.hub.now().0.to_string();
+    let attribute = |offset: u8, value: &str| {
+        json!({ "uuid": uuid(number + offset), "type": "domain", "category": "Network activity", "value": value,
+                "to_ids": true, "timestamp": timestamp })
+    };
+    let event = json!({ "Event": {
+        "uuid": uuid(number), "timestamp": timestamp, "info": title, "Orgc": { "name": "Grid SOC", "uuid": uuid(99) },
+        "Tag": [{ "name": label }, { "name": r#"misp-galaxy:threat-actor="<b>Heron""# }],
+        "Attribute": [attribute(10, "lure.example"), attribute(20, &format!("host{number}.example"))],
+    }});
+    hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+}
+
+fn sign_in(hub: &TestGateway, rights: &[Right]) -> Browser {
+    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighting() {
+    let hub = TestGateway::start().await;
+    let (operator, analyst) = (sign_in(&hub, &[Right::Publishes, Right::Cleared]), sign_in(&hub, &[]));
+    publish(&hub, 1, "<i>First wave", "tlp:green").await;
+    publish(&hub, 2, "Second wave", "tlp:green").await;
+    // Another process of the hub makes the same links.
+    let pivots = Site::new(&hub.context, None).pivots;
+    let path = pivots.url(&Pivot::Value("lure[.]example".into()));
+    let page = operator.get(&path).await.text();
+    let actor = pivots.url(&Pivot::Topic("actor:<b>Heron".into()));
+    for part in ["Active indicator", "Grid SOC", "First wave", "host1[.]example", "Report a sighting", actor.as_str()] {
+        assert!(page.contains(part), "no {part} in {page}");
+    }
+    assert!(!page.contains("<i>First") && !page.contains("<b>Heron") && !page.contains("lure.example"), "{page}");
+    assert!(operator.get(&actor).await.text().contains("Second wave"));
+    assert_eq!(operator.get("/about/lure.example").await.status, StatusCode::NOT_FOUND);
+
+    let object = format!("/objects/{}", uuid(1));
+    let related = operator.get(&object).await.text();
+    assert!(related.contains("Second wave") && related.contains("shares 1 value"), "{related}");
+    publish(&hub, 3, "Secret wave", "tlp:red").await;
+    // The frame has the time of the request.
+    let content = |page: &str| page.split_once("<h1>").unwrap().1.to_owned();
+    assert_eq!(content(&operator.get(&path).await.text()), content(&page));
+    assert_eq!(content(&operator.get(&object).await.text()), content(&related));
+
+    let sighting = format!("{path}/sighting");
+    assert_eq!(analyst.post(&sighting, &[]).await.status, StatusCode::FORBIDDEN);
+    assert!(analyst.get(&path).await.text().contains("Nobody has reported one"));
+    assert_eq!(operator.post(&sighting, &[]).await.status, StatusCode::SEE_OTHER);
+    assert!(analyst.get(&path).await.text().contains("This hub"));
+}
