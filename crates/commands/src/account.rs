@@ -109,6 +109,9 @@ pub struct AccountAddArguments {
     /// Give a system the alert role, which a person has anyway: acknowledge alerts, and with --publishes clear and relay them.
     #[arg(long)]
     pub(crate) alerts: bool,
+    /// It is for an AI assistant: it may call only the MCP endpoint, which never gives TLP:RED or TLP:AMBER+STRICT.
+    #[arg(long)]
+    pub(crate) assistant: bool,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
     pub(crate) subject: Option<String>,
@@ -213,6 +216,7 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> 
         contributes: arguments.contributes,
         administers: arguments.administers,
         alerts: arguments.alerts,
+        assistant: arguments.assistant,
         subject: arguments.subject.clone(),
         read_only: arguments.read_only,
         days: arguments.days,
@@ -273,6 +277,7 @@ fn rows(answer: &AccountList) -> String {
 /// The strictest TLP that can be shown to it, its groups, and its rights and roles.
 fn rights(account: &AccountSummary) -> String {
     let tlp = match (account.kind, account.cleared, account.need_to_know) {
+        (AccountKind::Organisation, ..) if account.assistant => "TLP:AMBER",
         (AccountKind::Person, true, _) => "TLP:RED",
         (AccountKind::Person | AccountKind::Organisation, ..) => "TLP:AMBER+STRICT",
         (AccountKind::Auditor, ..) => return "access log".to_owned(),
@@ -288,6 +293,7 @@ fn rights(account: &AccountSummary) -> String {
     };
     let administers = if account.administers { "; administers" } else { "" };
     let alerts = if account.alerts { "; alerts" } else { "" };
+    let assistant = if account.assistant { "; assistant" } else { "" };
     let assets = account.assets.map(|count| format!("; {}", counted(count, "asset"))).unwrap_or_default();
-    format!("{tlp}{groups}{writes}{alerts}{administers}{assets}")
+    format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}")
 }

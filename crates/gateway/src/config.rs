@@ -29,6 +29,10 @@ pub struct GatewayConfig {
     pub misp_formats: Vec<EventFormat>,
     /// PAP of objects that state none, by source.
     pub default_pap: DefaultPap,
+    /// Whether assistants may read at `/mcp`.
+    pub mcp: bool,
+    /// The values of the header `Origin` that a request to `/mcp` may have. Most clients send none.
+    pub mcp_origins: Vec<String>,
 }
 
 impl Default for GatewayConfig {
@@ -43,6 +47,8 @@ impl Default for GatewayConfig {
             taxonomies: None,
             misp_formats: Vec::new(),
             default_pap: DefaultPap::default(),
+            mcp: false,
+            mcp_origins: Vec::new(),
         }
     }
 }

@@ -46,6 +46,8 @@ pub enum Right {
     Alerts,
     /// Its key is read-only.
     ReadOnly,
+    /// May call only the routes for assistants.
+    Assistant,
 }
 
 /// A complete response.
@@ -173,6 +175,7 @@ impl TestGateway {
             contributes: rights.contains(&Right::Contributes),
             administers: false,
             alerts: rights.contains(&Right::Alerts),
+            assistant: rights.contains(&Right::Assistant),
             subject: None,
             read_only: rights.contains(&Right::ReadOnly),
             days: 365,

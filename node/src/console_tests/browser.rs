@@ -76,6 +76,7 @@ impl Bench {
             administers: false,
             alerts: false,
             subject: None,
+            assistant: false,
             read_only: false,
             days: 365,
         };

@@ -62,6 +62,7 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
         contributes: rights.contains("contributes"),
         administers: rights.contains("administers"),
         alerts: false,
+        assistant: form.has("assistant", "yes"),
         subject: form.optional("subject"),
         read_only: form.has("read_only", "yes"),
         days: key_days(&mut form),

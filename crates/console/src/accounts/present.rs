@@ -46,7 +46,7 @@ impl AccountRow {
             _ => (Tone::Ok, "Active"),
         };
         let rights = [
-            (true, "reads"),
+            (true, if account.assistant { "reads as an assistant" } else { "reads" }),
             (account.contributes, "contributes"),
             (account.publishes, "publishes"),
             (account.handles_alerts(), "alerts"),

@@ -73,6 +73,9 @@ pub struct Account {
     /// Where its notifications go. Erased with the account.
     #[n(16)]
     pub email: Option<String>,
+    /// Whether it is an assistant's, and may call only the routes for assistants. The others know no limit for what goes to a model.
+    #[cbor(n(17), skip_if = "Not::not")]
+    pub assistant: bool,
     /// The assets of its organisation, if that is a constituent and has any. They are stored once for all its accounts.
     #[cbor(skip)]
     pub assets: Option<Arc<Assets>>,
@@ -154,6 +157,7 @@ impl Account {
             contributes: false,
             alerts: None,
             email: None,
+            assistant: false,
             assets: None,
         }
     }
@@ -192,6 +196,7 @@ impl Account {
             contributes,
             alerts: _,
             email: _,
+            assistant,
             // The same for all accounts of one organisation and kind.
             assets: _,
         } = self;
@@ -202,6 +207,7 @@ impl Account {
             && *publishes <= other.publishes
             && *contributes <= other.may_write()
             && *administers <= other.administers
+            && *assistant >= other.assistant
             && self.handles_alerts() <= other.handles_alerts()
             && groups.is_subset(&other.groups)
     }

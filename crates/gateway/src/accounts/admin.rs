@@ -55,6 +55,7 @@ impl AccountAdmin {
                 contributes,
                 administers,
                 alerts,
+                assistant,
                 subject,
                 read_only,
                 days,
@@ -73,6 +74,12 @@ impl AccountAdmin {
                 }
                 if publishes && kind == AccountKind::Constituent {
                     return Err(AccountError::ConstituentPublishes);
+                }
+                let is_system = matches!(kind, AccountKind::Organisation | AccountKind::Constituent);
+                if assistant && (!is_system || cleared || publishes || contributes || administers || alerts) {
+                    return Err(AccountError::invalid(
+                        "an assistant only reads: give it the kind `organisation` or `constituent`, and no right to do more",
+                    ));
                 }
                 if alerts {
                     check_alert_role(client_kind(kind))?;
@@ -96,6 +103,7 @@ impl AccountAdmin {
                     alerts: alerts.then_some(true),
                     subject,
                     email: None,
+                    assistant,
                     assets: None,
                 };
                 ("added", accounts.add(account)?, Some(key))
@@ -267,6 +275,7 @@ pub(super) fn summary(account: &Account, snapshot: &Snapshot) -> AccountSummary 
         contributes: account.contributes,
         administers: account.administers,
         alerts: account.handles_alerts(),
+        assistant: account.assistant,
         subject: account.subject.clone(),
         disabled: account.disabled.map(|since| since.0),
         email: account.email.clone(),

@@ -11,30 +11,33 @@ use cresset_hub::membership::Snapshot;
 use cresset_policy::ClientKind;
 
 use super::admin::{account_id, new_key, replace_keys, scope, summary};
-use super::{Account, AccountAdmin, AccountError, AccountList, AccountSummary, Accounts, ColleagueRequest, KeyRequest};
+use super::{
+    Account, AccountAdmin, AccountError, AccountList, AccountPage, AccountSummary, Accounts, ColleagueRequest,
+    KeyRequest,
+};
 
 /// Accounts of one organisation; operators may add more.
 const COLLEAGUES_MAX: usize = 200;
 
 impl AccountAdmin {
     /// The accounts that an administrator manages.
-    pub(crate) fn colleagues(&self, administrator: &Account) -> AccountList {
-        let snapshot = self.hub.membership();
-        let accounts = self.accounts.snapshot();
+    pub(crate) fn colleagues(&self, administrator: &Account, page: AccountPage) -> AccountList {
+        let (snapshot, accounts) = (self.hub.membership(), self.accounts.snapshot());
         let colleagues = accounts.of_organisation(administrator.organisation.uuid);
         let colleagues = colleagues.filter(|account| are_colleagues(administrator, account));
-        let accounts = colleagues.map(|account| summary_for(account, administrator, &snapshot)).collect();
-        AccountList { accounts, key: None, total: None }
+        paged(colleagues.collect(), page, |account| summary_for(account, administrator, &snapshot))
     }
 
-    /// Every account as an auditor sees it: no names or addresses of persons, and no sharing groups.
-    pub(crate) fn pseudonyms(&self) -> AccountList {
-        let mut list = self.list();
-        for account in &mut list.accounts {
-            (account.name, account.subject, account.groups) = (String::new(), None, BTreeSet::new());
-            account.email = None;
-        }
-        list
+    /// The accounts as an auditor sees them: no names or addresses of persons, and no sharing groups.
+    pub(crate) fn pseudonyms(&self, page: AccountPage) -> AccountList {
+        let (snapshot, accounts) = (self.hub.membership(), self.accounts.snapshot());
+        paged(accounts.all().collect(), page, |account| AccountSummary {
+            name: String::new(),
+            subject: None,
+            groups: BTreeSet::new(),
+            email: None,
+            ..summary(account, &snapshot)
+        })
     }
 
     /// Adds an account with a subset of the administrator's rights.
@@ -70,6 +73,7 @@ impl AccountAdmin {
             alerts: None,
             subject: None,
             email: None,
+            assistant: false,
             assets: None,
         };
         // An unknown group gets the same error as a forbidden one, so that the administrator cannot probe for groups.
@@ -118,6 +122,12 @@ impl AccountAdmin {
         tracing::info!(account = %account.id, by = %by.id, "an account was {action}");
         AccountList { accounts: vec![summary_for(account, by, &self.hub.membership())], key, total: None }
     }
+}
+
+fn paged(all: Vec<&Arc<Account>>, page: AccountPage, summarise: impl Fn(&Account) -> AccountSummary) -> AccountList {
+    let total = page.offset.or(page.limit).map(|_| all.len());
+    let listed = all.into_iter().skip(page.offset.unwrap_or(0)).take(page.limit.unwrap_or(usize::MAX));
+    AccountList { accounts: listed.map(|account| summarise(account)).collect(), key: None, total }
 }
 
 /// Leaves out the sharing groups that the administrator is not in.

@@ -1,9 +1,10 @@
 //! Requests and responses about accounts, for the control API and HTTPS.
 
 use std::collections::BTreeSet;
+use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 /// The kind of an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
@@ -57,6 +58,9 @@ pub enum AccountRequest {
         /// It has the alert role, which a person has anyway; own organisation only.
         #[serde(default)]
         alerts: bool,
+        /// It is an assistant's, and may call only the MCP endpoint.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        assistant: bool,
         /// Its subject at the identity provider in `[national.oidc]`.
         subject: Option<String>,
         /// The key is read-only.
@@ -155,6 +159,16 @@ pub(crate) struct KeyRequest {
     pub(crate) days: u64,
 }
 
+/// A page of accounts, in the order of their ids: that of their names would tell an auditor about the names.
+#[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AccountPage {
+    /// Accounts to skip.
+    pub(crate) offset: Option<usize>,
+    /// Most accounts to list; all by default.
+    pub(crate) limit: Option<usize>,
+}
+
 fn year() -> u64 {
     365
 }
@@ -220,6 +234,9 @@ pub struct AccountSummary {
     /// Whether it has the alert role.
     #[serde(default)]
     pub alerts: bool,
+    /// Whether it is an assistant's, and may call only the MCP endpoint.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub assistant: bool,
     /// Its subject at the identity provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,

@@ -102,6 +102,9 @@ impl Authenticator {
             return Err(too_often());
         }
         match &info.route {
+            Some(route) if account.assistant && !self.scopes.allows_assistant(&info.method, route) => {
+                Err(HttpError::forbidden("This is an assistant's account: it may only post to /mcp."))
+            }
             Some(route) if !self.scopes.allows(&info.method, route, account.kind, scope) => Err(HttpError::forbidden(
                 "This account, or this key of it, may not do that. Whoever made the key can make one that may do more.",
             )),

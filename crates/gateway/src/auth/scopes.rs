@@ -1,4 +1,4 @@
-//! Which routes are open to read-only keys and to auditors.
+//! Which routes are open to read-only keys, auditors and assistants.
 
 use std::collections::HashSet;
 
@@ -11,18 +11,22 @@ use crate::openapi;
 
 /// Tags of routes that show no content.
 const AUDITOR_TAGS: [&str; 3] = ["Server", "Accounts", "Records"];
+/// The tag of routes that read for an assistant.
+const ASSISTANT_TAG: &str = "Assistants";
 
-/// Derived from the OpenAPI description, so that a new route is closed to both unless it says otherwise. Read-only keys may call `GET`
-/// routes and those marked `x-only-reads`; auditors may call those tagged `Server`, `Accounts` or `Records`.
+/// Derived from the OpenAPI description, so that a new route is closed to them unless it says otherwise. Read-only keys may call `GET`
+/// routes and those marked `x-only-reads`; auditors may call those tagged `Server`, `Accounts` or `Records`, and
+/// assistants those tagged `Assistants`.
 pub struct RouteScopes {
     read_only: HashSet<String>,
     auditors: HashSet<String>,
+    assistants: HashSet<String>,
 }
 
 impl RouteScopes {
     /// Reads a description.
     pub fn of(description: &OpenApi) -> Self {
-        let mut scopes = Self { read_only: HashSet::new(), auditors: HashSet::new() };
+        let mut scopes = Self { read_only: HashSet::new(), auditors: HashSet::new(), assistants: HashSet::new() };
         for (path, item) in &description.paths.paths {
             for (method, operation) in openapi::operations(item) {
                 if method == "GET" || openapi::only_reads(operation) {
@@ -31,6 +35,9 @@ impl RouteScopes {
                 let tags = operation.tags.as_deref().unwrap_or_default();
                 if !tags.is_empty() && tags.iter().all(|tag| AUDITOR_TAGS.contains(&tag.as_str())) {
                     scopes.auditors.insert(name(method, path));
+                }
+                if tags == [ASSISTANT_TAG] {
+                    scopes.assistants.insert(name(method, path));
                 }
             }
         }
@@ -42,6 +49,11 @@ impl RouteScopes {
         let method = if *method == Method::HEAD { "GET" } else { method.as_str() };
         let is_in = |routes: &HashSet<String>| routes.contains(&name(method, &openapi::described_path(route)));
         (scope == KeyScope::Full || is_in(&self.read_only)) && (kind != ClientKind::Auditor || is_in(&self.auditors))
+    }
+
+    /// Whether an assistant's account may call a route.
+    pub(super) fn allows_assistant(&self, method: &Method, route: &str) -> bool {
+        self.assistants.contains(&name(method.as_str(), route))
     }
 }
 

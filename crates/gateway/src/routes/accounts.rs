@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{Path, State};
+use axum::extract::rejection::{JsonRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use governor::Quota;
 
 use super::BuiltIn;
-use crate::accounts::{Account, AccountAdmin, AccountError, AccountList, AssetLists, ColleagueRequest, KeyRequest};
+use crate::accounts::{
+    Account, AccountAdmin, AccountError, AccountList, AccountPage, AssetLists, ColleagueRequest, KeyRequest,
+};
 use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::quota;
@@ -22,15 +24,20 @@ pub(super) const CHANGES: Quota = quota(1, ACCOUNT_CHANGES_BURST);
 
 /// The accounts of the caller's organisation; for auditors all accounts, without names of persons.
 #[utoipa::path(
-    get, path = "/accounts", tag = "Accounts",
-    responses((status = 200, description = "Accounts.", body = AccountList))
+    get, path = "/accounts", tag = "Accounts", params(AccountPage),
+    responses((status = 200, description = "Accounts by id; with `offset` or `limit` also their `total`.", body = AccountList))
 )]
-pub(super) async fn list(State(state): State<Arc<BuiltIn>>, caller: Caller) -> Result<Json<AccountList>, HttpError> {
+pub(super) async fn list(
+    State(state): State<Arc<BuiltIn>>,
+    caller: Caller,
+    page: Result<Query<AccountPage>, QueryRejection>,
+) -> Result<Json<AccountList>, HttpError> {
+    let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
     if caller.kind == ClientKind::Auditor {
-        return Ok(Json(state.admin.pseudonyms()));
+        return Ok(Json(state.admin.pseudonyms(page)));
     }
     check_administrator(&caller)?;
-    Ok(Json(state.admin.colleagues(&caller)))
+    Ok(Json(state.admin.colleagues(&caller, page)))
 }
 
 /// The networks, domains and products that the hub's operators have registered for the caller's organisation.

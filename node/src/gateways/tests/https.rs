@@ -139,6 +139,7 @@ impl Bench {
             contributes: has("contributes"),
             administers: has("administers"),
             alerts: has("alerts"),
+            assistant: has("assistant"),
             subject: rights.iter().find_map(|right| right.strip_prefix("subject ")).map(str::to_owned),
             read_only: has("read only"),
             days: 1,

@@ -106,3 +106,20 @@ async fn accounts_are_found_by_name_or_asset_and_come_in_pages() {
     let expiring = |days| admin(&hub).find(&AccountQuery { expiring_days: Some(days), ..AccountQuery::default() });
     assert_eq!((expiring(300).accounts.len(), expiring(366).accounts.len()), (0, 3));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_auditor_gets_the_accounts_in_pages_that_add_up_to_the_whole_list() {
+    let hub = TestGateway::start().await;
+    import(&hub, "organisation\nGrid\nBank\nPort\nTown").unwrap();
+    let key = hub.account(AccountKind::Auditor, &[]);
+    let whole = hub.get(&key, "/accounts").await.json();
+    assert_eq!(whole.get("total"), None);
+    let mut paged = Vec::new();
+    for offset in [0, 2, 4, 6] {
+        let page = hub.get(&key, &format!("/accounts?limit=2&offset={offset}")).await.json();
+        assert_eq!(page["total"], 5);
+        paged.extend(page["accounts"].as_array().unwrap().clone());
+    }
+    assert_eq!(json!(paged), whole["accounts"]);
+    assert_eq!(hub.get(&key, "/accounts?limit=-1").await.status, StatusCode::BAD_REQUEST);
+}
