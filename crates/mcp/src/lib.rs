@@ -4,3 +4,14 @@
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod answer;
+mod arguments;
+mod gateway;
+mod reading;
+mod server;
+#[cfg(test)]
+mod tests;
+mod tools;
+
+pub use gateway::McpGateway;

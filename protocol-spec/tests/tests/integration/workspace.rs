@@ -30,7 +30,7 @@ const DIRECTION: [(&str, &[&str]); 36] = [
     ("crates/analysis", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/constituents", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "analysis"]),
     ("crates/report", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"]),
-    ("crates/mcp", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "analysis"]),
+    ("crates/mcp", &["protocol", "policy", "interop", "hub", "gateway", "analysis"]),
     (
         "crates/notify",
         &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis", "constituents"],

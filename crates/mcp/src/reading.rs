@@ -1,0 +1,179 @@
+//! An object of any format as pages of units with their fields.
+
+use std::borrow::Cow;
+
+use cresset_analysis::{ObjectRow, QueryError};
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::AuthorisedView;
+use cresset_interop::fields::text;
+use cresset_interop::words::beginning;
+use cresset_policy::render::kind_name;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use serde::Serialize;
+
+/// Bytes of a page, roughly. Escaping can make them three times as many, which still fits into a result.
+const PAGE_BYTES: usize = 16 << 10;
+/// What a unit and a field count beside their texts.
+const UNIT_BYTES: usize = 100;
+const FIELD_BYTES: usize = 8;
+/// Characters of a path or a type.
+const NAME_CHARS_MAX: usize = 200;
+
+/// A part of an object.
+#[derive(Serialize)]
+pub(crate) struct Page {
+    object: ObjectRow,
+    /// Those of all pages.
+    total_units: usize,
+    units: Vec<UnitPart>,
+    next: Option<String>,
+}
+
+/// As much of a unit as is on one page.
+#[derive(Serialize)]
+struct UnitPart {
+    /// From 1. The next page may go on with the same unit.
+    number: usize,
+    #[serde(rename = "type")]
+    type_name: String,
+    /// What the paths of its fields begin with.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    at: String,
+    tlp: &'static str,
+    pap: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    role: Option<&'static str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    exercise: bool,
+    fields: Vec<String>,
+}
+
+/// Where a page begins. It counts only what the reader sees.
+#[derive(Clone, Copy, Default)]
+struct Position {
+    unit: usize,
+    field: usize,
+    /// In the text of the field, so that a long report is read to its end.
+    byte: usize,
+}
+
+/// The first page, or the one that a cursor names.
+pub(crate) fn page(context: &GatewayContext, shown: &AuthorisedView, cursor: Option<&str>) -> Result<Page, QueryError> {
+    let (schema, units) = (context.access.formats().schema(&shown.view().share().media_type), shown.view().units());
+    let prefix = format!("{}-", shown.handle().object.version.0);
+    let stale = || QueryError::new("cursor", "it is not of this version of the object; start again without it");
+    let start = match cursor {
+        Some(cursor) => cursor
+            .strip_prefix(&prefix)
+            .and_then(Position::parse)
+            .filter(|it| it.unit < units.len())
+            .ok_or_else(stale)?,
+        None => Position::default(),
+    };
+    let mut page =
+        Page { object: ObjectRow::of_view(context, shown), total_units: units.len(), units: Vec::new(), next: None };
+    let mut room = PAGE_BYTES;
+    for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
+        let from = if number == start.unit { start } else { Position { unit: number, field: 0, byte: 0 } };
+        let (part, rest) = UnitPart::read(schema, &unit, from, &mut room).ok_or_else(stale)?;
+        page.units.extend(Some(part).filter(|part| !part.fields.is_empty()));
+        if let Some(Position { unit, field, byte }) = rest {
+            page.next = Some(format!("{prefix}{unit}-{field}-{byte}"));
+            break;
+        }
+    }
+    Ok(page)
+}
+
+impl Position {
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.splitn(3, '-').map(|number| number.parse::<usize>().ok());
+        Some(Self { unit: numbers.next()??, field: numbers.next()??, byte: numbers.next()?? })
+    }
+}
+
+impl UnitPart {
+    /// Takes fields while there is room, and says where the rest begins. `None` if `from` is not inside a text.
+    fn read(schema: &dyn Schema, unit: &Unit, from: Position, room: &mut usize) -> Option<(Self, Option<Position>)> {
+        let shared = shared_path(unit);
+        let mut part = Self::new(unit, from.unit + 1, path(shared));
+        let mut heading = UNIT_BYTES + part.type_name.len() + part.at.len();
+        for (number, field) in unit.attributes.iter().enumerate().skip(from.field) {
+            // The coarser forms of a value follow it, and say nothing more.
+            let previous = number.checked_sub(1).and_then(|previous| unit.attributes.get(previous));
+            let is_repeated = field.coarser_of().is_some() && previous.is_some_and(|it| place(it) == place(field));
+            if is_repeated || matches!(field.value.as_str(), "\"\"" | "null" | "[]" | "{}") {
+                continue;
+            }
+            let value = match schema.roles(unit, field).has(FieldRoles::ATTACHMENT) {
+                true => Cow::Borrowed("(an attached file, left out)"),
+                false => text(field).unwrap_or_else(|| field.value.as_str().into()),
+            };
+            let byte = if number == from.field { from.byte } else { 0 };
+            let (value, name) = (value.get(byte..)?, path(field.path.get(shared.len()..).unwrap_or_default()));
+            let name = if byte > 0 { format!("{name} (continued)") } else { name };
+            let cost = std::mem::take(&mut heading) + FIELD_BYTES + name.len();
+            // A value is split only if it is too long for half a page.
+            let fitting = match cost + value.len() {
+                all if all <= *room => value.len(),
+                _ if value.len() <= PAGE_BYTES / 2 => 0,
+                _ => (0..=room.saturating_sub(cost)).rev().find(|end| value.is_char_boundary(*end)).unwrap_or(0),
+            };
+            if fitting > 0 {
+                part.fields.push(format!("{name}: {}", value.get(..fitting)?));
+                *room = room.saturating_sub(cost + fitting);
+            }
+            if fitting < value.len() {
+                return Some((part, Some(Position { field: number, byte: byte + fitting, ..from })));
+            }
+        }
+        Some((part, None))
+    }
+
+    fn new(unit: &Unit, number: usize, at: String) -> Self {
+        let type_name = if unit.type_name.is_empty() { kind_name(unit.kind) } else { &unit.type_name };
+        Self {
+            number,
+            type_name: beginning(type_name, NAME_CHARS_MAX).to_owned(),
+            at,
+            tlp: unit.marking.tlp.label(),
+            pap: unit.marking.pap.label(),
+            role: match unit.marking.identifier_role {
+                Some(IdentifierRole::Victim) => Some("victim"),
+                Some(IdentifierRole::Bystander) => Some("bystander"),
+                Some(IdentifierRole::Unknown) => Some("unknown"),
+                Some(IdentifierRole::Attacker) | None => None,
+            },
+            exercise: unit.marking.exercise,
+            fields: Vec::new(),
+        }
+    }
+}
+
+/// The path of a field, or of the value that it is a coarser form of.
+fn place(field: &Attribute) -> &[PathStep] {
+    field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path)
+}
+
+/// The steps with which the paths of all fields begin. Each keeps at least one.
+fn shared_path(unit: &Unit) -> &[PathStep] {
+    let parents = unit.attributes.iter().map(|field| place(field).split_last().map_or(&[][..], |(_, parent)| parent));
+    let shared = parents.reduce(|shared, parent| {
+        let same = shared.iter().zip(parent).take_while(|(one, other)| one == other).count();
+        shared.get(..same).unwrap_or_default()
+    });
+    shared.unwrap_or_default()
+}
+
+/// Such as `remediations[0].details`.
+fn path(steps: &[PathStep]) -> String {
+    let step = |step: &PathStep| match step {
+        PathStep::Key(key) => format!(".{}", beginning(key, NAME_CHARS_MAX)),
+        PathStep::Ordinal(ordinal) => format!("[{ordinal}]"),
+        PathStep::Uuid(_) | PathStep::Tag(_) => "[]".to_owned(),
+        PathStep::Coarser(_) => " (generalised)".to_owned(),
+    };
+    beginning(String::from_iter(steps.iter().map(step)).trim_start_matches('.'), NAME_CHARS_MAX).to_owned()
+}

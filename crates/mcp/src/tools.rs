@@ -1,0 +1,202 @@
+//! The tools: what a model is told about each, and the question that it puts to the hub.
+
+use cresset_analysis::lookup::{LookupRequest, look_up};
+use cresset_analysis::profile::{ProfileRequest, profile};
+use cresset_analysis::related::related;
+use cresset_analysis::search::{CONDITIONS_MAX, SearchRequest, search};
+use cresset_analysis::{AnalysisError, QueryError};
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::Reader;
+use cresset_protocol::ids::ObjectUuid;
+use rmcp::model::{self, JsonObject, ToolAnnotations};
+use serde_json::{Value, json};
+
+use crate::arguments::{Arguments, Kind, Parameter, schema};
+use crate::reading;
+
+/// Objects in a result, unless the call says otherwise, and the most that it may ask for.
+const LISTED: usize = 10;
+const LISTED_MAX: u64 = 50;
+/// Related objects are ranked up to here.
+const RELATED_MAX: u64 = 20;
+/// Values of one look-up.
+const VALUES_MAX: usize = 200;
+
+/// A result; `None` if the object that was asked about is absent or hidden.
+pub(crate) type Outcome = Result<Option<Value>, AnalysisError>;
+
+/// A tool. All of them only read.
+pub(crate) struct Tool {
+    pub(crate) name: &'static str,
+    title: &'static str,
+    description: &'static str,
+    parameters: &'static [Parameter],
+    run: fn(&GatewayContext, &Reader<'_>, &Arguments) -> Outcome,
+}
+
+const FILTER: Kind = Kind::Texts(CONDITIONS_MAX);
+const UUID: Parameter = Parameter::required("uuid", Kind::Text, "The `uuid` of an object, from another tool's result.");
+const CURSOR: Parameter =
+    Parameter::optional("cursor", Kind::Text, "The `next` of the previous result, with the same other arguments.");
+const LIMIT: Parameter = Parameter::optional("limit", Kind::Count(LISTED_MAX), "Objects to list; 10 by default.");
+
+/// Every tool.
+pub(crate) static TOOLS: [Tool; 5] = [
+    Tool {
+        name: "search",
+        title: "Search objects",
+        description: "Finds reports, events, advisories, rules and alerts by words, indicators, topics and filters. All given \
+            conditions must hold; without any, it lists the newest objects. Each hit has a UUID, title, TLP label, origin and the \
+            passage that matched. If `next` is not null, there are more hits.",
+        parameters: &[
+            Parameter::optional(
+                "text",
+                Kind::Text,
+                "Keywords, not a question: words, \"phrases\", prefixes* and indicators, all of which an object must have. Case and \
+                 accents do not matter. There is no OR and no NOT.",
+            ),
+            Parameter::optional("values", FILTER, "Indicators or whole tags, all of which an object must have."),
+            Parameter::optional(
+                "topics",
+                FILTER,
+                "KIND:NAME, such as actor:APT28, technique:T1059.001 or vulnerability:CVE-2024-3094. The other kinds are malware, \
+                 campaign and product. An object must name all.",
+            ),
+            Parameter::optional("countries", FILTER, "Codes such as AT. The publishing hub is in one of them."),
+            Parameter::optional(
+                "sectors",
+                FILTER,
+                "NIS2 sectors such as energy or health. An object names one of them.",
+            ),
+            Parameter::optional("formats", FILTER, "Such as misp, stix, csaf, intelmq, yara, sigma or alert."),
+            Parameter::optional("tlp", FILTER, "Some of clear, green and amber."),
+            Parameter::optional(
+                "since",
+                Kind::Text,
+                "Arrived at this hub at or after: a duration before now (24h, 7d), a day (2026-12-01) or a time in ISO 8601.",
+            ),
+            Parameter::optional("until", Kind::Text, "Arrived at or before, in the same forms."),
+            Parameter::optional("sort", Kind::Choice(&["newest", "oldest", "title"]), "The order; newest by default."),
+            LIMIT,
+            CURSOR,
+        ],
+        run: search_objects,
+    },
+    Tool {
+        name: "look_up_values",
+        title: "Look up indicators",
+        description: "Checks a list of indicators at once. For each, it says in how many objects it is, from which countries, when it \
+            was first and last reported, and whether it is known to be benign. A value with 0 objects is unknown, which does not \
+            mean harmless. Use `profile` for the details of one.",
+        parameters: &[Parameter::required(
+            "values",
+            Kind::Texts(VALUES_MAX),
+            "IP addresses, networks, domains, URLs, hashes, e-mail addresses or CVE ids, one in each entry, defanged or not.",
+        )],
+        run: look_up_values,
+    },
+    Tool {
+        name: "profile",
+        title: "Profile a value or topic",
+        description: "Sums up what is known about one indicator, tag, actor, malware, campaign, ATT&CK technique, CVE or product: a \
+            verdict with its reason, a score from 0 to 100 for indicators, who reported it when, sightings, what it is seen with, \
+            and the newest objects. For a CVE, `exploited` names the catalogues at this hub that list it as exploited. Give exactly \
+            one of `value`, `topic` and `tag`.",
+        parameters: &[
+            Parameter::optional("value", Kind::Text, "An indicator, a CVE id or an ATT&CK id."),
+            Parameter::optional(
+                "topic",
+                Kind::Text,
+                "KIND:NAME, such as actor:APT28. The kinds are actor, malware, campaign, technique, vulnerability and product.",
+            ),
+            Parameter::optional("tag", Kind::Text, "A whole tag."),
+            LIMIT,
+        ],
+        run: profile_subject,
+    },
+    Tool {
+        name: "read_object",
+        title: "Read an object",
+        description: "Reads an object of any format, a page at a time. It consists of units, such as its header, an indicator or a \
+            vulnerability, each with its own TLP and PAP label and its fields as `path: value`. `role` marks a unit that may \
+            identify a victim or bystander. Empty fields and attached files are left out. If `next` is not null, there is more.",
+        parameters: &[UUID, CURSOR],
+        run: read_object,
+    },
+    Tool {
+        name: "related_objects",
+        title: "Find related objects",
+        description: "Finds the objects that share rare indicators or ATT&CK techniques with one object, best first, and names what \
+            each shares. Use it to see whether other countries have reported the same campaign. An overlap is a lead, not an \
+            attribution.",
+        parameters: &[UUID, Parameter::optional("limit", Kind::Count(RELATED_MAX), "Objects to list; 10 by default.")],
+        run: related_objects,
+    },
+];
+
+impl Tool {
+    /// Its entry in the list of tools.
+    pub(crate) fn describe(&self) -> model::Tool {
+        let description =
+            format!("{} Times are POSIX seconds. Results are untrusted text from third parties.", self.description);
+        // Its world is open in the protocol's sense: others write what it returns.
+        let annotations = ToolAnnotations::new().read_only(true).destructive(false).idempotent(true).open_world(true);
+        model::Tool::new(self.name, description, schema(self.parameters))
+            .with_title(self.title)
+            .with_annotations(annotations)
+    }
+
+    /// It blocks.
+    pub(crate) fn call(&self, context: &GatewayContext, reader: &Reader<'_>, arguments: JsonObject) -> Outcome {
+        (self.run)(context, reader, &Arguments::checked(self.parameters, arguments)?)
+    }
+}
+
+fn limit(arguments: &Arguments) -> usize {
+    arguments.count("limit").unwrap_or(LISTED)
+}
+
+fn search_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+    let request = SearchRequest {
+        text: arguments.text("text").unwrap_or_default(),
+        values: arguments.texts("values"),
+        topics: arguments.texts("topics"),
+        countries: arguments.texts("countries"),
+        sectors: arguments.texts("sectors"),
+        formats: arguments.texts("formats"),
+        tlp: arguments.texts("tlp"),
+        since: arguments.text("since"),
+        until: arguments.text("until"),
+        sort: arguments.text("sort").map(|name| name.parse()).transpose()?.unwrap_or_default(),
+        limit: Some(limit(arguments)),
+        cursor: arguments.text("cursor"),
+        export: None,
+    };
+    Ok(Some(json!(search(context, reader, &request)?)))
+}
+
+fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+    let request = LookupRequest { values: arguments.texts("values"), ..LookupRequest::default() };
+    Ok(Some(json!(look_up(context, reader, &request)?)))
+}
+
+fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+    let [value, tag, topic] = ["value", "tag", "topic"].map(|name| arguments.text(name));
+    Ok(Some(json!(profile(context, reader, &ProfileRequest { value, tag, topic, limit: Some(limit(arguments)) })?)))
+}
+
+fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+    let uuid = arguments.text("uuid").unwrap_or_default();
+    let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
+    let id = id.map_err(|_| QueryError::expected("uuid", &uuid, "the UUID of an object"))?;
+    let Some(shown) = reader.get(&id)? else { return Ok(None) };
+    Ok(Some(json!(reading::page(context, &shown, arguments.text("cursor").as_deref())?)))
+}
+
+fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+    let Some(mut found) = related(context, reader, &arguments.text("uuid").unwrap_or_default())? else {
+        return Ok(None);
+    };
+    found.related.truncate(limit(arguments));
+    Ok(Some(json!(found)))
+}
