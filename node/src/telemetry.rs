@@ -22,13 +22,14 @@ pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
     let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
     // cryptoki calls each mechanism of a token that it has no name for an error; we ask only for those that it has.
     // Targets match by prefix, so `cresset` covers every crate of ours. Key and store operations are never traced.
+    // rmcp logs what a client has sent, also in its warnings.
     let directives = match verbose {
-        0 => "warn,cresset=info,cryptoki=off",
-        1 => "info,cresset=debug,cryptoki=off",
+        0 => "warn,cresset=info,cryptoki=off,rmcp=error",
+        1 => "info,cresset=debug,cryptoki=off,rmcp=error",
         // At `debug`, clients log statement parameters, mail and signed URLs.
         _ => {
             "debug,cresset=trace,cresset_provenance=debug,cresset_token=debug,\
-             tokio_postgres=info,postgres=info,lettre=info,rusty_s3=info,reqwest=info,hyper=info,h2=info"
+             tokio_postgres=info,postgres=info,lettre=info,rusty_s3=info,reqwest=info,hyper=info,h2=info,rmcp=error"
         }
     };
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(directives)).with_ansi(false);

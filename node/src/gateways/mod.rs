@@ -19,6 +19,7 @@ use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
 use cresset_lake::Lakes;
+use cresset_mcp::McpGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::{MispGateway, OpenError};
 use cresset_notify::{ChannelConfig, Conditions, Notifier};
@@ -43,6 +44,7 @@ pub(crate) struct Gateways {
     pub(crate) siem: Arc<SiemGateway>,
     pub(crate) feeds: Arc<FeedsGateway>,
     intelmq: Arc<IntelMqGateway>,
+    mcp: Arc<McpGateway>,
 }
 
 impl Gateways {
@@ -66,8 +68,9 @@ impl Gateways {
         let alerts = Arc::new(Alerts::new(&context));
         let siem = Arc::new(SiemGateway::new(&context, &[]));
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
+        let mcp = Arc::new(McpGateway::new(&context, config));
         let feeds = Arc::new(FeedsGateway::new(&context));
-        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, lakes, siem, csaf, feeds, intelmq })
+        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, lakes, siem, csaf, feeds, intelmq, mcp })
     }
 
     /// With the operator's CSAF settings in place of the defaults.
@@ -103,6 +106,7 @@ impl Gateways {
             self.csaf.clone(),
             self.lakes.clone(),
             self.intelmq.clone(),
+            self.mcp.clone(),
             self.alerts.clone(),
             self.feeds.clone(),
             Arc::new(AnalysisGateway::new(&self.context)),
@@ -128,6 +132,7 @@ impl Gateways {
             TaxiiGateway::describe(),
             CsafGateway::describe(),
             IntelMqGateway::describe(),
+            McpGateway::describe(),
             Alerts::describe(),
             FeedsGateway::describe(),
             AnalysisGateway::describe(),

@@ -133,6 +133,26 @@ async fn nobody_changes_what_belongs_to_others() {
     }
 }
 
+/// An assistant that can make requests of its own must not get with its key what `/mcp` withholds.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_assistants_account_calls_nothing_but_its_endpoint() {
+    let mut bench = Bench::open().await;
+    bench.router = bench.gateways(&GatewayConfig { mcp: true, ..GatewayConfig::default() }).router(None);
+    bench.publish(event(STRICT, STRICT_TITLE, "tlp:amber+strict")).await;
+    let added = bench.add("CERT Example", AccountKind::Organisation, &["need to know", "assistant"], None);
+    let account = added.accounts[0].id.clone();
+    let key = bench.order(AccountRequest::Key { account, days: 1, at_once: true, read_only: false }).key.unwrap();
+    for Call { method, target, body, .. } in calls(STRICT).into_iter().filter(|call| call.target != "/mcp") {
+        let (parts, text) = bench.ask(&key, &method, &target, &body).await;
+        assert!([403, 404].contains(&parts.status.as_u16()), "{method} {target}: {text}");
+        assert!(
+            text.contains("an assistant's account") || text.contains("does not offer"),
+            "{method} {target}: {text}"
+        );
+    }
+    assert_eq!(bench.ask(&key, "GET", "/mcp", &Value::Null).await.0.status, StatusCode::METHOD_NOT_ALLOWED);
+}
+
 /// Calls everything; gives how often, and what was wrong.
 async fn check(bench: &Bench, principal: &Principal) -> (usize, Vec<String>) {
     let (hidden, absent) = (&principal.hidden, absent_like(&principal.hidden));
