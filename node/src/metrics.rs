@@ -100,8 +100,16 @@ fn register_gauges(registry: &mut Registry, figures: &Figures) {
     gauge("writer_outstanding_leaves", "Leaves accepted and not yet signed", figures.writer_outstanding);
     gauge("replication_lag_leaves", "Leaves of other logs known and not yet held", figures.lag);
     gauge("envelopes_missing", "Envelopes announced and not yet fetched", figures.envelopes_missing);
-    gauge("outbox_deliveries", "Direct deliveries waiting for their recipient", figures.outbox);
-    gauge("objects_deferred", "Objects of other hubs that wait for an upgrade", figures.deferred);
+    gauge(
+        "outbox_deliveries",
+        "Direct deliveries waiting for their recipient; counting stops at 10,000",
+        figures.outbox,
+    );
+    gauge(
+        "objects_deferred",
+        "Objects of other hubs that wait for an upgrade; counting stops at 10,000",
+        figures.deferred,
+    );
     gauge("peers_connected", "Other hubs with a session", connected as u64);
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
     gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
@@ -115,7 +123,7 @@ fn register_gauges(registry: &mut Registry, figures: &Figures) {
         "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
         figures.blocklist_waiting,
     );
-    gauge("publishes_on_hold", "Publishes that wait for their time", figures.holds);
+    gauge("publishes_on_hold", "Publishes that wait for their time; counting stops at 10,000", figures.holds);
     gauge(
         "withdrawals_awaiting_confirmation",
         "Withdrawn objects that are destroyed only if a person confirms it",

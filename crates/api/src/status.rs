@@ -87,6 +87,9 @@ pub struct StatusAnswer {
     pub peers: usize,
     /// Objects stored.
     pub objects: u64,
+    /// The fields whose count has reached its limit, so that there may be more.
+    #[serde(default)]
+    pub lower_bounds: Vec<Count>,
     /// Those that cannot be read, because their data key or their content is lost.
     #[serde(default)]
     pub unreadable_objects: u64,
@@ -133,6 +136,16 @@ pub struct StatusAnswer {
     pub database: Option<String>,
     /// POSIX seconds since start.
     pub uptime_s: u64,
+}
+
+cresset_hub::states! {
+    /// A field of the status that is counted only up to a limit.
+    Count {
+        Objects = "objects",
+        Outbox = "outbox",
+        Holds = "holds",
+        Deferred = "deferred",
+    }
 }
 
 cresset_hub::states! {

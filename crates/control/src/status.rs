@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicU64;
 
 use axum::Json;
 use axum::extract::State;
-use cresset_api::status::{PeerAnswer, PeersAnswer, Session, StatusAnswer};
+use cresset_api::status::{Count, PeerAnswer, PeersAnswer, Session, StatusAnswer};
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::Ingest;
@@ -121,6 +121,12 @@ impl Status {
         let now = self.log.now();
         let peers = self.sync.network.peers().iter().filter(|peer| !peer.limited).count();
         let waiting = cresset_hub::review::waiting(&self.review)?;
+        let objects = self.log.store.objects.object_count(COUNTED_MAX)?;
+        let outbox = self.log.store.queues.deliveries(COUNTED_MAX)?.len() as u64;
+        let holds = self.log.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
+        let deferred = self.deferred();
+        let counts =
+            [(Count::Objects, objects), (Count::Outbox, outbox), (Count::Holds, holds), (Count::Deferred, deferred)];
         Ok(StatusAnswer {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
@@ -128,22 +134,23 @@ impl Status {
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,
             wire_version: self.wire_versions(),
-            deferred: self.deferred(),
+            deferred,
             origin: self.log.origin.to_string(),
             size: self.log.store.logs.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
             gate: cresset_hub::log::status::signing(&self.log),
             backed_up: opening_backup::backed_up(&self.log)?.0,
             peers,
-            objects: self.log.store.objects.object_count(COUNTED_MAX)?,
+            objects,
+            lower_bounds: lower_bounds(counts),
             unreadable_objects: self.disk.unreadable().objects,
             unreadable_documents: self.disk.unreadable().documents,
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
-            outbox: self.log.store.queues.deliveries(COUNTED_MAX)?.len() as u64,
+            outbox,
             review: waiting.received + waiting.own,
             review_overdue: waiting.overdue,
-            holds: self.log.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64,
+            holds,
             contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
             not_taken: self.reviews.not_taken(),
             pq: self.lifecycle.keys.pq_custody().into(),
@@ -230,5 +237,22 @@ impl Status {
         }
         warnings.extend(snapshot.roster.warnings(now).iter().map(ToString::to_string));
         warnings
+    }
+}
+
+/// The counts that have stopped at [`COUNTED_MAX`].
+fn lower_bounds(counts: impl IntoIterator<Item = (Count, u64)>) -> Vec<Count> {
+    counts.into_iter().filter(|(_, count)| *count >= COUNTED_MAX as u64).map(|(field, _)| field).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_at_the_limit_is_a_lower_bound() {
+        let limit = COUNTED_MAX as u64;
+        let bounds = lower_bounds([(Count::Objects, limit), (Count::Outbox, limit - 1), (Count::Holds, 0)]);
+        assert_eq!(serde_json::json!(bounds), serde_json::json!(["objects"]));
     }
 }

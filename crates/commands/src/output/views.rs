@@ -4,7 +4,7 @@ use cresset_api::export::ExportAnswer;
 use cresset_api::log::{Anchoring, EvidenceAnswer, LogAnswer};
 use cresset_api::objects::ObjectAnswer;
 use cresset_api::roster::RosterAnswer;
-use cresset_api::status::{Custody, DiskState, PeersAnswer, StatusAnswer, WireVersions};
+use cresset_api::status::{Count, Custody, DiskState, PeersAnswer, StatusAnswer, WireVersions};
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::{clean, span, time};
 use cresset_protocol::diagnostic::Problem;
@@ -141,14 +141,20 @@ pub fn status(answer: &StatusAnswer) -> String {
         &format!("on {}", if answer.pq == Custody::Token { "the token" } else { "disk, wrapped by the token" }),
     ]);
     table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
+    let count = |field: Count, number: u64| match answer.lower_bounds.contains(&field) {
+        true => format!("{number} or more (counting stops there)"),
+        false => number.to_string(),
+    };
     let objects = match answer.unreadable_objects {
-        0 => answer.objects.to_string(),
-        unreadable => format!("{}, {unreadable} UNREADABLE", answer.objects),
+        0 => count(Count::Objects, answer.objects),
+        unreadable => format!("{}, {unreadable} UNREADABLE", count(Count::Objects, answer.objects)),
     };
     table.row(["objects", &objects]);
     let waiting = format!(
         "{} envelopes to fetch, {} deliveries to make, {} publishes on hold",
-        answer.envelopes_missing, answer.outbox, answer.holds
+        answer.envelopes_missing,
+        count(Count::Outbox, answer.outbox),
+        count(Count::Holds, answer.holds)
     );
     table.row(["waiting", &waiting]);
     table.row(["for review", &format!("{}, {} of them overdue", answer.review, answer.review_overdue)]);
