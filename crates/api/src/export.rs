@@ -2,6 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::confirmation::LogConfirmation;
+
+/// Longest wait for confirmations, in seconds. The export itself must still end before its client gives up.
+pub const WAIT_S_MAX: u64 = 300;
+
+cresset_hub::states! {
+    /// Which titles go into a bundle.
+    Titles {
+        /// All but those that are TLP:RED.
+        WithoutRed = "without-red",
+        /// Those as well.
+        WithRed = "with-red",
+    }
+}
+
 /// `POST /v1/export` writes an audit bundle on the hub's machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -23,6 +38,12 @@ pub struct ExportRequest {
     /// Leave out private records that concern none of these hubs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hubs: Vec<String>,
+    /// First wait up to so many seconds until the log is confirmed as far as it reaches now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_s: Option<u64>,
+    /// Add the titles of the objects whose releases the bundle shows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub titles: Option<Titles>,
 }
 
 /// What was exported.
@@ -40,4 +61,10 @@ pub struct ExportAnswer {
     /// What the bundle lacks, and why.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// How far the bundle shows the exported log as confirmed.
+    #[serde(default)]
+    pub confirmation: Option<LogConfirmation>,
+    /// Titles in the bundle; absent if none were asked for.
+    #[serde(default)]
+    pub titles: Option<u64>,
 }

@@ -4,12 +4,17 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{Client, ClientError};
-use cresset_api::export::ExportRequest;
+use cresset_api::export::{ExportRequest, Titles};
 use cresset_cli::period;
+use cresset_hub::duration;
+use cresset_hub::text::span;
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::output::views;
 use crate::{Outcome, Output, files};
+
+/// Hubs confirm a leaf a little over a minute after they get it.
+const WAIT_S: u64 = 120;
 
 #[derive(Debug, Args)]
 pub struct ExportArguments {
@@ -28,10 +33,21 @@ pub struct ExportArguments {
     /// Export only the private records that concern this hub: releases to it and receipts of its objects. Repeatable.
     #[arg(long, value_name = "HUB", visible_alias = "concerning")]
     pub(crate) hub: Vec<String>,
+    /// First wait up to this long, at most 5m, for connected hubs to confirm the newest leaves [default: 2m; 0 with --json].
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    pub(crate) wait: Option<u64>,
+    /// Add the titles of the released objects, except TLP:RED ones. The auditor sees them as this hub's unverified word.
+    #[arg(long)]
+    pub(crate) titles: bool,
+    /// Also add titles that are TLP:RED.
+    #[arg(long, requires = "titles")]
+    pub(crate) red_titles: bool,
 }
 
 pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
     let directory = &arguments.directory;
+    // A script gets its bundle at once, and reads `confirmation`.
+    let wait_s = arguments.wait.or((!output.json).then_some(WAIT_S)).filter(|seconds| *seconds > 0);
     let request = ExportRequest {
         directory: files::absolute(directory)?.to_string_lossy().into_owned(),
         generation: arguments.generation,
@@ -39,6 +55,14 @@ pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outc
         since: arguments.since.map(|time| time.0),
         until: arguments.until.map(|time| time.0),
         hubs: arguments.hub.clone(),
+        wait_s,
+        titles: arguments.titles.then_some(if arguments.red_titles { Titles::WithRed } else { Titles::WithoutRed }),
     };
+    if let Some(seconds) = wait_s.filter(|_| !output.json) {
+        eprintln!(
+            "If the newest leaves are not confirmed yet, this waits up to {}. `--wait 0` does not.",
+            span(seconds)
+        );
+    }
     output.finish(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, views::export)
 }

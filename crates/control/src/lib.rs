@@ -9,6 +9,7 @@ pub mod accounts;
 pub mod alerts;
 pub mod benign;
 pub mod blocklist;
+pub mod confirmation;
 pub mod connectors;
 pub mod consent;
 pub mod contacts;
@@ -153,7 +154,7 @@ impl Control {
                 recalls: recalls.clone(),
             },
             list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
-            export: Export { lifecycle: lifecycle() },
+            export: Export { lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
             rosters: Rosters { log: log(), uploads: uploads.clone(), policies: policies.clone() },
             publishing: Publishing { publisher: publisher(), uploads: uploads.clone() },
             explainer: Explainer { log: log(), policy: policy(), publisher: publisher(), uploads: uploads.clone() },

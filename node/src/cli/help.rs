@@ -152,6 +152,7 @@ pub(super) const HELP: Help = Help {
         "cresset leave --dry-run",
         "cresset export /var/spool/cresset/bundle.tar",
         "cresset export /var/spool/cresset/march.tar --since 2026-03 --until 2026-03 --hub EE",
+        "cresset export /var/spool/cresset/bundle.tar --titles --wait 5m",
         "cresset evidence --write proofs/",
         "cresset orders",
     ],

@@ -94,7 +94,7 @@ class Cluster:
         consortium = self.peer.site.network.consortium
         bundles = [work / "bundle-at", work / "bundle-lu"]
         for hub, bundle in zip((self.writer(), self.peer), bundles, strict=True):
-            hub.cli("export", bundle)
+            hub.cli("export", bundle, "--wait", "0")
         options = ["--json", "--consortium", consortium, "--confirmed-by", "any", "--until", str(until)]
         return str(json.loads(run("cresset-audit", "replay", *bundles, *options))["verdict"])
 

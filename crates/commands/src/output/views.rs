@@ -1,5 +1,6 @@
 //! The other answers of the hub in words.
 
+use cresset_api::confirmation::LogConfirmation;
 use cresset_api::export::ExportAnswer;
 use cresset_api::log::{Anchoring, EvidenceAnswer, LogAnswer};
 use cresset_api::objects::ObjectAnswer;
@@ -9,8 +10,9 @@ use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::{clean, span, time};
 use cresset_protocol::diagnostic::Problem;
 
+use super::COLUMNS;
 use super::publish::leaf;
-use super::table::Table;
+use super::table::{Table, wrap};
 
 /// Inputs that the text lists.
 const INPUTS_SHOWN_MAX: usize = 64;
@@ -222,7 +224,12 @@ pub fn export(answer: &ExportAnswer) -> String {
         (false, false) => "",
     };
     let warnings = super::warnings(&answer.warnings);
-    format!("Wrote {} leaves in {} files to {directory}{signed}\n{warnings}", answer.leaves, answer.files)
+    let mut notes: Vec<String> = answer.confirmation.iter().flat_map(LogConfirmation::explanation).collect();
+    notes.extend(answer.titles.map(|count| {
+        format!("Titles in the bundle: {count}. Protect it like their markings; a later erasure does not reach it.")
+    }));
+    let notes: String = notes.iter().flat_map(|note| wrap(note, COLUMNS)).map(|line| line + "\n").collect();
+    format!("Wrote {} leaves in {} files to {directory}{signed}\n{notes}{warnings}", answer.leaves, answer.files)
 }
 
 /// The rows `error` and `hint` of a connector's status.

@@ -10,7 +10,7 @@ use cresset_hub::log::anchoring::Level;
 use crate::frame::{Fields, Nav, Page, PageError, PageResult, Role, Viewer, render, render_with};
 use crate::operations::{AccessEntry, Leaf, Operations};
 use crate::ui::Tone;
-use crate::ui::text::country;
+use crate::ui::text::{country, sentence};
 
 const LEAVES: u64 = 25;
 const ACCESSES: u64 = 100;
@@ -24,6 +24,8 @@ struct LogPage {
     consortium: String,
     log: LogAnswer,
     leaves: Vec<Leaf>,
+    /// The rule of confirmation, how far the log meets it, and what to do.
+    confirmation: Vec<String>,
     /// The leaf that was looked up.
     found: Option<Leaf>,
     /// The index that older leaves come before.
@@ -42,9 +44,10 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
     let (origin, sought, before) = (form.optional("origin"), form.optional("leaf"), form.text("before").parse().ok());
     let read = move || {
         let (logs, origin) = (operations.logs, origin.as_deref());
-        Ok((logs.summary(origin, before, LEAVES)?, sought.map(|sought| logs.leaf(origin, &sought))))
+        let confirmation = logs.confirmation(origin)?.explanation();
+        Ok((logs.summary(origin, before, LEAVES)?, confirmation, sought.map(|sought| logs.leaf(origin, &sought))))
     };
-    let ((log, leaves), outcome) = viewer.blocking(read).await?;
+    let ((log, leaves), confirmation, outcome) = viewer.blocking(read).await?;
     let mut found = None;
     match outcome {
         Some(Ok(None)) => form.reject("leaf", "This log has no such leaf."),
@@ -59,7 +62,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
     let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
     let form = form.with("origin", &log.origin);
     let (page, consortium) = (viewer.page(Nav::Log, "Log"), roster.consortium().to_string());
-    render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, found, older })
+    render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older })
 }
 
 pub(super) async fn proof(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
@@ -80,8 +83,22 @@ pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewe
 }
 
 impl Leaf {
+    /// Whether some Member States have confirmed it, but fewer than an audit asks for.
+    fn is_partly_confirmed(&self) -> bool {
+        self.level == Level::Confirmed && self.confirmed_by.len() < self.needed
+    }
+
+    fn state(&self) -> String {
+        if self.is_partly_confirmed() {
+            format!("{} of {} confirmations", self.confirmed_by.len(), self.needed)
+        } else {
+            sentence(self.level)
+        }
+    }
+
     fn tone(&self) -> Tone {
         match self.level {
+            Level::Confirmed if self.is_partly_confirmed() => Tone::Info,
             Level::Confirmed => Tone::Ok,
             Level::Signed => Tone::Info,
             Level::Pending => Tone::Idle,
@@ -95,5 +112,23 @@ impl Leaf {
 
     fn short_hash(&self) -> &str {
         self.entry.leaf_hash.get(..16).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_api::log::LeafAnswer;
+
+    use super::*;
+
+    #[test]
+    fn a_leaf_reads_as_confirmed_only_when_an_audit_would_agree() {
+        let state = |states: &[&str]| {
+            let (kind, leaf_hash) = ("PUBLISH".to_owned(), String::new());
+            let entry = LeafAnswer { index: 0, kind, time: 0, urgent: false, leaf_hash, summary: None };
+            let confirmed_by = states.iter().map(|state| (*state).to_owned()).collect();
+            Leaf { entry, level: Level::Confirmed, confirmed_by, needed: 2 }.state()
+        };
+        assert_eq!([state(&["EE"]), state(&["EE", "LU"])], ["1 of 2 confirmations", "Confirmed"]);
     }
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use cresset_api::confirmation::LogConfirmation;
 use cresset_api::log::{LeafAnswer, LogAnswer, ProofQuery};
+use cresset_control::confirmation::Votes;
 use cresset_control::log as control;
 use cresset_hub::access::Access;
 use cresset_hub::error::ServiceError;
@@ -16,6 +18,8 @@ pub(crate) struct Leaf {
     pub(crate) level: Level,
     /// Countries whose logs confirm it.
     pub(crate) confirmed_by: Vec<String>,
+    /// How many of them an audit asks for.
+    pub(crate) needed: usize,
 }
 
 /// What one account did.
@@ -55,9 +59,17 @@ impl LogReader {
         let leaves = std::mem::take(&mut answer.leaves).into_iter().rev().map(|entry| Leaf {
             level: confirmations.client_level(LeafIndex(entry.index)),
             confirmed_by: confirmations.states(LeafIndex(entry.index)).map(|country| country.to_string()).collect(),
+            needed: confirmations.majority().unwrap_or(1),
             entry,
         });
         Ok((answer, leaves.collect()))
+    }
+
+    /// How far a log is confirmed, as an export would show it now.
+    pub(crate) fn confirmation(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
+        let log = self.logs.log_or_own(origin)?;
+        let size = self.log.store.logs.log_size(&log)?.0;
+        Ok(Votes::of(&self.log, &log)?.extent(size, None)?)
     }
 
     /// The leaf at a decimal index or with a hexadecimal hash.

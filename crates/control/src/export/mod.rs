@@ -2,21 +2,31 @@
 
 mod counterparts;
 mod readme;
+#[cfg(test)]
+mod tests;
 pub mod timestamps;
+mod titles;
+mod wait;
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use cresset_api::export::{ExportAnswer, ExportRequest};
+use cresset_api::export::{ExportAnswer, ExportRequest, Titles, WAIT_S_MAX};
+use cresset_hub::access::{Access, DefaultPap};
+use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{Lifecycle, audit_bundle};
+use cresset_hub::policy::Policy;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{LogId, UnixSeconds};
+use cresset_protocol::ids::{LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
 use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::associate::Matter;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::export::{
@@ -25,12 +35,24 @@ use cresset_provenance::export::{
 
 use self::counterparts::Counterparts;
 use self::readme::Readme;
+use self::titles::TitlesFile;
+use crate::confirmation::Votes;
 use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Export {
     pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) policy: Arc<Policy>,
+    pub(super) catalog: Arc<Catalog>,
+}
+
+/// What a valid request names.
+struct Resolved {
+    path: PathBuf,
+    period: Period,
+    hubs: Vec<HubEntry>,
+    own: LogId,
 }
 
 pub async fn export(State(control): State<Export>, body: Body) -> Answer<ExportAnswer> {
@@ -40,21 +62,37 @@ pub async fn export(State(control): State<Export>, body: Body) -> Answer<ExportA
 impl Export {
     /// Writes an audit bundle.
     pub async fn export(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {
+        let (control, asked) = (self.clone(), request.clone());
+        let resolved = blocking(move || control.resolve(&asked)).await?;
+        // Nobody should wait for an export that then fails on its directory.
+        let is_occupied = std::fs::read_dir(&resolved.path).is_ok_and(|mut entries| entries.next().is_some());
+        if let Some(seconds) = request.wait_s.filter(|_| resolved.own == self.lifecycle.log.id && !is_occupied) {
+            wait::until_confirmed(&self.lifecycle, resolved.period.until, Duration::from_secs(seconds)).await?;
+        }
         let control = self.clone();
-        blocking(move || control.write(request)).await
+        blocking(move || control.write(request, resolved)).await
     }
 
-    fn write(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {
-        let Lifecycle { store, log, .. } = &*self.lifecycle;
-        let path = &absolute(&request.directory)?;
-        let destination = destination(path, request.archive)?;
+    fn resolve(&self, request: &ExportRequest) -> Result<Resolved, ServiceError> {
+        let path = absolute(&request.directory)?;
+        destination(&path, request.archive)?;
+        if request.wait_s.is_some_and(|seconds| seconds > WAIT_S_MAX) {
+            let error = ServiceError::usage(format!("an export waits for at most {WAIT_S_MAX} seconds"));
+            return Err(error.hint("hubs that are connected confirm within two minutes"));
+        }
         let period = Period { since: request.since.map(UnixSeconds), until: request.until.map(UnixSeconds) };
         if period.since.zip(period.until).is_some_and(|(since, until)| since > until) {
             return Err(ServiceError::usage("the period ends before it begins").hint("swap --since and --until"));
         }
         let hubs = self.counterparts(&request.hubs)?;
-        let own = request.generation.map_or(Ok(log.id), |generation| self.own_generation(generation))?;
+        let own = request.generation.map_or(Ok(self.lifecycle.log.id), |generation| self.own_generation(generation))?;
+        Ok(Resolved { path, period, hubs, own })
+    }
 
+    fn write(&self, request: ExportRequest, resolved: Resolved) -> Result<ExportAnswer, ServiceError> {
+        let Lifecycle { store, log, .. } = &*self.lifecycle;
+        let Resolved { path, period, hubs, own } = resolved;
+        let destination = destination(&path, request.archive)?;
         let mut warnings = Vec::new();
         if !request.archive
             && path.extension().is_some_and(|ending| ["gz", "tgz", "zip"].iter().any(|other| ending == *other))
@@ -67,12 +105,30 @@ impl Export {
         let is_whole = period.is_unbounded() && hubs.is_empty();
         let scope = self.scope(own, is_whole)?;
         let mut counterparts = Counterparts::new(store, own, &hubs);
+        let mut released = BTreeSet::new();
         let selection = RecordSelection {
             period,
-            filter: &mut |index, leaf, opening| Ok(hubs.is_empty() || counterparts.concerns(index, leaf, opening)?),
+            filter: &mut |index, leaf, opening| {
+                let is_shown = hubs.is_empty() || counterparts.concerns(index, leaf, opening)?;
+                if is_shown && request.titles.is_some() {
+                    released.extend(ReleaseShare::decode(&opening.share).ok().map(|release| release.uuid));
+                }
+                Ok(is_shown)
+            },
         };
+        // Before the bundle's sizes are fixed, so that it has every confirmation that is counted here.
+        let votes = Votes::of(log, &own)?;
         let mut bundle = store.write_bundle(destination, &scope, selection)?;
         timestamps::export(store, &mut bundle)?;
+        let size = bundle.logs().iter().find(|listed| listed.own).map(|listed| listed.size.0);
+        let confirmation = size.map(|size| votes.extent(size, period.until)).transpose()?;
+        let titles = request.titles.map(|wanted| self.titles(&released, wanted)).transpose()?;
+        if let Some(file) = &titles {
+            bundle.add_unlisted(titles::PATH, file.text.as_bytes())?;
+            if file.is_full {
+                warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
+            }
+        }
 
         // cresset-audit 0.1.0 calls a directory with an unlisted file INVALID, so what it can read stays as it was.
         let mut signed = false;
@@ -91,12 +147,24 @@ impl Export {
         if request.archive {
             let file_name = &path.file_name().unwrap_or_default().to_string_lossy();
             let (exporter, created) = (log.origin.domain(), scope.created);
-            let readme = Readme { file_name, exporter, created, period, hubs: &hubs, is_signed: signed };
+            let (confirmation, titles) = (confirmation.as_ref(), request.titles);
+            let readme =
+                Readme { file_name, exporter, created, period, hubs: &hubs, is_signed: signed, confirmation, titles };
             bundle.add_unlisted(readme::PATH, readme.text().as_bytes())?;
         }
         let manifest = bundle.finish()?;
         let (files, leaves) = (manifest.files.len() as u64, manifest.logs.iter().map(|log| log.size.0).sum());
-        Ok(ExportAnswer { directory: request.directory, files, leaves, signed, warnings })
+        let titles = titles.map(|file| file.count);
+        Ok(ExportAnswer { directory: request.directory, files, leaves, signed, warnings, confirmation, titles })
+    }
+
+    /// Reads with a cache of its own, which ends with the export: no title outlives its object in memory.
+    fn titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: Titles) -> Result<TitlesFile, ServiceError> {
+        let Lifecycle { log, publisher, .. } = &*self.lifecycle;
+        let sources = publisher.detectors.sources.clone();
+        let access =
+            Access::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
+        Ok(TitlesFile::of(&access, objects, wanted)?)
     }
 
     /// Other hubs' opening backups cannot be narrowed, so only a whole bundle has them.

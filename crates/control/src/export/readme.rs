@@ -1,5 +1,7 @@
 //! The README of a bundle archive, for an auditor who has never seen one.
 
+use cresset_api::confirmation::LogConfirmation;
+use cresset_api::export::Titles;
 use cresset_hub::text::time;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle_signature::Period;
@@ -15,6 +17,8 @@ pub(super) struct Readme<'r> {
     pub(super) period: Period,
     pub(super) hubs: &'r [HubEntry],
     pub(super) is_signed: bool,
+    pub(super) confirmation: Option<&'r LogConfirmation>,
+    pub(super) titles: Option<Titles>,
 }
 
 impl Readme<'_> {
@@ -27,6 +31,14 @@ impl Readme<'_> {
         let records = if words.is_empty() { "all".to_owned() } else { format!("only those {}", words.join(", ")) };
         let flags: String = scope.iter().map(|(flag, value)| format!(" --{flag} {value}")).collect();
         let arguments = format!("'{}' --consortium ID{flags}", file_name.replace('\'', r"'\''"));
+        let content = match self.titles {
+            None => "It holds no event content.",
+            Some(Titles::WithoutRed) => {
+                "It holds the titles of released objects, except TLP:RED ones, and no other content."
+            }
+            Some(Titles::WithRed) => "It holds the titles of released objects, TLP:RED ONES TOO, and no other content.",
+        };
+        let confirmation = self.confirmation.map(LogConfirmation::explanation).unwrap_or_default().join("\n");
         format!(
             "Cresset audit bundle
 
@@ -34,7 +46,9 @@ Exported by:      {exporter}, {created}, {signed}
 Private records:  {records}
 
 It holds the signed logs of the consortium's hubs, and this hub's records of what it gave and received.
-It holds no event content. It does show who got what: protect it accordingly.
+{content} It does show who got what: protect it accordingly.
+
+{confirmation}
 
 Get the consortium id (ID) and the program cresset-audit from someone other than this hub, such as an
 officer. There is no need to unpack the archive.

@@ -69,6 +69,19 @@ impl Confirmations {
         self.confirmed.iter().filter(move |(_, size)| **size > index.0).map(|(country, _)| *country)
     }
 
+    /// How many of the other Member States are a majority; `None` if they are too few to have one.
+    pub fn majority(&self) -> Option<usize> {
+        (self.others >= MAJORITY_STATES_MIN).then_some(self.others / 2 + 1)
+    }
+
+    /// The largest size of the log that at least so many Member States confirm. Nothing behind a fork counts.
+    pub fn size_confirmed_by(&self, states: usize) -> u64 {
+        let mut sizes: Vec<u64> = self.confirmed.values().copied().collect();
+        sizes.sort_unstable_by_key(|size| std::cmp::Reverse(*size));
+        let size = sizes.get(states.saturating_sub(1)).copied().unwrap_or(0);
+        self.frozen_at.map_or(size, |frozen| size.min(frozen))
+    }
+
     /// The level of a leaf as clients read it.
     pub fn client_level(&self, index: LeafIndex) -> Level {
         match self.level(index) {
@@ -107,6 +120,7 @@ mod tests {
         let levels: Vec<_> = (0..6).map(|index| log.level(LeafIndex(index))).collect();
         let expected = [Anchoring::Full, Anchoring::Majority, Anchoring::Any, Anchoring::Signed, Anchoring::Pending];
         assert_eq!(levels, expected.map(Some).into_iter().chain([None]).collect::<Vec<_>>());
+        assert_eq!((log.majority(), [1, 4, 6].map(|states| log.size_confirmed_by(states))), (Some(4), [3, 2, 0]));
         assert_eq!(Confirmations { others: 2, ..log }.level(LeafIndex(2)), Some(Anchoring::Any));
     }
 }

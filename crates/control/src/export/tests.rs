@@ -1,0 +1,92 @@
+use cresset_hub::publish::request::PublishQuery;
+use cresset_protocol::ids::LeafIndex;
+use cresset_provenance::logs::peers::Observation;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::fixture::TestNode;
+
+fn uuid(number: u8) -> String {
+    format!("5f1c2d8e-0d3c-4a3d-9f5e-0000000000{number:02}")
+}
+
+async fn publish(node: &TestNode, number: u8, version: u64, title: &str, label: &str) {
+    let event = json!({ "Event": {
+        "uuid": uuid(number), "info": title, "timestamp": version.to_string(), "Tag": [{ "name": label }],
+    }});
+    let query = PublishQuery { to: Some("LU".into()), hold_s: Some(0), ..PublishQuery::default() };
+    node.services.publisher.publish(None, event.to_string().into_bytes(), query).await.unwrap();
+}
+
+/// The answer, and the titles in the bundle if it has their file.
+async fn export(node: &TestNode, request: ExportRequest) -> (ExportAnswer, Option<Vec<String>>) {
+    let directory = tempfile::tempdir().unwrap();
+    let request = ExportRequest { directory: directory.path().display().to_string(), ..request };
+    let answer = node.control.export.export(request).await.unwrap();
+    let title = |line: &str| serde_json::from_str::<Value>(line).unwrap()["title"].as_str().unwrap().to_owned();
+    let file = std::fs::read_to_string(directory.path().join(titles::PATH)).ok();
+    (answer, file.map(|text| text.lines().map(title).collect()))
+}
+
+/// Records that Estonia has confirmed the log as far as it is signed, and returns that size.
+fn confirm(node: &TestNode) -> u64 {
+    let log = &node.services.log;
+    let head = log.store.logs.head(&log.id).unwrap().unwrap().head;
+    let (size, estonia) = (head.size.0, log.membership.snapshot().roster.find("EE").unwrap().id);
+    let observation = Observation { head, heard: log.now(), confirmed_by: Some(4) };
+    log.store.logs.put_observation(&estonia, &log.id, &observation).unwrap();
+    size
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_says_how_far_the_log_is_confirmed() {
+    let node = TestNode::start(|_| ()).await;
+    let log = &node.services.log;
+    publish(&node, 1, 1, "First", "tlp:green").await;
+    // No other hub is connected, so there is nothing to wait for.
+    let (answer, _) = export(&node, ExportRequest { wait_s: Some(WAIT_S_MAX), ..ExportRequest::default() }).await;
+    let nothing = answer.confirmation.unwrap();
+    assert_eq!((nothing.of, nothing.majority, nothing.confirmed_until), (2, None, None));
+    assert_eq!((nothing.first_unconfirmed, nothing.missing), (Some(0), vec!["EE".to_owned(), "LU".to_owned()]));
+
+    let size = confirm(&node);
+    let all = export(&node, ExportRequest::default()).await.0.confirmation.unwrap();
+    assert_eq!((all.confirmed_size, all.first_unconfirmed), (size, None));
+
+    let before = log.now().0;
+    node.pass(30);
+    publish(&node, 2, 1, "Second", "tlp:green").await;
+    let some = export(&node, ExportRequest::default()).await.0.confirmation.unwrap();
+    let first = log.store.logs.entry(&log.id, LeafIndex(some.first_unconfirmed.unwrap())).unwrap().leaf;
+    assert_eq!((some.confirmed_size, some.confirmed_until, first.time.0), (size, Some(before + 29), before + 30));
+    let (earlier, _) = export(&node, ExportRequest { until: some.confirmed_until, ..ExportRequest::default() }).await;
+    assert_eq!(earlier.confirmation.unwrap().first_unconfirmed, None);
+
+    let endless = ExportRequest { directory: "/absent".into(), wait_s: Some(WAIT_S_MAX + 1), ..Default::default() };
+    assert!(node.control.export.export(endless).await.unwrap_err().message.contains("at most 300 seconds"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn titles_go_only_on_request_and_within_the_scope_and_red_ones_only_on_a_second() {
+    let node = TestNode::start(|_| ()).await;
+    publish(&node, 1, 1, "Open", "tlp:green").await;
+    publish(&node, 2, 1, "Secret", "tlp:red").await;
+    publish(&node, 3, 1, "Open at first", "tlp:green").await;
+    publish(&node, 3, 2, "Secret later", "tlp:red").await;
+    node.pass(30);
+    let since = Some(node.services.log.now().0);
+    publish(&node, 4, 1, "Recent", "tlp:amber").await;
+    let asking = |titles| ExportRequest { titles: Some(titles), ..ExportRequest::default() };
+
+    assert_eq!(export(&node, ExportRequest::default()).await.1, None);
+    let (answer, titles) = export(&node, asking(Titles::WithoutRed)).await;
+    assert_eq!(titles.unwrap(), ["Open", "Recent"]);
+    assert_eq!(answer.titles, Some(2));
+    assert_eq!(export(&node, asking(Titles::WithRed)).await.1.unwrap(), ["Open", "Secret", "Secret later", "Recent"]);
+    assert_eq!(export(&node, ExportRequest { since, ..asking(Titles::WithRed) }).await.1.unwrap(), ["Recent"]);
+
+    let log = &node.services.log;
+    let recent = node.services.catalog.current(&ObjectUuid::parse_hyphenated(&uuid(4)).unwrap()).unwrap();
+    log.store.objects.erase_object(&recent.live().unwrap().object).unwrap();
+    assert_eq!(export(&node, asking(Titles::WithoutRed)).await.1.unwrap(), ["Open"]);
+}

@@ -1,0 +1,56 @@
+//! The titles of released objects, which an operator may add to a bundle. Nothing proves them, so the manifest does not list their file.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_api::export::Titles;
+use cresset_hub::access::{Access, AccountId, Principal};
+use cresset_policy::{Client, ClientKind, Surface};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use serde_json::json;
+
+/// The file's path in a bundle, and the size up to which an auditor reads it (specification, 2.13).
+pub(super) const PATH: &str = "titles.jsonl";
+const BYTES_MAX: usize = 256 << 20;
+
+/// The content of the file.
+#[derive(Default)]
+pub(super) struct TitlesFile {
+    pub(super) text: String,
+    pub(super) count: u64,
+    /// Whether titles were left out because the file is full.
+    pub(super) is_full: bool,
+}
+
+impl TitlesFile {
+    /// The current titles, as a person of the hub's own organisation reads them. A withdrawn or erased object has none, and neither has
+    /// one under embargo. Reading TLP:RED goes into the access log.
+    pub(super) fn of(access: &Access, objects: &BTreeSet<ObjectUuid>, wanted: Titles) -> Result<Self, StoreError> {
+        let client = Client { cleared: wanted == Titles::WithRed, ..Client::new(ClientKind::Person) };
+        let principal = Principal {
+            account: AccountId::of_connector("export --titles"),
+            organisation: ObjectUuid([0; 16]),
+            client,
+            assets: None,
+        };
+        let request = Arc::new(());
+        let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request)).without_embargoed();
+        let mut file = Self::default();
+        for object in objects {
+            let Some(handle) = reader.current(object)? else { continue };
+            let Some(grant) = reader.visibility(&handle)?.grant() else { continue };
+            let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
+                continue;
+            };
+            let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
+            if file.text.len() + line.len() > BYTES_MAX {
+                file.is_full = true;
+                break;
+            }
+            file.text.push_str(&line);
+            file.count += 1;
+        }
+        Ok(file)
+    }
+}

@@ -1,0 +1,68 @@
+//! Waiting until other Member States have confirmed what is about to be exported.
+
+use std::time::Duration;
+
+use cresset_api::confirmation::LogConfirmation;
+use cresset_hub::lifecycle::Lifecycle;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_provenance::StoreError;
+use tokio::task::block_in_place;
+use tokio::time::{Instant, sleep};
+
+use crate::confirmation::Votes;
+
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Returns when the own log is confirmed as far as it is signed now, when too few hubs are connected for that, or when the time is up.
+/// What is logged meanwhile is not waited for: a busy hub would never be done.
+pub(super) async fn until_confirmed(
+    lifecycle: &Lifecycle,
+    until: Option<UnixSeconds>,
+    patience: Duration,
+) -> Result<(), StoreError> {
+    let (log, deadline) = (&lifecycle.log, Instant::now() + patience);
+    let size = log.writer.status().signed.map_or(0, |head| head.size.0);
+    while Instant::now() < deadline && !log.leaving.is_ordered() {
+        let extent = block_in_place(|| Votes::of(log, &log.id)?.extent(size, until))?;
+        if !is_worth_waiting(&extent, &connected_states(lifecycle)) {
+            break;
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+fn connected_states(lifecycle: &Lifecycle) -> Vec<String> {
+    let snapshot = lifecycle.membership.snapshot();
+    let peers = lifecycle.network.peers().into_iter().filter(|peer| !peer.limited);
+    peers.filter_map(|peer| snapshot.roster.hub(&peer.hub).map(|hub| hub.country.to_string())).collect()
+}
+
+/// Whether a confirmation is missing, and the connected Member States can supply it.
+fn is_worth_waiting(extent: &LogConfirmation, connected: &[String]) -> bool {
+    let away = extent.missing.iter().filter(|state| !connected.contains(state)).count();
+    extent.first_unconfirmed.is_some() && extent.of.saturating_sub(away) >= extent.needed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_needs_enough_states_that_have_confirmed_or_are_connected() {
+        let states = |codes: &[&str]| codes.iter().map(|code| (*code).to_owned()).collect::<Vec<_>>();
+        // Of four, one has confirmed, and three must.
+        let extent = LogConfirmation {
+            of: 4,
+            majority: Some(3),
+            confirmed_size: 0,
+            confirmed_until: None,
+            first_unconfirmed: Some(0),
+            missing: states(&["EE", "FR", "LU"]),
+        };
+        assert!(is_worth_waiting(&extent, &states(&["EE", "LU"])));
+        assert!(!is_worth_waiting(&extent, &states(&["EE", "PT"])));
+        let confirmed = LogConfirmation { first_unconfirmed: None, missing: Vec::new(), ..extent };
+        assert!(!is_worth_waiting(&confirmed, &states(&["EE", "LU"])));
+    }
+}
