@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::LogId;
+use cresset_protocol::log::bundle::{LogPaths, decode_leaves, leaf_bundles};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::tile::TILE_WIDTH;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
 use crate::context::Owner;
 use crate::demand::{Demand, Fraction, WitnessPolicy};
 use crate::log::LogReplay;
+use crate::replicas::Replica;
 
 /// Who has confirmed a log, up to which size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -45,6 +49,25 @@ pub(crate) fn anchoring(
         Demand::Fraction(fraction) => by_states(log, all, chain, *fraction),
         Demand::Policy(policy) => by_policy(log, all, chain, policy),
     }
+}
+
+/// The time up to which everything in a log is confirmed: a second before the earliest later leaf that is not HEADS, or else the time of
+/// the last leaf. `None` if no leaf is confirmed. The leaves are read again, so that a replay need not keep their times.
+pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Option<u64> {
+    let (paths, size) = (LogPaths(replica.listed.log), replica.listed.size);
+    let last_confirmed = confirmed_size.min(size.0).checked_sub(1)?;
+    let (mut earliest, mut last) = (None::<u64>, None);
+    for (number, width) in leaf_bundles(size).filter(|(number, _)| *number >= last_confirmed / TILE_WIDTH) {
+        let leaves = decode_leaves(&replica.bundle.require(&paths.leaves(number, width)).ok()?).ok()?;
+        for (index, leaf) in (number * TILE_WIDTH..).zip(&leaves) {
+            let time = leaf.time.0;
+            if index > last_confirmed && leaf.kind != LeafKind::Heads {
+                earliest = Some(earliest.map_or(time, |earliest| earliest.min(time)));
+            }
+            last = Some(time);
+        }
+    }
+    earliest.map(|time| time.saturating_sub(1)).or(last)
 }
 
 fn by_states(

@@ -106,6 +106,14 @@ impl<'s> Bundle<'s> {
         self.signature.as_deref()
     }
 
+    /// A file that the manifest does not list, so that nothing vouches for it. `None` if there is none.
+    pub(crate) fn unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError> {
+        match self.source.read(path, bytes_max) {
+            Err(SourceError::Io { kind: std::io::ErrorKind::NotFound, .. }) => Ok(None),
+            content => content.map(Some),
+        }
+    }
+
     /// A listed file, digested anew at every read, since it may have changed. `None` if the bundle has none of this path.
     ///
     /// # Errors

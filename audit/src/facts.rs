@@ -39,12 +39,21 @@ pub(crate) struct Release {
     pub(crate) object: ObjectUuid,
     pub(crate) version: ObjectVersion,
     pub(crate) units: u64,
+    /// As its views state it; `None` if the opening of none is shown.
+    pub(crate) format: Option<Rc<str>>,
     /// Hubs that the publisher named.
     pub(crate) named: Hubs,
     pub(crate) portions: Vec<Portion>,
     /// Leaves that carry it out, with their TLP where the opening is shown.
     pub(crate) views: Vec<(u64, Option<Tlp>)>,
     pub(crate) reasons: Option<Box<Reasons>>,
+}
+
+impl Release {
+    /// The strictest label in what any hub got.
+    pub(crate) fn tlp(&self) -> Option<Tlp> {
+        self.portions.iter().map(|portion| portion.tlp).max()
+    }
 }
 
 /// The part of an object that some hubs get.
@@ -109,6 +118,7 @@ pub(crate) struct Facts {
     /// By the log that they are about.
     pub(crate) events: BTreeMap<LogId, Vec<Event>>,
     hub_sets: BTreeSet<Hubs>,
+    formats: BTreeSet<Rc<str>>,
 }
 
 impl Facts {
@@ -136,14 +146,19 @@ impl Facts {
         portions.shrink_to_fit();
         let ((leaf, time), named) = (at, self.intern(audit.named.clone()));
         let (object, version, units) = (share.uuid, share.version, audit.unit_count());
-        self.releases.push(Release { leaf, time, object, version, units, named, portions, views: Vec::new(), reasons });
+        let (format, views) = (None, Vec::new());
+        self.releases.push(Release { leaf, time, object, version, units, format, named, portions, views, reasons });
     }
 
-    /// Takes a view of the RELEASE at this leaf.
-    pub(crate) fn view(&mut self, release: u64, leaf: u64, tlp: Option<Tlp>) {
+    /// Takes a view of the RELEASE at this leaf, with its label and format if its opening is shown.
+    pub(crate) fn view(&mut self, release: u64, leaf: u64, shown: Option<(Tlp, &str)>) {
         let at = self.releases.binary_search_by_key(&release, |release| release.leaf);
         if let Some(release) = at.ok().and_then(|at| self.releases.get_mut(at)) {
-            release.views.push((leaf, tlp));
+            release.views.push((leaf, shown.map(|(tlp, _)| tlp)));
+            if let Some((_, format)) = shown {
+                self.formats.insert(format.into());
+                release.format = self.formats.get(format).cloned();
+            }
         }
     }
 

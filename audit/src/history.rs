@@ -28,6 +28,7 @@ pub struct History {
 
 /// The releases of one log.
 pub(crate) struct LogHistory {
+    pub(crate) id: LogId,
     pub(crate) hub: HubId,
     /// Whether the verdict vouches that no record of it is missing.
     is_audited: bool,
@@ -108,7 +109,14 @@ impl History {
             let (releases, recipients) = (records.facts.releases, records.recipients);
             logs.insert(
                 log,
-                LogHistory { hub: owner.hub, is_audited: is_audited(&log), releases, recipients, events: Vec::new() },
+                LogHistory {
+                    id: log,
+                    hub: owner.hub,
+                    is_audited: is_audited(&log),
+                    releases,
+                    recipients,
+                    events: Vec::new(),
+                },
             );
         }
         for (log, history) in &mut logs {
@@ -181,7 +189,7 @@ impl History {
             holdings.extend(portion.hubs.iter().map(|hub| (*hub, new(*hub, portion.tlp, Some(portion.units)))));
         }
         // A view that is not shown may be the strictest.
-        let strictest = release.portions.iter().map(|portion| portion.tlp).max().unwrap_or(Tlp::Red);
+        let strictest = release.tlp().unwrap_or(Tlp::Red);
         for (leaf, tlp) in &release.views {
             let may_have =
                 |hub: &HubId| log.recipients.get(leaf).and_then(Option::as_ref).is_none_or(|hubs| hubs.contains(hub));

@@ -50,6 +50,7 @@ pub mod suspensions;
 mod terms;
 mod tiles;
 pub mod timestamps;
+mod titles;
 pub mod verdict;
 mod views;
 mod vkey;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::{BundleSet, PolicyBundle};
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
-use cresset_protocol::log::bundle::{BundledLog, policy_path};
+use cresset_protocol::log::bundle::policy_path;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 use thiserror::Error;
 
 use crate::alerts::AlertReport;
-use crate::anchor::anchoring;
+use crate::anchor::{anchoring, confirmed_until};
 use crate::bundle::{Bundle, BundleFault};
 use crate::context::{Context, Gathered};
 pub use crate::coverage::STALE_SECONDS;
@@ -20,12 +20,13 @@ use crate::history::History;
 use crate::log::LogReplay;
 use crate::names::Names;
 use crate::progress::{Progress, Stage};
-use crate::replicas::Replicas;
+use crate::replicas::{Replica, Replicas};
 use crate::report::{BundleReport, LogReport, Replayed, Report, RosterReport};
 pub use crate::request::{Options, Request};
 use crate::scope::Scope;
 use crate::signature::Signed;
 use crate::suspensions::Suspensions;
+use crate::titles::Titles;
 use crate::verdict::Verdict;
 use crate::words::chain;
 use crate::{coverage, membership, receipts};
@@ -102,17 +103,19 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
     anchors_named(request, &cx.scope, &replays, &mut gathered);
     receipts::check(&cx, &mut replays, &mut gathered.findings);
     coverage::check(&cx, &replicas, &mut replays, &mut gathered.findings);
-    let report_of = |listed: &BundledLog| {
+    let report_of = |primary: &Replica<'_>| {
+        let listed = primary.listed;
         let (in_scope, worst) = (cx.scope.contains(&listed.log), gathered.findings.worst_of(&listed.log));
         match replays.get(&listed.log) {
             Some(replay) => {
                 let anchoring = anchoring(replay, &replays, cx.chain.as_ref(), &request.demand);
-                LogReport::of(replay, in_scope, anchoring, worst)
+                let until = confirmed_until(primary, anchoring.confirmed_size);
+                LogReport::of(replay, in_scope, anchoring, until, worst)
             }
             None => LogReport::failed(listed, in_scope, worst),
         }
     };
-    let logs = replicas.primaries().map(|primary| report_of(primary.listed)).collect();
+    let logs = replicas.primaries().map(report_of).collect();
     let named = bundles.iter().map(|bundle| BundleReport::of(bundle, cx.signatures.get(&bundle.digest()))).collect();
     let rosters = cx.chain.as_ref().map(|chain| RosterReport::of(chain, &cx.suspensions));
     let records = replays.values().filter_map(|replay| Some((replay.owner.as_ref()?.hub, &replay.records.alerts)));
@@ -124,6 +127,7 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
         logs,
         rosters,
         alerts,
+        titles: Titles::of(&bundles),
     };
     let chain = cx.chain.filter(|_| options.keep != Keep::Nothing);
     let is_audited = |log: &LogId| !request.public_only && cx.scope.contains(log);

@@ -8,6 +8,9 @@ use cresset_protocol::log::bundle::MANIFEST_PATH;
 use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
 use thiserror::Error;
 
+/// The titles that the exporting hub may add. The manifest does not list them.
+pub(crate) const TITLES_PATH: &str = "titles.jsonl";
+
 /// Files by path with `/`. Every read is bounded by the caller.
 pub trait Source {
     /// All paths that could be part of a bundle, at most `max`.
@@ -59,8 +62,8 @@ impl Directory {
 /// False for what file managers, archivers and people leave in a directory: `.DS_Store`, `Thumbs.db`, `__MACOSX`, notes.
 pub(crate) fn may_be_in_bundle(name: &str, depth: usize) -> bool {
     if depth == 0 {
-        return [MANIFEST_PATH, SIGNATURE_PATH, "logs", "officers", "policy", "roster", cresset_timestamp::DIRECTORY]
-            .contains(&name);
+        let directories = ["logs", "officers", "policy", "roster", cresset_timestamp::DIRECTORY];
+        return [MANIFEST_PATH, SIGNATURE_PATH, TITLES_PATH].contains(&name) || directories.contains(&name);
     }
     !name.starts_with('.')
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')

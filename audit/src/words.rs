@@ -52,6 +52,12 @@ pub(crate) fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String 
     }
 }
 
+/// The name of a format as `cresset list` shows it: `misp` for `application/vnd.misp.event+json`.
+pub(crate) fn format_name(media_type: &str) -> String {
+    let subtype = media_type.split_once('/').map_or(media_type, |(_, subtype)| subtype);
+    plain(subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype))
+}
+
 /// The class of a withdrawal, as `cresset withdraw --class` names it.
 pub(crate) const fn class_name(class: WithdrawReason) -> &'static str {
     match class {

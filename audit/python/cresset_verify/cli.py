@@ -5,15 +5,16 @@ import json
 import re
 import sys
 from dataclasses import asdict
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 
-from .replay import Result, replay
+from .replay import LogSummary, Result, replay
 from .request import Request
 from .sources import Unreadable, locate
 
 USAGE_ERROR = 2
 FINDINGS_SHOWN = 50
+LAST_DATE = 253_402_207_200
 NOT_CHECKED = "Not checked: that Cedar gives the recorded answers. See README.md for the rest."
 
 
@@ -46,6 +47,25 @@ def to_json(result: Result) -> dict[str, object]:
     }
 
 
+def when(seconds: int) -> str:
+    """In RFC 3339, as far as that reaches: a leaf can claim any time."""
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}" if seconds <= LAST_DATE else str(seconds)
+
+
+def confirmation(log: LogSummary) -> str:
+    """The rule, how far the log meets it, and what to do."""
+    if log.states_needed is None:
+        remedy = "`--confirmed-by any` accepts one confirmation" if log.other_states else "nobody can confirm it"
+        return f"a quorum needs three other Member States, and there are {log.other_states}: {remedy}"
+    text = f"{log.states_needed} of {log.other_states} other Member States must confirm a leaf"
+    until = None if log.confirmed_until is None else when(log.confirmed_until)
+    if until:
+        text += f"; they have for everything logged until {until}"
+    if log.confirmed_size < log.size_in_scope:
+        text += "; ask for a new export" + (f", or use `--until {until}`" if until else "")
+    return text
+
+
 def to_text(result: Result) -> str:
     lines = [result.verdict.label]
     lines += [f"  {f.verdict.label}: {f.where}: {f.what}" for f in result.findings[:FINDINGS_SHOWN]]
@@ -54,6 +74,8 @@ def to_text(result: Result) -> str:
     for log in result.logs:
         scope = f"{log.size_in_scope} in scope" if log.in_scope else "not in scope"
         lines.append(f"{log.origin}: {log.size} leaves, {log.confirmed_size} confirmed, {scope}")
+        if log.in_scope:
+            lines.append(f"  {confirmation(log)}")
     return "\n".join([*lines, NOT_CHECKED])
 
 

@@ -106,12 +106,28 @@ class Logs:
         current = not found or (found[0].status == ACTIVE and found[0].logs[-1].id == log.id)
         return current and log.records.close is None
 
-    def confirmed_size(self, log: Replica) -> int:
+    def other_states(self, log: Replica) -> set[str]:
         found = self.chain.listing(log.id)
-        states = {hub.country for hub in self.chain.hubs if hub.status == ACTIVE} - {found[0].country if found else ""}
-        sizes = sorted((self.votes[log.id].get(state, 0) for state in states), reverse=True)
-        needed = {"any": 1, "majority": len(sizes) // 2 + 1, "full": 2 * len(sizes) // 3 + 1}[self.request.demand]
-        return sizes[needed - 1] if len(sizes) >= (1 if self.request.demand == "any" else 3) else 0
+        return {hub.country for hub in self.chain.hubs if hub.status == ACTIVE} - {found[0].country if found else ""}
+
+    def states_needed(self, log: Replica) -> int | None:
+        """None if there are too few other Member States for the demand."""
+        states = len(self.other_states(log))
+        needed = {"any": 1, "majority": states // 2 + 1, "full": 2 * states // 3 + 1}[self.request.demand]
+        return needed if states >= (1 if self.request.demand == "any" else 3) else None
+
+    def confirmed_size(self, log: Replica) -> int:
+        sizes = sorted((self.votes[log.id].get(state, 0) for state in self.other_states(log)), reverse=True)
+        needed = self.states_needed(log)
+        return sizes[needed - 1] if needed else 0
+
+    def confirmed_until(self, log: Replica) -> int | None:
+        """The time up to which everything in the log is confirmed (10.6)."""
+        size = self.confirmed_size(log)
+        if not size or not log.entries:
+            return None
+        later = (entry.leaf for entry in log.entries if entry.index >= size and entry.leaf.kind != Kind.HEADS)
+        return min((max(leaf.time - 1, 0) for leaf in later), default=log.entries[-1].leaf.time)
 
     def size_in_scope(self, log: Replica) -> int:
         def needs_confirmation(entry: Entry) -> bool:

@@ -28,6 +28,9 @@ class LogSummary:
     confirmed_size: int
     verdict: Verdict
     """By confirmations alone."""
+    confirmed_until: int | None
+    other_states: int
+    states_needed: int | None
 
 
 @dataclass
@@ -150,4 +153,5 @@ def _judge(log: Replica, logs: Logs, in_scope: bool) -> LogSummary:
     needed, confirmed = logs.size_in_scope(log), logs.confirmed_size(log)
     witnessed = Verdict.RECOVERED if log.manifest.prologue else Verdict.WITNESSED
     verdict = witnessed if confirmed >= needed else Verdict.SIGNED_ONLY
-    return LogSummary(log.id.hex(), log.origin, log.size, log.tree.root().hex(), in_scope, needed, confirmed, verdict)
+    summary = log.id.hex(), log.origin, log.size, log.tree.root().hex(), in_scope, needed, confirmed, verdict
+    return LogSummary(*summary, logs.confirmed_until(log), len(logs.other_states(log)), logs.states_needed(log))

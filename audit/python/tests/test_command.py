@@ -32,6 +32,15 @@ class Command(unittest.TestCase):
         (self.bundles[0] / "roster/00000001.cbor").write_bytes(b"")
         self.assertEqual(self.run_on(*self.bundles).returncode, 40)
 
+    def test_too_few_states_for_a_majority_are_named_as_the_cause(self):
+        command = [sys.executable, "-m", "cresset_verify", *self.bundles, "--consortium", self.consortium]
+        majority = subprocess.run(command, capture_output=True, text=True, check=False)
+        self.assertEqual(majority.returncode, 10)
+        self.assertIn("there are 2: `--confirmed-by any` accepts one confirmation", majority.stdout)
+        for log in json.loads(self.run_on(*self.bundles).stdout)["logs"]:
+            self.assertEqual((log["states_needed"], log["other_states"]), (1, 2))
+            self.assertIsInstance(log["confirmed_until"], int)
+
     def test_an_archive_counts_like_its_directory_and_a_damaged_one_gets_no_verdict(self):
         archive = self.folder / "at.tar"
         with tarfile.open(archive, "w") as tar:

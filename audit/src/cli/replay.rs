@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use cresset_audit::page;
 use cresset_audit::replay::Keep;
+use cresset_audit::verdict::Verdict;
 
 use super::streams::print;
 use super::terms::Audit;
@@ -26,14 +27,17 @@ impl Replay {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let examined = self.audit.examine(if self.html.is_some() { Keep::Releases } else { Keep::Nothing })?;
         let report = &examined.report;
-        self.report.as_deref().map(|path| write(path, &report.to_text())).transpose()?;
-        self.html.as_deref().map(|path| write(path, &page::render(&examined))).transpose()?;
+        self.report.as_deref().map(|path| write(path, "report", &report.to_text())).transpose()?;
+        self.html.as_deref().map(|path| write(path, "page", &page::render(&examined))).transpose()?;
         let result = || format!("{} result sha256:{}\n", report.verdict(), report.digest());
         if json {
             print(&report.to_json())?;
             eprint!("{}", result());
         } else if self.report.is_some() || self.html.is_some() {
             print(&result())?;
+            if report.verdict() == Verdict::SignedOnly {
+                eprintln!("{}", report.confirmation_in_words().join("\n"));
+            }
         } else {
             print(&report.to_text())?;
         }
@@ -41,6 +45,8 @@ impl Replay {
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<()> {
-    std::fs::write(path, text).with_context(|| format!("cannot write `{}`", path.display()))
+fn write(path: &Path, what: &str, text: &str) -> Result<()> {
+    std::fs::write(path, text).with_context(|| format!("cannot write `{}`", path.display()))?;
+    eprintln!("Wrote the {what} to {}", std::path::absolute(path).as_deref().unwrap_or(path).display());
+    Ok(())
 }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::Tlp;
 
+use crate::facts::Release;
 use crate::history::{History, Holding, State};
 
 pub(super) struct Activity<'h> {
@@ -25,7 +26,8 @@ pub(super) struct Activity<'h> {
 /// The withdrawal of one object, over all its versions.
 pub(super) struct Withdrawal<'h> {
     pub(super) owner: HubId,
-    pub(super) object: ObjectUuid,
+    /// The first release that it takes back.
+    pub(super) release: &'h Release,
     pub(super) time: u64,
     pub(super) class: WithdrawReason,
     /// Recipients that have, or may have, a copy.
@@ -61,7 +63,7 @@ impl<'h> Activity<'h> {
                     holding.withdrawn.filter(|(time, _)| is_in_period || period.contains(UnixSeconds(*time)));
                 if let Some((time, class)) = withdrawn {
                     let (owner, object) = (log.hub, release.object);
-                    let new = || Withdrawal { owner, object, time, class, holders: BTreeMap::new() };
+                    let new = || Withdrawal { owner, release, time, class, holders: BTreeMap::new() };
                     withdrawals.entry((owner, object, class)).or_insert_with(new).note(&holding, time);
                 }
             }

@@ -1,7 +1,7 @@
 //! Findings by kind with what to do, and what deserves a question although it does not change the verdict.
 
 use super::activity::Activity;
-use super::html::{escape, section};
+use super::html::{escape, prose, section};
 use super::verdict::tone;
 use crate::history::State;
 use crate::report::Report;
@@ -63,6 +63,8 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<String> {
         }
         Verdict::Witnessed => return None,
     };
+    let remedy = report.confirmation.as_ref().and_then(|confirmation| confirmation.remedy.as_deref());
+    let action = remedy.filter(|_| verdict == Verdict::SignedOnly).map_or_else(|| action.to_owned(), prose);
     let findings = report.findings.iter().filter(|finding| finding.verdict == verdict.name());
     let mut details: Vec<String> = findings.map(|finding| report.finding_in_words(finding)).collect();
     if details.is_empty() {
@@ -79,7 +81,7 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<String> {
         details.push(more);
     }
     let items: String = details.iter().map(|detail| format!("<li>{}</li>", escape(detail))).collect();
-    Some(card(tone(verdict), title, &format!("<ul class=\"detail\">{items}</ul>"), action))
+    Some(card(tone(verdict), title, &format!("<ul class=\"detail\">{items}</ul>"), &action))
 }
 
 fn of_activity(activity: &Activity<'_>) -> Vec<String> {

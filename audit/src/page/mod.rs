@@ -4,6 +4,7 @@ mod activity;
 mod alerts;
 mod findings;
 mod html;
+mod items;
 mod matrix;
 mod timeline;
 mod verdict;
@@ -13,7 +14,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle_signature::Period;
 
 use self::activity::Activity;
-use self::html::{day, escape, minute, section};
+use self::html::{day, escape, minute, prose, section};
 use crate::replay::Examined;
 use crate::report::Report;
 use crate::verdict::Verdict;
@@ -32,7 +33,8 @@ pub fn render(examined: &Examined) -> String {
     let account = match activity {
         Some(activity) => {
             let alerts = alerts::render(&report.alerts);
-            [timeline::render(report, activity), alerts, matrix::render(activity), withdrawals::render(activity)]
+            let items = items::render(activity, &report.titles);
+            [timeline::render(report, activity), alerts, matrix::render(activity), items, withdrawals::render(activity)]
                 .concat()
         }
         None => section(
@@ -59,7 +61,7 @@ pub fn render(examined: &Examined) -> String {
 <h1>Audit of threat information sharing</h1>
 <p>{scope}</p>
 </header>
-{verdict}{findings}{account}{limits}{sources}</main>
+{verdict}{findings}{confirmation}{account}{limits}{sources}</main>
 </body>
 </html>
 ",
@@ -68,6 +70,7 @@ pub fn render(examined: &Examined) -> String {
         scope = escape(&scope(report)),
         verdict = verdict::render(report, activity),
         findings = findings::render(report, activity),
+        confirmation = confirmation(report),
         limits = limits(report, activity),
         sources = sources(report),
     )
@@ -83,6 +86,13 @@ fn scope(report: &Report) -> String {
         (!report.concerning.is_empty()).then(|| format!(", as far as they concern {}", list(&report.concerning))),
     );
     scope
+}
+
+fn confirmation(report: &Report) -> String {
+    let Some(confirmation) = &report.confirmation else { return String::new() };
+    let logs: Vec<String> = confirmation.logs.iter().map(|log| format!("<p>{}</p>", prose(log))).collect();
+    let lead = format!("A leaf is one entry of a hub's log. {}", prose(&confirmation.rule));
+    section("Confirmation by other Member States", &lead, &logs.join("\n"))
 }
 
 fn limits(report: &Report, activity: Option<&Activity<'_>>) -> String {

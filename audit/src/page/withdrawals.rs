@@ -6,6 +6,7 @@ use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::activity::{Activity, Response, Withdrawal};
 use super::html::{escape, minute, section, within};
+use super::items::facts;
 use crate::history::State;
 use crate::words::{count, list, thousands};
 
@@ -98,9 +99,13 @@ fn row(activity: &Activity<'_>, withdrawal: &Withdrawal<'_>) -> String {
     if !waiting.is_empty() && withdrawal.class != WithdrawReason::Error {
         open.push(format!("Not yet destroyed: {}", escape(&waiting)));
     }
-    let (owner, object) = (escape(names.long(&withdrawal.owner)), withdrawal.object.hyphenated());
+    let (owner, object) = (escape(names.long(&withdrawal.owner)), withdrawal.release.object.hyphenated());
+    let released = format!("{}, released {}", facts(withdrawal.release), minute(withdrawal.release.time));
     let cells = [
-        format!("<b>{owner}</b>, {}<small><code>{object}</code></small>", minute(withdrawal.time)),
+        format!(
+            "<b>{owner}</b>, {}<small><code>{object}</code></small><small>{released}</small>",
+            minute(withdrawal.time)
+        ),
         ground(withdrawal.class).to_owned(),
         share(stopped.collect()),
         destroyed,

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 
 use crate::history::History;
-use crate::report::Report;
+use crate::report::{Confirmation, Report};
 use crate::words::{list, when};
 
 /// Findings in an answer; `replay` lists all.
@@ -19,6 +19,9 @@ pub(super) struct Evidence {
     scope: Option<String>,
     /// The logs that the answer rests on.
     logs: Vec<Covered>,
+    confirmation: Option<Confirmation>,
+    /// What the titles are worth, or why there are none.
+    titles: Vec<String>,
     /// Logs whose private records no bundle has.
     without_private_records: Vec<String>,
     findings: Vec<String>,
@@ -51,6 +54,8 @@ impl Evidence {
             meaning: report.verdict().words(),
             scope: report.narrowed_to(),
             logs,
+            confirmation: report.confirmation.clone(),
+            titles: history.map(|_| report.titles.notes()).unwrap_or_default(),
             without_private_records: history.map(History::without_records).unwrap_or_default(),
             findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,
             findings: findings.iter().take(FINDINGS_SHOWN).map(|finding| report.finding_in_words(finding)).collect(),
@@ -64,6 +69,7 @@ impl Evidence {
         if self.findings_omitted > 0 {
             lines.push(format!("{} more findings: `cresset-audit replay` lists them.", self.findings_omitted));
         }
+        lines.extend(self.confirmation.iter().filter(|it| it.remedy.is_some()).flat_map(Confirmation::sentences));
         let kind = if self.is_about_objects { "Private" } else { "Public" };
         if let Some(until) = self.logs.iter().map(|covered| &covered.until).min() {
             let logs = list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));
@@ -77,6 +83,7 @@ impl Evidence {
         if self.is_about_objects {
             lines.push("Labels, named hubs, times and destruction are each hub's own signed word.".to_owned());
         }
+        lines.extend(self.titles.iter().cloned());
         let mut text = format!("Evidence: {}, {}\n", self.verdict, self.meaning);
         for line in lines {
             // Writing to a String cannot fail.

@@ -10,10 +10,10 @@ use super::table::{QuestionError, Table, listed, time};
 use crate::facts::{Event, EventKind, Release};
 use crate::history::{History, Holding, LogHistory, State};
 use crate::names::Names;
-use crate::verdict::Verdict;
+use crate::report::Report;
 use crate::words::{class_name, count, list, when};
 
-const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf"];
+const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf", "format", "unverified_title"];
 const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
 
 /// In the order in which the steps of one second are listed.
@@ -42,8 +42,8 @@ struct Step {
     detail: String,
 }
 
-pub(super) fn table<'h>(history: &History, object: &ObjectUuid, verdict: Verdict) -> Result<Table<'h>, QuestionError> {
-    let names = &history.names;
+pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report) -> Result<Table<'h>, QuestionError> {
+    let (names, verdict) = (&history.names, report.verdict());
     let mut releases = history.releases();
     releases.retain(|(_, release)| release.object == *object);
     if releases.is_empty() {
@@ -71,6 +71,8 @@ pub(super) fn table<'h>(history: &History, object: &ObjectUuid, verdict: Verdict
     steps.retain(|step| {
         step.kind <= Kind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
     });
+    let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
+    let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
     let row = |step: &Step| {
         let (hub, domain, detail) = (names.short(&step.hub), names.domain(&step.hub), step.detail.as_str());
         vec![
@@ -81,10 +83,27 @@ pub(super) fn table<'h>(history: &History, object: &ObjectUuid, verdict: Verdict
             detail.into(),
             domain.into(),
             step.leaf.into(),
+            format.into(),
+            title.into(),
         ]
     };
-    let summary = summary(names, &releases, &steps, &states);
+    let summary =
+        format!("{}\n{}", description(object, &releases, format, title), summary(names, &releases, &steps, &states));
     Ok(Table { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows: listed(steps.iter().map(row).collect()) })
+}
+
+/// What the records prove about the object, and what its hub calls it.
+fn description(
+    object: &ObjectUuid,
+    releases: &[(&LogHistory, &Release)],
+    format: Option<&str>,
+    title: Option<&str>,
+) -> String {
+    let mut facts = Vec::from_iter(format.map(|format| format!("format {format}")));
+    facts.extend(releases.iter().filter_map(|(_, release)| release.tlp()).max().map(|tlp| format!("up to {tlp}")));
+    facts.extend(releases.first().map(|(_, release)| format!("first released at {}", when(release.time))));
+    let title = title.map(|title| format!("\nUnverified title: {title}")).unwrap_or_default();
+    format!("Object {}: {}.{title}", object.hyphenated(), facts.join(", "))
 }
 
 fn summary(

@@ -65,7 +65,7 @@ impl Question {
         };
         let mut table = match self {
             Self::Releases(filter) => releases::table(history, filter, report)?,
-            Self::Journey(object) => journey::table(history, object, verdict)?,
+            Self::Journey(object) => journey::table(history, object, report)?,
             Self::Members(period) => members::table(history, report, period),
             Self::Policies(period, hubs) => policies::table(history, report, period, hubs)?,
             Self::Rules(period, hubs) => policies::rules(history, report, period, hubs)?,

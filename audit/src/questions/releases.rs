@@ -10,6 +10,7 @@ use super::table::{QuestionError, Row, Table, time};
 use crate::facts::Release;
 use crate::history::{History, Holding, LogHistory};
 use crate::report::Report;
+use crate::titles::Titles;
 use crate::words::{count, list, thousands};
 
 const COLUMNS: &[&str] = &[
@@ -32,8 +33,13 @@ const COLUMNS: &[&str] = &[
     "destroyed",
     "kept_on",
     "leaf",
+    "format",
+    "unverified_title",
 ];
-const MAIN_COLUMNS: &[&str] = &["time", "from", "to", "tlp", "named", "object", "version", "units", "state"];
+const MAIN_COLUMNS: &[&str] = &["time", "from", "to", "tlp", "named", "object", "format", "version", "units", "state"];
+/// Where a bundle has titles, they take the place of the figures.
+const TITLED_COLUMNS: &[&str] =
+    &["time", "from", "to", "tlp", "named", "object", "format", "state", "unverified_title"];
 
 /// Which releases are asked for. An empty list admits everything.
 #[derive(Clone, Debug, Default)]
@@ -61,20 +67,21 @@ struct Selected<'h> {
 pub(super) fn table<'h>(
     history: &'h History,
     filter: &'h ReleaseFilter,
-    report: &Report,
+    report: &'h Report,
 ) -> Result<Table<'h>, QuestionError> {
     let find = |names| history.names.find(names).map_err(QuestionError::UnknownHub);
     let (from, to) = (find(&filter.from)?, find(&filter.to)?);
     let mut releases = history.releases();
     releases.retain(|(log, release)| admits(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time)));
     let selected = Selected { history, filter, from, to, releases };
+    let titles = &report.titles;
     Ok(Table {
         summary: selected.summary(report),
         columns: COLUMNS,
-        main_columns: MAIN_COLUMNS,
+        main_columns: if titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS },
         rows: Box::new(move |sink| {
             let mut wanted = selected.holdings().filter(|(.., holding)| !(filter.unnamed && holding.is_named));
-            wanted.try_for_each(|(log, release, holding)| sink(&row(history, log, release, &holding)))
+            wanted.try_for_each(|(log, release, holding)| sink(&row(history, titles, log, release, &holding)))
         }),
     })
 }
@@ -132,7 +139,7 @@ impl<'h> Selected<'h> {
     }
 }
 
-fn row(history: &History, log: &LogHistory, release: &Release, holding: &Holding<'_>) -> Row {
+fn row(history: &History, titles: &Titles, log: &LogHistory, release: &Release, holding: &Holding<'_>) -> Row {
     let names = &history.names;
     vec![
         time(release.time),
@@ -154,5 +161,7 @@ fn row(history: &History, log: &LogHistory, release: &Release, holding: &Holding
         time(holding.destroyed),
         holding.kept_on.into(),
         release.leaf.into(),
+        release.format.as_deref().into(),
+        titles.get(&log.id, &release.object).into(),
     ]
 }

@@ -14,7 +14,7 @@ use crate::facts::Table;
 use crate::release::judge;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
-use crate::words::{chain, plain};
+use crate::words::{chain, format_name, plain};
 
 impl Records<'_, '_> {
     pub(super) fn release(&mut self, at: &Place<'_>, opening: &Opening, audit: Option<&[u8]>, gathered: &mut Gathered) {
@@ -68,7 +68,8 @@ impl Records<'_, '_> {
         };
         let key = (self.log, share.uuid, share.version);
         let how = if at.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
-        let what = format!("view published {how}, {} {}", share.marking.tlp, share.marking.pap);
+        let (marking, format) = (&share.marking, format_name(&share.media_type));
+        let what = format!("view published {how}, {} {}, format {format}", marking.tlp, marking.pap);
         gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
         self.audiences.note_view(at.index);
         let Some(audit) = audit else {
@@ -89,7 +90,7 @@ impl Records<'_, '_> {
             };
             return gathered.findings.of_leaf(verdict, &self.log, at.index, what);
         };
-        self.out.facts.view(release.index.0, at.index, Some(share.marking.tlp));
+        self.out.facts.view(release.index.0, at.index, Some((marking.tlp, format.as_str())));
         let permitted = release.publish(&share, &audit, at.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {

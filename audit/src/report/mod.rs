@@ -1,5 +1,6 @@
 //! The result: deterministic JSON, whose digest is its name, and a text for people.
 
+mod confirmation;
 mod limits;
 mod text;
 
@@ -10,6 +11,7 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+pub(crate) use self::confirmation::Confirmation;
 use crate::alerts::AlertReport;
 use crate::anchor::Anchoring;
 use crate::bundle::Bundle;
@@ -25,6 +27,7 @@ use crate::request::{Options, Request};
 pub use crate::scope::ChosenBy;
 use crate::signature::Signed;
 use crate::suspensions::{SuspensionReport, Suspensions};
+use crate::titles::Titles;
 use crate::verdict::Verdict;
 use crate::words::plain;
 
@@ -60,6 +63,9 @@ pub struct Report {
     pub rosters: Option<RosterReport>,
     /// Logs in ascending id.
     pub logs: Vec<LogReport>,
+    /// Absent where the records do not verify, or are tied to nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) confirmation: Option<Confirmation>,
     /// Objects by log, uuid and version.
     pub objects: Vec<Journey>,
     /// Objects left out.
@@ -74,6 +80,8 @@ pub struct Report {
     pub decision_inputs: DecisionInputs,
     /// What the evidence cannot show.
     pub limits: Limits,
+    #[serde(skip)]
+    pub(crate) titles: Titles,
     #[serde(skip)]
     worst: Verdict,
 }
@@ -149,6 +157,8 @@ pub struct LogReport {
     pub scope_end: u64,
     /// Confirmations.
     pub confirmations: Option<Anchoring>,
+    /// Everything in the log that is dated up to this time is confirmed as demanded; none if no leaf is.
+    pub confirmed_until: Option<u64>,
     /// The hub's last word, if it left in order.
     pub departure: Option<Departure>,
     /// What the log says of the policies in force, oldest first.
@@ -174,6 +184,7 @@ pub(crate) struct Replayed {
     pub(crate) logs: Vec<LogReport>,
     pub(crate) rosters: Option<RosterReport>,
     pub(crate) alerts: AlertReport,
+    pub(crate) titles: Titles,
 }
 
 impl BundleReport {
@@ -206,7 +217,13 @@ impl RosterReport {
 }
 
 impl LogReport {
-    pub(crate) fn of(replay: &LogReplay, in_scope: bool, confirmations: Anchoring, worst: Option<Verdict>) -> Self {
+    pub(crate) fn of(
+        replay: &LogReplay,
+        in_scope: bool,
+        confirmations: Anchoring,
+        confirmed_until: Option<u64>,
+        worst: Option<Verdict>,
+    ) -> Self {
         let witnessed = confirmations.confirmed_size >= replay.records.scope_end;
         let base = match (witnessed, replay.prologue.is_some()) {
             (true, false) => Verdict::Witnessed,
@@ -228,6 +245,7 @@ impl LogReport {
             newest: Some(replay.newest.0),
             scope_end: replay.records.scope_end,
             confirmations: Some(confirmations),
+            confirmed_until,
             departure: replay.records.departure.clone(),
             policies: replay.records.policies.changes.clone(),
             policies_omitted: replay.records.policies.omitted,
@@ -252,6 +270,7 @@ impl LogReport {
             newest: None,
             scope_end: listed.size.0,
             confirmations: None,
+            confirmed_until: None,
             departure: None,
             policies: Vec::new(),
             policies_omitted: 0,
@@ -269,7 +288,7 @@ impl Report {
         replayed: Replayed,
         mut gathered: Gathered,
     ) -> Self {
-        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts } = replayed;
+        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts, titles } = replayed;
         if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
             gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
@@ -279,6 +298,7 @@ impl Report {
         // Without any of the three nothing was shown, and nothing is no pass.
         let worst = worst.unwrap_or(Verdict::Incomplete);
         let limits = Limits::of(request, options, &logs);
+        let confirmation = Confirmation::of(&request.demand, &logs).filter(|_| worst < Verdict::Unanchored);
         let (objects, objects_omitted) = gathered.journeys.into_parts();
         let (findings, findings_omitted) = gathered.findings.into_parts();
         Self {
@@ -294,6 +314,7 @@ impl Report {
             bundles,
             rosters,
             logs,
+            confirmation,
             objects,
             objects_omitted,
             alerts,
@@ -301,6 +322,7 @@ impl Report {
             findings_omitted,
             decision_inputs: DecisionInputs { verified: VERIFIED_INPUTS, claimed: CLAIMED_INPUTS },
             limits,
+            titles,
             worst,
         }
     }
@@ -308,6 +330,11 @@ impl Report {
     /// The verdict.
     pub fn verdict(&self) -> Verdict {
         self.worst
+    }
+
+    /// In sentences: when a leaf counts as confirmed, how far each log in scope is, and what to do if that is not far enough.
+    pub fn confirmation_in_words(&self) -> Vec<String> {
+        self.confirmation.as_ref().map(Confirmation::sentences).unwrap_or_default()
     }
 
     /// The JSON: the bytes that the result's name is the digest of.

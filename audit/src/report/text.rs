@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use cresset_protocol::ids::{LogId, ObjectUuid};
+
 use super::{ChosenBy, LogReport, Report};
 use crate::alerts::elapsed;
 use crate::finding::Finding;
@@ -52,6 +54,9 @@ impl Report {
             writeln!(out, "bundle {}: {} files, {} bytes, {signed}", bundle.digest, bundle.files, bundle.bytes)?;
         }
         self.write_scope(out)?;
+        if self.confirmation.is_some() {
+            writeln!(out, "\nConfirmation\n  {}", self.confirmation_in_words().join("\n  "))?;
+        }
         self.write_findings(out)?;
         self.logs.iter().try_for_each(|log| log.write_text(out))?;
         self.write_alerts(out)?;
@@ -112,6 +117,10 @@ impl Report {
     fn write_objects(&self, out: &mut String) -> std::fmt::Result {
         for journey in &self.objects {
             writeln!(out, "\nObject {} version {} of {}", journey.object, journey.version, self.name_of(&journey.log))?;
+            let key = LogId::from_hex(&journey.log).ok().zip(ObjectUuid::parse_hyphenated(&journey.object).ok());
+            if let Some(title) = key.and_then(|(log, object)| self.titles.get(&log, &object)) {
+                writeln!(out, "  unverified title: {title}")?;
+            }
             for step in &journey.steps {
                 writeln!(out, "  {}  {} leaf {}: {}", when(step.time), step.by, step.index, step.what)?;
             }
@@ -121,6 +130,9 @@ impl Report {
         }
         if self.objects_omitted > 0 {
             writeln!(out, "\nand {} more leaves of further objects", self.objects_omitted)?;
+        }
+        if !self.objects.is_empty() {
+            writeln!(out, "\n{}", self.titles.notes().join("\n"))?;
         }
         Ok(())
     }

@@ -57,7 +57,9 @@ pub fn replay(request: &Request<'_>) -> Report {
     if report.findings.is_empty() {
         let ours = serde_json::to_value(&report.logs).unwrap();
         let summary = |logs: &Value, confirmed: &str| {
-            let row = |log: &Value| json!([log["origin"], log["size"], log["in_scope"], log.pointer(confirmed)]);
+            let row = |log: &Value| {
+                json!([log["origin"], log["size"], log["in_scope"], log.pointer(confirmed), log["confirmed_until"]])
+            };
             let mut rows: Vec<String> = logs.as_array().unwrap().iter().map(|log| row(log).to_string()).collect();
             rows.sort();
             rows

@@ -3,10 +3,12 @@
 
 mod alerts;
 mod archives;
+mod confirmation;
 mod months;
 mod page;
 mod questions;
 mod timestamps;
+mod titles;
 
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};

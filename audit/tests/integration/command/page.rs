@@ -4,7 +4,9 @@ use super::months::{AT, Months};
 use crate::support::with_manifest;
 
 fn page(months: &Months, bundles: &str, code: i32) -> String {
-    months.run(&format!("replay {bundles} --html page.html")).expect(code, &["result sha256:"]);
+    months
+        .run(&format!("replay {bundles} --html page.html"))
+        .expect(code, &["result sha256:", "Wrote the page to /", "/page.html\n"]);
     std::fs::read_to_string(months.path("page.html")).unwrap()
 }
 

@@ -1,0 +1,93 @@
+//! Confirmation in sentences: the rule, how far each log in scope meets it, and what to do if that is not far enough.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::LogReport;
+use crate::anchor::Anchoring;
+use crate::demand::Demand;
+use crate::words::when;
+
+/// Options are in backticks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Confirmation {
+    pub(crate) rule: String,
+    /// One for each log in scope.
+    pub(crate) logs: Vec<String>,
+    /// Absent if nothing is missing.
+    pub(crate) remedy: Option<String>,
+}
+
+impl Confirmation {
+    /// `None` if no log in scope was replayed.
+    pub(super) fn of(demand: &Demand, logs: &[LogReport]) -> Option<Self> {
+        let in_scope = logs.iter().filter(|log| log.in_scope);
+        let logs: Vec<(&LogReport, &Anchoring)> =
+            in_scope.filter_map(|log| Some((log, log.confirmations.as_ref()?))).collect();
+        let rules: BTreeSet<String> = logs.iter().map(|(_, votes)| rule(demand, votes)).collect();
+        let short: Vec<_> = logs.iter().copied().filter(|(log, votes)| votes.confirmed_size < log.scope_end).collect();
+        (!logs.is_empty()).then(|| Self {
+            rule: Vec::from_iter(rules).join(" "),
+            logs: logs.iter().map(|(log, votes)| extent(log, votes)).collect(),
+            remedy: (!short.is_empty()).then(|| remedy(demand, &short)),
+        })
+    }
+
+    pub(crate) fn sentences(&self) -> Vec<String> {
+        std::iter::once(&self.rule).chain(&self.logs).chain(&self.remedy).cloned().collect()
+    }
+}
+
+fn rule(demand: &Demand, votes: &Anchoring) -> String {
+    let Demand::Fraction(fraction) = demand else {
+        return "A leaf is confirmed once the quorum of the policy file has recorded it.".to_owned();
+    };
+    let (name, of) = (fraction.name(), votes.of);
+    match votes.needed {
+        Some(needed) => format!(
+            "A leaf is confirmed once it is recorded in the logs of {needed} of the {of} other Member States \
+             (`--confirmed-by {name}`)."
+        ),
+        None if of == 0 => "No other Member State has an active hub, so no leaf can be confirmed.".to_owned(),
+        None => format!(
+            "`--confirmed-by {name}` needs at least three other Member States, and this consortium has {of}, so no leaf \
+             counts as confirmed."
+        ),
+    }
+}
+
+fn extent(log: &LogReport, votes: &Anchoring) -> String {
+    let origin = &log.origin;
+    let reached = match (votes.confirmed_size.min(log.size).checked_sub(1), log.confirmed_until) {
+        (Some(last), Some(until)) => {
+            format!("{origin} is confirmed up to leaf {last}, and for everything logged until {}.", when(until))
+        }
+        _ => format!("No leaf of {origin} counts as confirmed."),
+    };
+    if votes.confirmed_size >= log.scope_end {
+        return reached;
+    }
+    let furthest = votes.votes.iter().max_by_key(|vote| vote.size).filter(|vote| vote.size > votes.confirmed_size);
+    let single = furthest.map(|vote| format!(" {} has recorded it up to leaf {}.", vote.by, vote.size - 1));
+    format!("{reached} It must be confirmed up to leaf {}.{}", log.scope_end - 1, single.unwrap_or_default())
+}
+
+fn remedy(demand: &Demand, short: &[(&LogReport, &Anchoring)]) -> String {
+    let without_quorum = short.iter().find(|(_, votes)| votes.needed.is_none());
+    match without_quorum.filter(|_| matches!(demand, Demand::Fraction(_))) {
+        Some((_, votes)) if votes.of == 0 => {
+            "A new export does not help. Accept the signatures alone with `--require signed-only`.".to_owned()
+        }
+        Some(_) => "A new export does not help. Accept one confirmation with `--confirmed-by any`.".to_owned(),
+        None => {
+            // `None` is the least: one log without any confirmation leaves no period to suggest.
+            let until = short.iter().map(|(log, _)| log.confirmed_until).min().flatten();
+            let earlier = until.map(|until| format!(", or end the audit with `--until {}`", when(until)));
+            format!(
+                "Hubs that are connected confirm within two minutes. Ask for a new export{}.",
+                earlier.unwrap_or_default()
+            )
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The titles that hubs added to their bundles. They are neither signed nor committed to, so they are shown as the hub's word and have no
+//! part in a verdict or in the result's digest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{LogId, ObjectUuid};
+use serde::Deserialize;
+
+use crate::bundle::Bundle;
+use crate::source::TITLES_PATH;
+use crate::words::{chain, plain};
+
+const FILE_BYTES_MAX: usize = 256 << 20;
+
+/// Titles by the log that released the object. A hub can name only its own objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Titles {
+    by_log: BTreeMap<LogId, BTreeMap<ObjectUuid, String>>,
+    /// Why a hub's titles are not shown.
+    faults: BTreeSet<String>,
+}
+
+#[derive(Deserialize)]
+struct Line {
+    object: String,
+    title: String,
+}
+
+impl Titles {
+    pub(crate) fn of(bundles: &[Bundle<'_>]) -> Self {
+        let mut titles = Self::default();
+        for bundle in bundles {
+            let Some(own) = bundle.proven_own_log() else { continue };
+            let file = bundle.unlisted(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| chain(&error));
+            match file.and_then(|file| parse(&file.unwrap_or_default())) {
+                Ok(found) => titles.by_log.entry(own.log).or_default().extend(found),
+                Err(why) => {
+                    let origin = &own.origin;
+                    titles.faults.insert(format!("The titles of {origin} are not shown: {why}. Ask for a new export."));
+                }
+            }
+        }
+        titles
+    }
+
+    pub(crate) fn get(&self, log: &LogId, object: &ObjectUuid) -> Option<&str> {
+        self.by_log.get(log)?.get(object).map(String::as_str)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_log.values().all(BTreeMap::is_empty)
+    }
+
+    /// What a reader must know about the titles, or about their absence.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let general = if self.is_empty() {
+            "There are no titles. A hub can add them with `cresset export --titles`."
+        } else {
+            "Titles are the exporting hub's unverified word, as of the export. Withdrawn objects have none, and TLP:RED \
+             ones only if the hub chose so."
+        };
+        std::iter::once(general.to_owned()).chain(self.faults.iter().cloned()).collect()
+    }
+}
+
+fn parse(file: &[u8]) -> Result<Vec<(ObjectUuid, String)>, String> {
+    let lines = (1u64..).zip(file.split(|byte| *byte == b'\n')).filter(|(_, line)| !line.is_empty());
+    let entry = |(number, line): (u64, &[u8])| {
+        let entry = serde_json::from_slice::<Line>(line).ok();
+        let entry = entry.and_then(|line| Some((ObjectUuid::parse_hyphenated(&line.object).ok()?, plain(&line.title))));
+        entry.ok_or_else(|| format!("line {number} of `{TITLES_PATH}` is not a UUID with a title"))
+    };
+    lines.map(entry).collect()
+}

@@ -1,0 +1,38 @@
+//! What an auditor is told about confirmations, and that the advice works.
+
+use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use super::months::{AT, Months, time};
+
+#[test]
+fn an_export_right_after_activity_names_the_period_that_is_confirmed() {
+    let mut months = Months::pass();
+    months.traffic.set_clocks(time("2027-04-04T12:00:00Z"));
+    months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
+    months.traffic.story.logs[AT].checkpoint();
+    months.write("fresh", &months.traffic.export(AT));
+    let rule = "2 of the 3 other Member States";
+    let (extent, until) = ("for everything logged until 2027-04-04T11:59:59Z", "--until 2027-04-04T11:59:59Z");
+    for command in
+        ["replay fresh.tar", "replay fresh.tar --json", "replay fresh.tar --html page.html", "releases fresh.tar"]
+    {
+        months.run(command).expect(10, &[rule, extent, until]);
+    }
+    let page = std::fs::read_to_string(months.path("page.html")).unwrap();
+    assert!(page.contains(rule) && page.contains(extent) && page.contains(&format!("<code>{until}</code>")), "{page}");
+
+    let confirmed = months.run(&format!("replay fresh.tar {until} --json")).expect(0, &[extent]).json();
+    assert!(confirmed["confirmation"]["remedy"].is_null(), "{confirmed}");
+}
+
+#[test]
+fn too_few_states_for_a_majority_are_named_as_the_cause() {
+    let mut months = Months::pass();
+    months.traffic.story.consortium.change(|body| body.hubs[3].status = HubStatus::Suspended);
+    months.write("small", &months.traffic.export(AT));
+    let told =
+        ["this consortium has 2", "has recorded it up to leaf", "A new export does not help", "--confirmed-by any"];
+    months.run("replay small.tar").expect(10, &told);
+    months.run("replay small.tar --confirmed-by any").expect(0, &["1 of the 2 other Member States"]);
+}
