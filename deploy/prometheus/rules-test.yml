@@ -104,6 +104,7 @@ tests:
       - {series: 'cresset_target_failing{kind="feed",name="osint"}', values: '0x9 1x4 0x9 1x44 0x20'}
       - {series: 'cresset_target_failing{kind="taxii",name="partner"}', values: '0x9 1x4 0x9 1x44 0x20'}
       - {series: 'cresset_target_failing{kind="csaf",name="vendor"}', values: '0x9 1x4 0x9 1x44 0x20'}
+      - {series: 'cresset_target_failing{kind="exploited",name="kev"}', values: '0x9 1x4 0x9 1x44 0x20'}
       - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: '0x9 1x4 0x9 1x44 0x20'}
       - {series: 'cresset_target_failing{kind="siem",name="soc"}', values: '0x9 1x4 0x9 1x44 0x20'}
       - {series: 'cresset_target_failing{kind="notify",name="duty"}', values: '0x9 1x4 0x9 1x44 0x20'}
@@ -120,6 +121,7 @@ tests:
           - {labels: '{alertname="CressetSourceFailing",kind="feed",name="osint"}', value: 1}
           - {labels: '{alertname="CressetSourceFailing",kind="taxii",name="partner"}', value: 1}
           - {labels: '{alertname="CressetSourceFailing",kind="csaf",name="vendor"}', value: 1}
+          - {labels: '{alertname="CressetSourceFailing",kind="exploited",name="kev"}', value: 1}
           - {labels: '{alertname="CressetDeliveryFailing",kind="lake",name="tables"}', value: 1}
           - {labels: '{alertname="CressetDeliveryFailing",kind="siem",name="soc"}', value: 1}
           - {labels: '{alertname="CressetDeliveryFailing",kind="notify",name="duty"}', value: 1}

@@ -7,6 +7,7 @@ use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use cresset_analysis::exploited;
 use cresset_csaf::{ProviderConfig, SourceConfig};
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage, Withdrawal};
@@ -55,6 +56,8 @@ pub(crate) struct Config {
     pub(crate) csaf_provider: ProviderConfig,
     /// CSAF providers whose advisories this hub publishes.
     pub(crate) csaf: Vec<SourceConfig>,
+    /// Files and URLs with lists of exploited vulnerabilities.
+    pub(crate) exploited: Vec<exploited::SourceConfig>,
     /// Search engines and syslog servers that get indicators.
     pub(crate) siem: Vec<cresset_siem::SiemConfig>,
     /// Directories and buckets that hold tables or the log.
@@ -98,6 +101,8 @@ struct File {
     #[serde(default)]
     csaf: Vec<SourceConfig>,
     #[serde(default)]
+    exploited: Vec<exploited::SourceConfig>,
+    #[serde(default)]
     siem: Vec<cresset_siem::SiemConfig>,
     #[serde(default)]
     lake: Vec<cresset_lake::LakeConfig>,
@@ -139,6 +144,7 @@ impl From<File> for Config {
             notify: file.notify,
             csaf_provider: file.csaf_provider,
             csaf: file.csaf,
+            exploited: file.exploited,
             siem: file.siem,
             lake: file.lake,
         }
@@ -205,6 +211,7 @@ impl Config {
         if let Some(source) = config.taxii.iter().find(|source| !names.insert(source.name.clone())) {
             return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name: source.name.clone() });
         }
+        exploited::check_sources(&config.exploited).map_err(ConfigError::Exploited)?;
         cresset_siem::check_distinct(&config.siem).map_err(|(name, source)| ConfigError::Siem { name, source })?;
         match &config.hub.former_keys {
             Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
@@ -283,6 +290,9 @@ pub(crate) enum ConfigError {
     /// The time-stamp authority.
     #[error("[timestamps] cannot be used")]
     Timestamps(#[source] cresset_gateway::outbound::OutboundError),
+    /// A source of exploited vulnerabilities.
+    #[error("{0}")]
+    Exploited(String),
     /// A SIEM stream.
     #[error("[[siem]] `{name}` cannot be used")]
     Siem {

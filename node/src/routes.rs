@@ -14,9 +14,9 @@ use cresset_control::listing::{self, Listing};
 use cresset_control::socket::Caller;
 use cresset_control::subject::{self, SubjectRequests};
 use cresset_control::{
-    accounts, alerts, benign, blocklist, connectors, consent, contacts, contributions, convert, disk, explain, export,
-    holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders, pivot, plans, policy,
-    publish, recovery, renewal, review, roster, search, siem, status, taxii, withdrawals,
+    accounts, alerts, benign, blocklist, connectors, consent, contacts, contributions, convert, disk, explain,
+    exploited, export, holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders,
+    pivot, plans, policy, publish, recovery, renewal, review, roster, search, siem, status, taxii, withdrawals,
 };
 use cresset_gateway::accounts::AccountAdmin;
 use cresset_hub::error::ServiceError;
@@ -139,6 +139,9 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .with_state(gateways.alerts.clone())
         .route(cresset_api::blocklist::ROUTE, get(blocklist::status).post(blocklist::order))
         .with_state((block_lists.clone(), control.orders.clone()))
+        .route("/v1/exploited", get(exploited::list).post(exploited::import))
+        .route("/v1/exploited/{cve}", get(exploited::show))
+        .with_state((gateways.exploited.lists.clone(), control.orders.clone()))
         .route("/v1/siem", get(siem::list))
         .with_state(gateways.siem.clone())
         .route("/v1/lake", get(lake::list))

@@ -19,6 +19,7 @@ CONNECTORS = [
     ("feed", "osint", "CressetSourceFailing", 'url = "{url}/feed"\nevery = "2s"'),
     ("taxii", "partner", "CressetSourceFailing", 'url = "{url}/taxii"\nevery = "2s"'),
     ("csaf", "vendor", "CressetSourceFailing", 'url = "{url}/csaf/provider-metadata.json"\nallow_unsigned = true\nevery = "2s"'),
+    ("exploited", "kev", "CressetSourceFailing", 'url = "{url}/kev/catalogue.json"\nevery = "2s"'),
     (
         "lake",
         "tables",
@@ -115,6 +116,8 @@ def wait_for_everything(hub: Hub, peers: Peers, label: str, pulled: list[str], s
     pushed = f"{label}.hub.outage.example"
     for value in pulled:
         eventually(f"{value} at the hub", lambda value=value: hub.run("search", value, codes=None)["values"][0]["objects"])
+    cve = peers.exploited[-1]["cveID"]
+    eventually(f"{cve} as exploited", lambda: hub.run("exploited", "show", cve, codes=None)["status"] == "exploited")
     eventually("the event at MISP", lambda: any(one["Event"]["info"] == pushed for one in list(peers.misp.values())))
     eventually("the indicator at the SIEM", lambda: pushed.encode() in peers.indexed)
     eventually("the alert at the webhook", lambda: f"Alert {label}".encode() in peers.notices)

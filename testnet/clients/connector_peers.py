@@ -46,6 +46,7 @@ class Peers:
         self.feed: dict[str, Any] = {}
         self.taxii: list[dict[str, Any]] = []
         self.advisories: dict[str, Any] = {}
+        self.exploited: list[dict[str, str]] = []
         self.bucket: dict[str, bytes] = {}
         self.indexed, self.notices = b"", b""
         self.server: ThreadingHTTPServer | None = None
@@ -111,6 +112,7 @@ class Peers:
                 events[new["Event"]["uuid"]] = new
             self.taxii.append({**indicator, **pattern, "created": now, "modified": now, "valid_from": now})
             self.advisories[f"2026/outage-{label}.json"] = advisory
+            self.exploited.append({"cveID": cve, "dateAdded": now[:10]})
         return [*domains, cve]
 
     def respond(self, method: str, target: str, body: bytes) -> Response:
@@ -132,6 +134,8 @@ class Peers:
                 return 200, "".join(f'"{name}","2026-09-14T08:00:00Z"\n' for name in self.advisories).encode()
             case "csaf":
                 return found(self.advisories.get(path))
+            case "kev":
+                return 200, {"count": len(self.exploited), "vulnerabilities": self.exploited}
             case "bucket":
                 return self.as_bucket(method, path, query, body)
             case "siem" if path.endswith("/_bulk"):

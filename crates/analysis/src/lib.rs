@@ -6,6 +6,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod error;
+pub mod exploited;
 pub mod export;
 pub mod lookup;
 mod mention;

@@ -16,6 +16,7 @@ pub mod documents;
 pub mod error;
 pub mod evidence;
 pub mod exit_code;
+pub mod exploited;
 pub mod export;
 pub mod files;
 mod folder;

@@ -17,6 +17,7 @@ pub mod contributions;
 pub mod convert;
 pub mod disk;
 pub mod explain;
+pub mod exploited;
 pub mod export;
 #[cfg(test)]
 mod fixture;

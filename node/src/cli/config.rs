@@ -112,6 +112,17 @@ fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<S
         let url = source.url.as_str().split(['?', '#']).next().unwrap_or_default();
         add("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
     }
+    for source in &config.exploited {
+        if let Some(url) = source.url.as_deref().and_then(|url| url.split(['?', '#']).next()) {
+            add("exploited", &source.name, url, source.egress(), None);
+        }
+    }
+    for (name, file) in config.exploited.iter().filter_map(|source| Some((&source.name, source.file.as_ref()?))) {
+        settings.push(("exploited", format!("{name}: {}", file.display())));
+        if !file.is_file() {
+            warnings.push(format!("[[exploited]] `{name}` cannot be used: there is no file `{}`", file.display()));
+        }
+    }
     warnings
 }
 

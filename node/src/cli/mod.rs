@@ -29,9 +29,9 @@ use cresset_commands::query::{self, LogArguments, LogCommand};
 use cresset_commands::renew::{self, CrlCommand};
 use cresset_commands::roster::{self, RosterCommand};
 use cresset_commands::{
-    account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, export, generation, impact,
-    lake, leaving, legal_hold, list, lookup, marking, misp, notify, orders, plan, policy, publish, related, review,
-    search, siem, static_log, subject, taxii, withdraw,
+    account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, exploited, export,
+    generation, impact, lake, leaving, legal_hold, list, lookup, marking, misp, notify, orders, plan, policy, publish,
+    related, review, search, siem, static_log, subject, taxii, withdraw,
 };
 
 use self::config::ConfigCommand;
@@ -135,6 +135,9 @@ pub(crate) enum Command {
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::BenignCommand),
+    /// Load and look up vulnerabilities that are known to be exploited (CISA KEV, EUVD).
+    #[command(subcommand)]
+    Exploited(exploited::ExploitedCommand),
     /// List the objects that arrived or were published, newest first.
     List(list::ListArguments),
     /// Show an object with its content and its place in the log.
@@ -253,6 +256,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
         Command::Benign(command) => benign::run(&client(config)?, command, output),
+        Command::Exploited(command) => exploited::run(&client(config)?, command, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
             LogCommand::Fsck(arguments) => return fsck::run(&Config::load(config)?, arguments, output),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use axum::Router;
 use cresset_alerts::Alerts;
 use cresset_analysis::AnalysisGateway;
+use cresset_analysis::exploited::ExploitedGateway;
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_feeds::FeedsGateway;
 use cresset_gateway::accounts::Accounts;
@@ -43,6 +44,7 @@ pub(crate) struct Gateways {
     pub(crate) lakes: Arc<Lakes>,
     pub(crate) siem: Arc<SiemGateway>,
     pub(crate) feeds: Arc<FeedsGateway>,
+    pub(crate) exploited: Arc<ExploitedGateway>,
     intelmq: Arc<IntelMqGateway>,
     mcp: Arc<McpGateway>,
 }
@@ -70,7 +72,22 @@ impl Gateways {
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
         let mcp = Arc::new(McpGateway::new(&context, config));
         let feeds = Arc::new(FeedsGateway::new(&context));
-        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, lakes, siem, csaf, feeds, intelmq, mcp })
+        let exploited = Arc::new(ExploitedGateway::new(&context, &[]));
+        Ok(Self {
+            context,
+            console: None,
+            exploited,
+            misp,
+            taxii,
+            alerts,
+            notify: None,
+            lakes,
+            siem,
+            csaf,
+            feeds,
+            intelmq,
+            mcp,
+        })
     }
 
     /// With the operator's CSAF settings in place of the defaults.
@@ -78,12 +95,13 @@ impl Gateways {
         Self { csaf: Arc::new(CsafGateway::new(&self.context, provider, sources)), ..self }
     }
 
-    /// With the lakes, TAXII collections and SIEMs of the configuration, which only the writer runs.
+    /// With the lakes, TAXII collections, SIEMs and lists of exploited vulnerabilities of the configuration, which only the writer runs.
     pub(crate) fn with_connectors(self, node: &Node, config: &Config) -> Self {
         Self {
             lakes: Arc::new(Lakes::new(&self.context, &node.services.log, &config.lake)),
             taxii: Arc::new(TaxiiGateway::new(&self.context, &config.taxii)),
             siem: Arc::new(SiemGateway::new(&self.context, &config.siem)),
+            exploited: Arc::new(ExploitedGateway::new(&self.context, &config.exploited)),
             ..self
         }
     }
@@ -108,6 +126,7 @@ impl Gateways {
             self.intelmq.clone(),
             self.mcp.clone(),
             self.alerts.clone(),
+            self.exploited.clone(),
             self.feeds.clone(),
             Arc::new(AnalysisGateway::new(&self.context)),
         ];
@@ -134,6 +153,7 @@ impl Gateways {
             IntelMqGateway::describe(),
             McpGateway::describe(),
             Alerts::describe(),
+            ExploitedGateway::describe(),
             FeedsGateway::describe(),
             AnalysisGateway::describe(),
         ])

@@ -42,6 +42,7 @@ impl TestNode {
             notify: Vec::new(),
             csaf_provider: ProviderConfig::default(),
             csaf: Vec::new(),
+            exploited: Vec::new(),
             siem: Vec::new(),
             lake: Vec::new(),
         };

@@ -40,6 +40,7 @@ impl Connection {
             "feed" => "MISP feed",
             "taxii" => "TAXII",
             "csaf" => "CSAF",
+            "exploited" => "Exploited vulnerabilities",
             "notify" => "Notifications",
             "lake" => "Data lake",
             "siem" => "SIEM",
