@@ -10,6 +10,7 @@ use axum::Router;
 use cresset_alerts::Alerts;
 use cresset_analysis::AnalysisGateway;
 use cresset_analysis::exploited::ExploitedGateway;
+use cresset_constituents::ConstituentsGateway;
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_feeds::FeedsGateway;
 use cresset_gateway::accounts::Accounts;
@@ -44,6 +45,7 @@ pub(crate) struct Gateways {
     pub(crate) lakes: Arc<Lakes>,
     pub(crate) siem: Arc<SiemGateway>,
     pub(crate) feeds: Arc<FeedsGateway>,
+    pub(crate) constituents: Arc<ConstituentsGateway>,
     pub(crate) exploited: Arc<ExploitedGateway>,
     intelmq: Arc<IntelMqGateway>,
     mcp: Arc<McpGateway>,
@@ -72,6 +74,7 @@ impl Gateways {
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
         let mcp = Arc::new(McpGateway::new(&context, config));
         let feeds = Arc::new(FeedsGateway::new(&context));
+        let constituents = Arc::new(ConstituentsGateway::new(&context));
         let exploited = Arc::new(ExploitedGateway::new(&context, &[]));
         Ok(Self {
             context,
@@ -85,6 +88,7 @@ impl Gateways {
             siem,
             csaf,
             feeds,
+            constituents,
             intelmq,
             mcp,
         })
@@ -128,6 +132,7 @@ impl Gateways {
             self.alerts.clone(),
             self.exploited.clone(),
             self.feeds.clone(),
+            self.constituents.clone(),
             Arc::new(AnalysisGateway::new(&self.context)),
         ];
         all.extend(self.notify.clone().map(|notify| notify as Arc<dyn Gateway>));
@@ -155,6 +160,7 @@ impl Gateways {
             Alerts::describe(),
             ExploitedGateway::describe(),
             FeedsGateway::describe(),
+            ConstituentsGateway::describe(),
             AnalysisGateway::describe(),
         ])
     }

@@ -1,0 +1,241 @@
+//! What a CSAF advisory says about a registered product.
+
+mod name;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod version;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use cresset_interop::assets::Product;
+use serde_json::Value;
+
+use self::name::Fit;
+pub(crate) use self::name::Name;
+use self::tree::{Listed, Place, Tree, list, text};
+use crate::reason::{Fix, Reason, Status, Vulnerability};
+
+/// What an advisory states about a product.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stated {
+    Affected,
+    FirstAffected,
+    LastAffected,
+    UnderInvestigation,
+    NotAffected,
+    Fixed,
+    /// It names the product without a status.
+    Nothing,
+}
+
+const STATUSES: [(&str, Stated); 8] = [
+    ("known_affected", Stated::Affected),
+    ("first_affected", Stated::FirstAffected),
+    ("last_affected", Stated::LastAffected),
+    ("under_investigation", Stated::UnderInvestigation),
+    ("known_not_affected", Stated::NotAffected),
+    ("fixed", Stated::Fixed),
+    ("first_fixed", Stated::Fixed),
+    ("unknown", Stated::Nothing),
+];
+
+/// Why a match is uncertain, the most telling first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Doubt {
+    Update,
+    Version,
+    Bound,
+    Platform,
+    Name,
+    NoStatus,
+}
+
+/// A certain match comes before an uncertain one.
+type Verdict = (Status, Option<Doubt>);
+
+/// The products, vulnerabilities and remediations of an advisory.
+pub(crate) struct Advisory {
+    tree: Tree,
+    /// The products of each group.
+    groups: Vec<HashSet<usize>>,
+    findings: Vec<Finding>,
+    is_exercise: bool,
+}
+
+/// One vulnerability. Products are positions in the tree's entries.
+struct Finding {
+    id: Option<String>,
+    statuses: Vec<(usize, Stated)>,
+    remediations: Vec<Remediation>,
+}
+
+struct Remediation {
+    fix: Fix,
+    products: Vec<usize>,
+    groups: Vec<usize>,
+}
+
+/// How a registered product compares with a listed one.
+#[derive(Clone, Copy)]
+struct Comparison {
+    fit: Fit,
+    is_inside: Option<bool>,
+    is_older: Option<bool>,
+}
+
+impl Doubt {
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Update => "the advisory lists only the fix, so check that it is installed",
+            Self::Version => "the versions cannot be compared",
+            Self::Bound => "the advisory gives only the first or last affected version",
+            Self::Platform => "only if it is installed on the registered product",
+            Self::Name => "only the beginning of the name is the registered one",
+            Self::NoStatus => "the advisory gives no status for it",
+        }
+    }
+}
+
+impl Advisory {
+    pub(crate) fn read(document: &Value, is_exercise: bool) -> Self {
+        let products = document.get("product_tree").unwrap_or(&Value::Null);
+        let tree = Tree::read(products);
+        let positions =
+            |parent: &Value, key: &str| Vec::from_iter(list(parent, key).filter_map(|id| tree.position(id)));
+        let groups =
+            list(products, "product_groups").map(|it| HashSet::from_iter(positions(it, "product_ids"))).collect();
+        let group_ids: HashMap<_, usize> =
+            list(products, "product_groups").map(|it| text(it, "group_id")).zip(0..).collect();
+        let remediation = |stated: &Value| Remediation {
+            fix: Fix {
+                category: text(stated, "category").unwrap_or_default().to_owned(),
+                details: text(stated, "details").unwrap_or_default().to_owned(),
+                url: text(stated, "url").map(str::to_owned),
+            },
+            products: positions(stated, "product_ids"),
+            groups: list(stated, "group_ids").filter_map(|id| group_ids.get(&id.as_str()).copied()).collect(),
+        };
+        let finding = |stated: &Value| {
+            let (status, mut statuses) = (stated.get("product_status").unwrap_or(&Value::Null), Vec::new());
+            for (key, says) in STATUSES {
+                statuses.extend(positions(status, key).into_iter().map(|at| (at, says)));
+            }
+            let own_id = list(stated, "ids").find_map(|id| text(id, "text"));
+            let id = text(stated, "cve").or(own_id).or(text(stated, "title")).map(str::to_owned);
+            Finding { id, statuses, remediations: list(stated, "remediations").map(remediation).collect() }
+        };
+        let mut findings: Vec<Finding> = list(document, "vulnerabilities").map(finding).collect();
+        // An informational advisory is about all that it names.
+        if findings.iter().all(|finding| finding.statuses.is_empty()) {
+            let statuses = (0..tree.entries.len()).map(|at| (at, Stated::Nothing)).collect();
+            findings = vec![Finding { id: None, statuses, remediations: Vec::new() }];
+        }
+        Self { tree, groups, findings, is_exercise }
+    }
+
+    /// The words of its products' names: see [`Name::key`].
+    pub(crate) fn words(&self) -> HashSet<&str> {
+        self.tree.listed.iter().flat_map(|listed| &listed.names).flat_map(Name::words).collect()
+    }
+
+    /// One reason for each status that a registered product has. No vulnerability is marked as exploited yet.
+    pub(crate) fn reasons(&self, asset: &str) -> Vec<Reason> {
+        let Some(product) = Product::read(asset) else { return Vec::new() };
+        let name = Name::of(&product);
+        let mut compared: Vec<_> =
+            self.tree.listed.iter().map(|listed| compare(&name, product.version.as_deref(), listed)).collect();
+        // An advisory that knows the product by its whole name means others by longer names.
+        let Some(best) = compared.iter().flatten().map(|it| it.fit).max() else { return Vec::new() };
+        for comparison in &mut compared {
+            comparison.take_if(|it| it.fit < best);
+        }
+        let (mut reasons, mut known) = (BTreeMap::<Verdict, Reason>::new(), HashSet::new());
+        for finding in &self.findings {
+            let Some((verdict, products)) = self.judge(finding, &compared, product.version.is_some()) else { continue };
+            let label = products.first().and_then(|at| self.tree.entries.get(*at)).map(|entry| &entry.label);
+            let reason = reasons.entry(verdict).or_insert_with(|| Reason {
+                asset: asset.to_owned(),
+                status: verdict.0,
+                value: label.cloned().unwrap_or_default(),
+                detail: verdict.1.map(Doubt::text).unwrap_or_default().to_owned(),
+                time: None,
+                exercise: self.is_exercise,
+                vulnerabilities: Vec::new(),
+                fixes: Vec::new(),
+            });
+            reason.vulnerabilities.extend(finding.id.clone().map(|id| Vulnerability { id, exploited: None }));
+            let fixes = finding.remediations.iter().filter(|one| self.applies(one, &products)).map(|one| &one.fix);
+            reason.fixes.extend(fixes.filter(|fix| known.insert((verdict, *fix))).cloned());
+        }
+        reasons.into_values().collect()
+    }
+
+    /// The most pressing verdict on one vulnerability, and the products that lead to it.
+    fn judge(
+        &self,
+        finding: &Finding,
+        compared: &[Option<Comparison>],
+        has_version: bool,
+    ) -> Option<(Verdict, BTreeSet<usize>)> {
+        let mut hits = Vec::new();
+        for (at, stated) in &finding.statuses {
+            for (listed, place) in self.tree.entries.get(*at).into_iter().flat_map(|entry| &entry.parts) {
+                hits.extend(compared.get(*listed).copied().flatten().map(|it| (*at, *stated, *place, it)));
+            }
+        }
+        let own = || hits.iter().filter(|(_, _, place, _)| *place == Place::Itself);
+        let is_cleared = own().any(|(_, stated, _, it)| {
+            let is_safe = matches!(stated, Stated::NotAffected | Stated::Fixed);
+            is_safe && has_version && it.fit == Fit::Whole && it.is_inside == Some(true)
+        });
+        let lists_affected = own().any(|(_, stated, ..)| matches!(stated, Stated::Affected | Stated::LastAffected));
+        let mut verdicts = BTreeMap::<Verdict, BTreeSet<usize>>::new();
+        for (at, stated, place, comparison) in &hits {
+            let is_superfluous = *stated == Stated::Fixed && *place == Place::Itself && lists_affected;
+            let verdict = verdict(*stated, *place, *comparison).filter(|_| !is_superfluous);
+            if let Some(verdict) = verdict.filter(|(_, doubt)| doubt.is_none() || !is_cleared) {
+                verdicts.entry(verdict).or_default().insert(*at);
+            }
+        }
+        verdicts.pop_first()
+    }
+
+    fn applies(&self, remediation: &Remediation, products: &BTreeSet<usize>) -> bool {
+        let mut groups = remediation.groups.iter().filter_map(|at| self.groups.get(*at));
+        remediation.products.iter().any(|at| products.contains(at))
+            || groups.any(|group| products.iter().any(|at| group.contains(at)))
+    }
+}
+
+/// A product without a version stands for all its versions.
+fn compare(name: &Name, version: Option<&str>, listed: &Listed) -> Option<Comparison> {
+    // Packages of different ecosystems share names.
+    let by_package = name.is_package() && listed.names.iter().any(Name::is_package);
+    let fit = listed.names.iter().filter(|it| it.is_package() || !by_package).filter_map(|it| name.fit(it)).max()?;
+    Some(Comparison {
+        fit,
+        is_inside: version.map_or(Some(true), |version| listed.versions.contain(version)),
+        is_older: version.and_then(|version| listed.versions.follow(version)),
+    })
+}
+
+fn verdict(stated: Stated, place: Place, Comparison { fit, is_inside, is_older }: Comparison) -> Option<Verdict> {
+    let (is_itself, uncertain) = (place == Place::Itself, |doubt| Some((Status::Uncertain, Some(doubt))));
+    match (stated, is_inside) {
+        (Stated::NotAffected, _) => None,
+        // Red Hat and others list only what has the fix.
+        (Stated::Fixed, _) if is_itself && is_older == Some(false) => None,
+        (Stated::Fixed, _) if is_itself => uncertain(Doubt::Update),
+        (Stated::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => uncertain(Doubt::Bound),
+        (Stated::LastAffected, Some(false)) if is_itself && is_older != Some(false) => uncertain(Doubt::Bound),
+        (_, Some(false)) => None,
+        _ if place == Place::Platform => uncertain(Doubt::Platform),
+        (Stated::Fixed, _) => uncertain(Doubt::Update),
+        (Stated::Nothing, _) => uncertain(Doubt::NoStatus),
+        (_, None) => uncertain(Doubt::Version),
+        _ if fit == Fit::Beginning => uncertain(Doubt::Name),
+        (Stated::UnderInvestigation, _) => Some((Status::UnderInvestigation, None)),
+        (Stated::Affected | Stated::FirstAffected | Stated::LastAffected, _) => Some((Status::Affected, None)),
+    }
+}

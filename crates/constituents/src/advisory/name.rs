@@ -1,0 +1,99 @@
+//! Whether a registered product is one that an advisory names.
+
+use cresset_interop::assets::{Notation, Product};
+use cresset_interop::words::each_word;
+
+/// Words that vendors add to the end of a product's name, and people leave out.
+const SUFFIXES: [&str; 2] = ["software", "firmware"];
+/// A shorter word says little about which advisories to look at.
+const KEY_BYTES_MIN: usize = 3;
+/// Words of a name that are compared.
+const WORDS_MAX: usize = 32;
+
+/// How well two names agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fit {
+    /// The advisory's name goes on, as that of a model does after its series.
+    Beginning,
+    Whole,
+}
+
+/// One name of a product, in words.
+#[derive(Clone, Debug)]
+pub(crate) struct Name {
+    notation: Notation,
+    package_type: Option<String>,
+    vendor: Vec<String>,
+    product: Vec<String>,
+}
+
+impl Name {
+    pub(super) fn new(vendor: &str, product: &str) -> Self {
+        let mut product = words(product);
+        product.truncate(WORDS_MAX);
+        if product.len() > 1 {
+            product.pop_if(|last| SUFFIXES.contains(&last.as_str()));
+        }
+        let vendor = words(vendor).into_iter().take(WORDS_MAX).collect();
+        Self { notation: Notation::Name, package_type: None, vendor, product }
+    }
+
+    pub(crate) fn of(product: &Product) -> Self {
+        let name = Self::new(product.vendor.as_deref().unwrap_or_default(), &product.name);
+        Self { notation: product.notation, package_type: product.package_type.clone(), ..name }
+    }
+
+    /// One of the [words](Self::words) of every name that it fits.
+    pub(crate) fn key(&self) -> Option<&str> {
+        let is_telling = |word: &&String| word.len() >= KEY_BYTES_MIN && word.contains(char::is_alphabetic);
+        self.product.iter().rfind(is_telling).or(self.product.last()).map(String::as_str)
+    }
+
+    pub(super) fn words(&self) -> impl Iterator<Item = &str> {
+        self.vendor.iter().chain(&self.product).map(String::as_str)
+    }
+
+    pub(super) fn is_package(&self) -> bool {
+        self.notation == Notation::Purl
+    }
+
+    /// How this registered name fits one in an advisory.
+    pub(super) fn fit(&self, named: &Self) -> Option<Fit> {
+        if self.is_package() && named.is_package() {
+            let is_same =
+                self.package_type == named.package_type && self.vendor == named.vendor && self.product == named.product;
+            return is_same.then_some(Fit::Whole);
+        }
+        // `redhat` is `Red Hat, Inc.`, and `apache` is in `org.apache.logging`.
+        let (ours, theirs) = (self.vendor.concat(), named.vendor.concat());
+        if !ours.contains(&theirs) && !theirs.contains(&ours) {
+            return None;
+        }
+        let vendor = if named.vendor.is_empty() { &self.vendor } else { &named.vendor };
+        let (ours, theirs) = (without(vendor, &self.product), without(vendor, &named.product));
+        let may_go_on = self.notation == Notation::Name && !named.is_package();
+        match theirs.strip_prefix(ours)? {
+            [] if !ours.is_empty() || self.product.ends_with(&named.product) => Some(Fit::Whole),
+            _ => may_go_on.then_some(Fit::Beginning),
+        }
+    }
+}
+
+/// The words of a name after those with which it repeats the vendor, or the vendor's first words.
+fn without<'n>(vendor: &[String], name: &'n [String]) -> &'n [String] {
+    let (mut written, mut rest) = (String::new(), name);
+    let forms: Vec<String> = (1..=vendor.len()).filter_map(|count| Some(vendor.get(..count)?.concat())).collect();
+    for (at, word) in name.iter().enumerate() {
+        written.push_str(word);
+        if forms.contains(&written) {
+            rest = name.get(at + 1..).unwrap_or_default();
+        }
+    }
+    rest
+}
+
+fn words(text: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    each_word(text, |word, _| words.push(word.to_owned()));
+    words
+}

@@ -1,0 +1,255 @@
+//! Versions and ranges of them, as vendors write them. Every answer is `None` where only a person can tell.
+
+use std::cmp::Ordering;
+
+/// Words after which a version comes before its release, oldest first.
+const PRE_RELEASES: [&str; 5] = ["dev", "alpha", "beta", "pre", "rc"];
+/// Phrases and the operators that they mean. Longer ones come before their beginnings.
+const BEFORE_VERSION: [(&str, &str); 12] = [
+    ("up to and including", "<="),
+    ("up to", "<="),
+    ("prior to", "<"),
+    ("earlier than", "<"),
+    ("before", "<"),
+    ("later than", ">"),
+    ("after", ">"),
+    ("since", ">="),
+    ("from", ">="),
+    ("through", "<="),
+    ("to", "<="),
+    ("-", "<="),
+];
+const DOWNWARDS: [&str; 5] = ["earlier", "prior", "below", "older", "lower"];
+const UPWARDS: [&str; 4] = ["later", "above", "newer", "higher"];
+const FILLERS: [&str; 6] = ["all", "version", "versions", "and", "or", "*"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part<'t> {
+    Number(u64),
+    Word(&'t str),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operator {
+    Below,
+    UpTo,
+    Is,
+    IsNot,
+    From,
+    Above,
+}
+
+/// A set of versions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Versions {
+    /// In the order of the text, and empty for all versions. `None` if the text is not understood.
+    constraints: Option<Vec<(Operator, String)>>,
+}
+
+impl Operator {
+    /// The operator at the beginning of a word, and the rest.
+    fn split(word: &str) -> (Option<Self>, &str) {
+        let signs = [
+            ("<=", Self::UpTo),
+            (">=", Self::From),
+            ("!=", Self::IsNot),
+            ("<", Self::Below),
+            (">", Self::Above),
+            ("=", Self::Is),
+        ];
+        let found = signs.into_iter().find_map(|(sign, operator)| Some((Some(operator), word.strip_prefix(sign)?)));
+        found.unwrap_or((None, word))
+    }
+
+    fn admits(self, version: &str, bound: &str) -> Option<bool> {
+        let order = compare(version, bound)?;
+        // Whoever writes `7.2` may mean all of 7.2.x.
+        let may_be_inside = order.is_gt() && continues(version, bound);
+        match self {
+            Self::Is | Self::UpTo if may_be_inside => None,
+            Self::Below => Some(order.is_lt()),
+            Self::UpTo => Some(order.is_le()),
+            Self::Is => Some(order.is_eq()),
+            Self::IsNot => Some(order.is_ne()),
+            Self::From => Some(order.is_ge()),
+            Self::Above => Some(order.is_gt()),
+        }
+    }
+}
+
+impl Versions {
+    pub(super) const ALL: Self = Self { constraints: Some(Vec::new()) };
+
+    /// One version, a `vers` range, or a range in words such as `All versions < V2.9` or `7.2.0 through 7.2.4`.
+    pub(super) fn read(text: &str) -> Self {
+        Self { constraints: constraints(&text.to_lowercase()) }
+    }
+
+    /// Whether a version is one of them.
+    pub(super) fn contain(&self, version: &str) -> Option<bool> {
+        let constraints = self.constraints.as_ref()?;
+        let (mut alternatives, mut lower, mut is_allowed) = (Vec::new(), None, Some(true));
+        for (operator, bound) in constraints {
+            let admits = operator.admits(version, bound);
+            match operator {
+                Operator::IsNot => is_allowed = both(is_allowed, admits),
+                Operator::Is => alternatives.push(admits),
+                Operator::From | Operator::Above => alternatives.extend(lower.replace(admits)),
+                Operator::Below | Operator::UpTo => alternatives.push(both(lower.take().unwrap_or(Some(true)), admits)),
+            }
+        }
+        alternatives.extend(lower);
+        let is_inside = match alternatives.is_empty() || alternatives.contains(&Some(true)) {
+            true => Some(true),
+            false => (!alternatives.contains(&None)).then_some(false),
+        };
+        both(is_allowed, is_inside)
+    }
+
+    /// Whether a version comes before all of them.
+    pub(super) fn follow(&self, version: &str) -> Option<bool> {
+        match self.constraints.as_ref()?.first()? {
+            (Operator::Is | Operator::From, first) => compare(version, first).map(Ordering::is_lt),
+            (Operator::Above, last) => compare(version, last).map(Ordering::is_le),
+            _ => Some(false),
+        }
+    }
+}
+
+fn both(one: Option<bool>, other: Option<bool>) -> Option<bool> {
+    if one == Some(false) || other == Some(false) { Some(false) } else { one.and(other) }
+}
+
+fn constraints(text: &str) -> Option<Vec<(Operator, String)>> {
+    let text = text.strip_prefix("vers:").and_then(|rest| rest.split_once('/')).map_or(text, |(_, range)| range);
+    let spaced = text.replace(['|', ',', ';'], " ").replace('<', " <").replace('>', " >");
+    let mut spaced = format!(" {} ", spaced.split_whitespace().collect::<Vec<_>>().join(" "));
+    for (phrase, sign) in BEFORE_VERSION {
+        // In `1.0 to 2.0` the first version is a bound too.
+        let joins = if sign.starts_with('<') { "~ " } else { "" };
+        spaced = spaced.replace(&format!(" {phrase} "), &format!(" {joins}{sign} "));
+    }
+    let (mut found, mut pending) = (Vec::<(Operator, String)>::new(), None);
+    for word in spaced.split_whitespace().filter(|word| !FILLERS.contains(word)) {
+        let (operator, version) = Operator::split(word);
+        pending = operator.or(pending);
+        let last = found.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Operator::Is);
+        match (version, last) {
+            ("", _) | ("~", None) => {}
+            ("~", Some(last)) => *last = Operator::From,
+            (word, Some(last)) if DOWNWARDS.contains(&word) => *last = Operator::UpTo,
+            (word, Some(last)) if UPWARDS.contains(&word) => *last = Operator::From,
+            (version, _) if is_version(version) && !is_span(version) => {
+                found.push((pending.take().unwrap_or(Operator::Is), version.to_owned()));
+            }
+            // `2.1 SP3` is one version.
+            (word, _) if word.contains(|c: char| c.is_ascii_digit()) && !is_version(word) => {
+                found.last_mut()?.1.extend([" ", word]);
+            }
+            _ => return None,
+        }
+    }
+    // `vers` sorts its bounds, and people do not: `<2.0, >=1.0`.
+    if let [(Operator::Below | Operator::UpTo, upper), (Operator::From | Operator::Above, lower)] = found.as_slice()
+        && compare(lower, upper) == Some(Ordering::Less)
+    {
+        found.reverse();
+    }
+    pending.is_none().then_some(found)
+}
+
+/// Whether a word begins like a version.
+pub(super) fn is_version(word: &str) -> bool {
+    word.trim_start_matches(['v', 'V']).starts_with(|first: char| first.is_ascii_digit())
+}
+
+/// `1.0-2.0` may be a range, or a version with its build.
+fn is_span(word: &str) -> bool {
+    let is_dotted = |half: &str| half.contains('.') && half.chars().all(|c| c.is_ascii_digit() || c == '.');
+    word.split_once('-').is_some_and(|(from, to)| is_dotted(from) && is_dotted(to))
+}
+
+/// Its numbers and words, without a `v` or a package's epoch.
+fn parts(version: &str) -> Option<Vec<Part<'_>>> {
+    let version = version.split_once(':').map_or(version, |(_, rest)| rest);
+    let mut rest = Some(version).filter(|version| is_version(version))?.trim_start_matches('v');
+    let (mut parts, is_letter) = (Vec::new(), |c: char| c.is_alphabetic() || c == '*');
+    while let Some(start) = rest.find(|c: char| c.is_ascii_digit() || is_letter(c)) {
+        rest = rest.get(start..)?;
+        let is_number = rest.starts_with(|c: char| c.is_ascii_digit());
+        let end = rest.find(|c: char| if is_number { !c.is_ascii_digit() } else { !is_letter(c) });
+        let (part, after) = rest.split_at_checked(end.unwrap_or(rest.len()))?;
+        parts.push(if is_number { Part::Number(part.parse().ok()?) } else { Part::Word(part) });
+        rest = after;
+    }
+    Some(parts)
+}
+
+/// Whether a version begins with all numbers of another.
+fn continues(version: &str, other: &str) -> bool {
+    let is_number = |part: &Part<'_>| matches!(part, Part::Number(_));
+    parts(version)
+        .zip(parts(other))
+        .is_some_and(|(long, short)| long.starts_with(&short) && short.iter().all(is_number))
+}
+
+/// The order of a registered version and one in an advisory.
+fn compare(version: &str, other: &str) -> Option<Ordering> {
+    if version == other {
+        return Some(Ordering::Equal);
+    }
+    let (ours, theirs) = (parts(version)?, parts(other)?);
+    let rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
+    for at in 0..ours.len().max(theirs.len()) {
+        let order = match (ours.get(at).copied(), theirs.get(at).copied()) {
+            (_, Some(Part::Word("x" | "*"))) => return Some(Ordering::Equal),
+            (one, other) if one == other => Ordering::Equal,
+            (Some(Part::Number(one)), Some(Part::Number(other))) => one.cmp(&other),
+            (Some(Part::Number(one)), None) => one.cmp(&0),
+            // `7.2` was registered, and may stand for 7.2.4.
+            (None, Some(Part::Number(1..))) if continues(other, version) => return None,
+            (None, Some(Part::Number(other))) => 0.cmp(&other),
+            (Some(Part::Word(one)), Some(Part::Word(other))) => rank(one)?.cmp(&rank(other)?),
+            (Some(Part::Word(one)), _) => rank(one).map(|_| Ordering::Less)?,
+            (_, Some(Part::Word(other))) => rank(other).map(|_| Ordering::Greater)?,
+            (None, None) => Ordering::Equal,
+        };
+        if order.is_ne() {
+            return Some(order);
+        }
+    }
+    Some(Ordering::Equal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_is_inside_outside_or_uncertain() {
+        for (range, inside, outside, uncertain) in [
+            ("7.2.4", "7.2.4 7.2.4.0", "7.2.40 7.2.3 8.0", "7.2 7.2.4b latest"),
+            ("7.2", "7.2 7.2.0", "7.3 7.20", "7.2.4"),
+            ("7.2.x", "7.2.9 7.2", "7.3.0", ""),
+            ("vers:generic/>=2.7|<=2.8|>=3.1|!=3.2|<4", "2.7 2.8 3.1 3.10", "2.6 2.9 3.2 4.0", "2.8.1"),
+            ("vers:all/*", "1 latest", "", ""),
+            ("All versions < V2.9.2", "2.9.1 2.9.2-rc1 1.10", "2.9.2 2.10", "2.9"),
+            ("7.2.0 through 7.2.4", "7.2.0 7.2.4", "7.0.9 7.2.5", ""),
+            ("1.0 - 2.0.1", "1.5", "0.9 2.1", ""),
+            ("prior to 3.1", "3.0", "3.1", ""),
+            ("3.1.0 and earlier", "3.1.0 2", "3.2", ""),
+            ("<2.0, >=1.0", "1.5", "0.5 2.5", ""),
+            ("<V2.1 SP3", "2.0", "2.2", "2.1"),
+            ("1.0.0-rc1", "1.0.0-rc1", "1.0.0-rc2 1.0.0 1.0.0-alpha", ""),
+            ("12.2(55)SE3", "12.2(55)se3", "12.2(55)se 15.0(2)se", "12.2(55)ex"),
+            ("builds of last spring", "", "", "1.0"),
+            ("1.0-2.0", "", "", "1.5"),
+        ] {
+            for (versions, expected) in [(inside, Some(true)), (outside, Some(false)), (uncertain, None)] {
+                for version in versions.split_whitespace() {
+                    assert_eq!(Versions::read(range).contain(version), expected, "{version} in {range}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Whom an object concerns.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use cresset_analysis::exploited::Catalogue;
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::Reader;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+use crate::item::{ObjectHead, Readable, marked};
+use crate::reason::Reason;
+use crate::service::Concerns;
+use crate::views::{Reasons, Views};
+
+/// The enabled accounts that an object concerns: the most pressing first, then by organisation.
+pub struct Audience {
+    /// The object.
+    pub object: ObjectHead,
+    rows: Vec<(Arc<Account>, Reasons, Readable)>,
+    exploited: Arc<Catalogue>,
+}
+
+/// One of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Constituent {
+    /// The id of the account.
+    pub account: String,
+    /// Its name.
+    pub name: String,
+    /// The name of its organisation.
+    pub organisation: String,
+    /// Its contact address.
+    pub email: Option<String>,
+    /// How much of the reasons it gets itself.
+    pub readable: Readable,
+    /// Why the object concerns it.
+    pub reasons: Vec<Reason>,
+}
+
+impl Audience {
+    /// How many accounts it concerns.
+    pub fn count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// How many of them may read none of it.
+    pub fn excluded(&self) -> usize {
+        self.rows.iter().filter(|(.., readable)| *readable == Readable::Nothing).count()
+    }
+
+    /// Those at some positions.
+    pub fn constituents(&self, positions: Range<usize>) -> impl Iterator<Item = Constituent> {
+        self.rows.iter().take(positions.end).skip(positions.start).map(|(account, reasons, readable)| Constituent {
+            account: account.id.to_string(),
+            name: account.name.clone(),
+            organisation: account.organisation.name.clone(),
+            email: account.email.clone(),
+            readable: *readable,
+            reasons: marked(reasons, &self.exploited),
+        })
+    }
+}
+
+impl Concerns {
+    /// Whom an object concerns, by what an operator's reader sees of it. `None` if that is nothing, or only TLP:RED.
+    pub fn audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Audience>, StoreError> {
+        let Some(handle) = reader.current(id)? else { return Ok(None) };
+        let Some(object) = self.head(reader, &handle)? else { return Ok(None) };
+        let ((accounts, matcher), mut views) = (self.matcher(), Views::new(&self.access, &handle, true));
+        let (viewer, surface, mut rows) = (reader.principal(), reader.surface(), Vec::new());
+        let candidates = views.subjects(viewer, surface)?.map(|subjects| matcher.candidates(&subjects));
+        for account in candidates.iter().flatten().filter_map(|id| accounts.get(id)) {
+            let Some(assets) = account.assets.as_deref() else { continue };
+            let reasons = views.reasons(viewer, surface, assets)?;
+            if !reasons.is_empty() {
+                let readable = Readable::of(&reasons, &views.own_reasons(account)?);
+                rows.push((account.clone(), reasons, readable));
+            }
+        }
+        rows.sort_by_cached_key(|(account, reasons, _)| {
+            let status = reasons.iter().map(|reason| reason.status).min();
+            (status, account.organisation.name.to_lowercase(), account.name.clone())
+        });
+        let exploited = self.exploited.catalogue()?;
+        Ok(Some(Audience { object, rows, exploited }))
+    }
+}

@@ -1,0 +1,60 @@
+//! Answers as CSV, with one row for each reason.
+
+use cresset_hub::text::time;
+use cresset_interop::spreadsheet::quote;
+
+use crate::audience::Audience;
+use crate::item::{Item, Readable};
+use crate::reason::Reason;
+
+const REASON_COLUMNS: &str = "status,value,asset,detail,time,vulnerabilities,exploited,fixes,exercise";
+
+/// What concerns one account. With `is_for_operator`, a column says whether the account may read it.
+pub fn items_csv(items: &[Item], is_for_operator: bool) -> String {
+    let may_read = if is_for_operator { "may_read," } else { "" };
+    let mut text = format!("stored,object,title,format,tlp,from,{may_read}{REASON_COLUMNS}\r\n");
+    for Item { object, reasons, readable } in items {
+        let (stored, from) = (time(object.stored), object.from.as_deref().unwrap_or_default());
+        let mut cells = vec![stored.as_str(), &object.uuid, &object.title, &object.format, &object.tlp, from];
+        cells.extend(readable.map(Readable::answer).filter(|_| is_for_operator));
+        add_rows(&mut text, &cells, reasons);
+    }
+    text
+}
+
+/// Whom an object concerns.
+pub fn audience_csv(audience: &Audience) -> String {
+    // The byte order mark tells spreadsheets that names are in UTF-8.
+    let mut text = format!("\u{feff}organisation,name,account,email,may_read,tlp,{REASON_COLUMNS}\r\n");
+    for one in audience.constituents(0..audience.count()) {
+        let (email, may_read) = (one.email.as_deref().unwrap_or_default(), one.readable.answer());
+        let cells = [one.organisation.as_str(), &one.name, &one.account, email, may_read, &audience.object.tlp];
+        add_rows(&mut text, &cells, &one.reasons);
+    }
+    text
+}
+
+fn add_rows(text: &mut String, first: &[&str], reasons: &[Reason]) {
+    for reason in reasons {
+        let ids = |only_exploited: bool| {
+            let selected = reason.vulnerabilities.iter().filter(|one| one.is_exploited() || !only_exploited);
+            selected.map(|one| one.id.as_str()).collect::<Vec<_>>().join("; ")
+        };
+        let (all, exploited) = (ids(false), ids(true));
+        let fixes = reason.fixes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        let (time, exercise) = (reason.time.as_deref().unwrap_or_default(), if reason.exercise { "yes" } else { "no" });
+        let own = [
+            reason.status.name(),
+            &reason.value,
+            &reason.asset,
+            &reason.detail,
+            time,
+            &all,
+            &exploited,
+            &fixes,
+            exercise,
+        ];
+        text.push_str(&first.iter().copied().chain(own).map(quote).collect::<Vec<_>>().join(","));
+        text.push_str("\r\n");
+    }
+}

@@ -1,0 +1,184 @@
+//! What concerns one account, found by the index, so that a new account sees the past.
+
+use std::collections::BTreeMap;
+
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::{ObjectHandle, Query, Reader, Term};
+use cresset_hub::catalog::Cursor;
+use cresset_hub::error::ServiceError;
+use cresset_interop::assets::Asset;
+use cresset_interop::csaf::CSAF_MEDIA_TYPE;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::observable::Sought;
+use cresset_interop::words::Phrase;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::advisory::Name;
+use crate::item::Item;
+use crate::service::Concerns;
+
+/// Objects of one page.
+pub const ITEMS_MAX: usize = 1_000;
+/// A page also ends with the object that takes it beyond so many reasons.
+const REASONS_MAX: usize = 50_000;
+/// Changes that are read at a time.
+const CHANGES: usize = 256;
+/// How long before its entry in the change feed a version may have got its time.
+const COMMIT_DELAY_MAX_S: u64 = 3_600;
+/// The cursor before everything.
+const START: &str = "start";
+
+/// Which page is wanted.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// Nothing that was stored earlier, in POSIX seconds.
+    pub since: u64,
+    /// That of an earlier page in the same order.
+    pub cursor: Option<String>,
+    /// Objects, from 1 to [`ITEMS_MAX`].
+    pub limit: usize,
+}
+
+/// A page of what concerns an account. Hidden objects and units affect none of its fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Concerns)]
+pub struct Items {
+    /// The objects.
+    pub items: Vec<Item>,
+    /// Where to continue, now or later.
+    pub cursor: String,
+    /// Whether there are more already.
+    pub more: bool,
+}
+
+/// By the time of storing, and UUID.
+type Candidates = BTreeMap<(u64, ObjectUuid), ObjectHandle>;
+
+/// Fills a page.
+struct Filler {
+    page: Items,
+    room: usize,
+    reasons: usize,
+}
+
+impl Filler {
+    fn new(selection: &Selection) -> Result<Self, ServiceError> {
+        if !(1..=ITEMS_MAX).contains(&selection.limit) {
+            return Err(ServiceError::usage(format!("`limit` must be between 1 and {ITEMS_MAX}")));
+        }
+        let cursor = selection.cursor.clone().unwrap_or_else(|| START.to_owned());
+        Ok(Self { page: Items { items: Vec::new(), cursor, more: false }, room: selection.limit, reasons: 0 })
+    }
+
+    /// Whether there was room for it.
+    fn add(&mut self, item: Item, cursor: String) -> bool {
+        self.page.more = self.page.items.len() >= self.room || self.reasons >= REASONS_MAX;
+        if !self.page.more {
+            self.reasons += item.reasons.len();
+            self.page.items.push(item);
+            self.page.cursor = cursor;
+        }
+        !self.page.more
+    }
+}
+
+impl Concerns {
+    /// For people: the newest objects first. `reader` is the account's own or an operator's.
+    pub fn newest(&self, reader: &Reader<'_>, account: &Account, selection: &Selection) -> Result<Items, ServiceError> {
+        let mut filler = Filler::new(selection)?;
+        let before = split(selection)?.map(|(time, id)| ObjectUuid::parse_hyphenated(id).map(|id| (time, id)));
+        let before = before.transpose().map_err(|_| invalid_cursor())?;
+        let found = candidates(reader, account, selection.since, before.map_or(u64::MAX, |(time, _)| time))?;
+        let earlier = found.iter().rev().filter(|(key, _)| before.is_none_or(|before| **key < before));
+        for ((time, id), handle) in earlier.take_while(|_| !reader.is_cancelled()) {
+            if let Some(item) = self.item(reader, account, handle)?
+                && !filler.add(item, format!("{time}.{}", id.hyphenated()))
+            {
+                break;
+            }
+        }
+        Ok(filler.page)
+    }
+
+    /// For programs: in the order in which this hub stored the objects, so that the last cursor gets what comes later.
+    pub fn oldest(&self, reader: &Reader<'_>, account: &Account, selection: &Selection) -> Result<Items, ServiceError> {
+        let (access, mut filler) = (&self.access, Filler::new(selection)?);
+        let (time, after) = match split(selection)? {
+            Some((time, text)) => (time, access.decode_cursor(text)?.ok_or_else(invalid_cursor)?),
+            None => (0, Cursor::START),
+        };
+        let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
+        let (mut waiting, mut position) = (candidates(reader, account, since, u64::MAX)?, Cursor::START);
+        // Only the change feed has the order. It is read around the candidates, and skipped between them.
+        while let Some((first, _)) = waiting.keys().next().copied().filter(|_| !reader.is_cancelled()) {
+            position = access.decode_cursor(&access.cursor_at(UnixSeconds(first))?)?.unwrap_or(position).max(position);
+            let changes = access.feed(position, CHANGES)?;
+            for (cursor, handle) in changes.items.into_iter().filter_map(|(cursor, stored)| Some((cursor, stored?))) {
+                let key = (handle.stored.0, handle.object.uuid);
+                if waiting.get(&key).is_none_or(|current| current.object != handle.object) {
+                    continue;
+                }
+                waiting.remove(&key);
+                if cursor > after
+                    && let Some(item) = self.item(reader, account, &handle)?
+                    && !filler.add(item, format!("{}.{}", key.0, access.encode_cursor(cursor)?))
+                {
+                    return Ok(filler.page);
+                }
+            }
+            if !changes.more {
+                break;
+            }
+            position = changes.next;
+        }
+        Ok(filler.page)
+    }
+}
+
+/// The time in the cursor, and the rest of it.
+fn split(selection: &Selection) -> Result<Option<(u64, &str)>, ServiceError> {
+    let Some(cursor) = selection.cursor.as_deref().filter(|cursor| *cursor != START) else { return Ok(None) };
+    let parts = cursor.split_once('.').and_then(|(time, rest)| Some((time.parse().ok()?, rest)));
+    parts.map(Some).ok_or_else(invalid_cursor)
+}
+
+fn invalid_cursor() -> ServiceError {
+    ServiceError::usage("the cursor is invalid, or from before a restore: start again without it")
+}
+
+/// The objects that may concern an account, hidden ones included.
+fn candidates(reader: &Reader<'_>, account: &Account, since: u64, until: u64) -> Result<Candidates, StoreError> {
+    let Some(assets) = account.assets.as_deref().filter(|_| since <= until) else { return Ok(Candidates::new()) };
+    let (mut hosts, mut has_system) = (Vec::new(), false);
+    for asset in assets.entries() {
+        match asset {
+            Asset::Network(range) => hosts.extend(range.networks().iter().map(ToString::to_string)),
+            Asset::Domain(name) => hosts.extend([name.clone(), format!("*.{name}")]),
+            Asset::AutonomousSystem(_) => {
+                has_system = true;
+                hosts.push(asset.to_string());
+            }
+            Asset::Product(_) => {}
+        }
+    }
+    let hosts: Vec<Term> = hosts.iter().map(|text| Term::Value(Sought::read(text))).collect();
+    let words: Vec<Term> =
+        assets.products().filter_map(|it| Phrase::of(Name::of(&it).key()?)).map(Term::Words).collect();
+    let query = |format: Option<&str>, terms| Query {
+        format: format.map(str::to_owned),
+        stored: since..=until,
+        terms,
+        ..Query::default()
+    };
+    let queries = [
+        (!hosts.is_empty()).then(|| query(None, vec![hosts])),
+        (!words.is_empty()).then(|| query(Some(CSAF_MEDIA_TYPE), vec![words])),
+        // The index does not have the autonomous systems of IntelMQ's events.
+        has_system.then(|| query(Some(INTELMQ_MEDIA_TYPE), Vec::new())),
+    ];
+    let handles = queries.iter().flatten().flat_map(|query| reader.scan(query));
+    handles.map(|handle| handle.map(|handle| ((handle.stored.0, handle.object.uuid), handle))).collect()
+}

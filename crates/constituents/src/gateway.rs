@@ -1,0 +1,229 @@
+//! `GET /feeds/mine`, and its page for browsers.
+
+use std::borrow::Borrow;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, WWW_AUTHENTICATE};
+use axum::response::{Html, IntoResponse, Response};
+use cresset_gateway::limits::pad_search;
+use cresset_gateway::{Caller, ErrorFormat, Gateway, GatewayContext, HttpError, read_as};
+use cresset_hub::access::Reader;
+use cresset_hub::duration;
+use cresset_hub::text::clean;
+use cresset_protocol::object::marking::Tlp;
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use serde::Deserialize;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use utoipa::IntoParams;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::csv::items_csv;
+use crate::feed::{Items, Selection};
+use crate::service::Concerns;
+use crate::views::SURFACE;
+
+const FEED_ITEMS: usize = 100;
+const PAGE_ITEMS: usize = 20;
+/// Reasons of one object on the page.
+const PAGE_REASONS: usize = 200;
+const PAGE_POLICY: &str =
+    "default-src 'none'; style-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
+
+/// The routes at and below `/feeds/mine`.
+pub struct ConstituentsGateway {
+    /// The service, for operators.
+    pub concerns: Arc<Concerns>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct FeedOptions {
+    /// `json`, the default, or `csv` with one row for each reason.
+    #[param(value_type = Option<String>)]
+    format: Option<Format>,
+    /// Leave out what the hub stored earlier: `2026-12-01`, `2026-12-01T08:00:00Z`, POSIX seconds, or an age such as `7d`.
+    since: Option<String>,
+    /// The `cursor` or `X-Next-Cursor` of an earlier response.
+    cursor: Option<String>,
+    /// Objects in a response: 100 by default, 1,000 at most.
+    limit: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Format {
+    Json,
+    Csv,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct PageOptions {
+    /// From the link to older objects.
+    cursor: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "page.html")]
+struct Page {
+    hub: String,
+    organisation: String,
+    assets: Vec<String>,
+    tlp: &'static str,
+    found: Items,
+    reasons_max: usize,
+}
+
+impl ConstituentsGateway {
+    /// For a running hub.
+    pub fn new(context: &GatewayContext) -> Self {
+        Self { concerns: Arc::new(Concerns::new(context)) }
+    }
+
+    /// The description of its routes, without a running hub.
+    pub fn describe() -> OpenApi {
+        routes().into_openapi()
+    }
+}
+
+fn routes() -> OpenApiRouter<Arc<Concerns>> {
+    OpenApiRouter::new().routes(routes!(feed)).routes(routes!(page)).routes(routes!(style))
+}
+
+impl Gateway for ConstituentsGateway {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        routes().with_state(self.concerns.clone())
+    }
+
+    /// A browser asks for the key only after status 401.
+    fn error_format(&self) -> Option<ErrorFormat> {
+        let render: fn(&HttpError) -> Response = |error| match error.is_unauthenticated() {
+            true => {
+                let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"Cresset\"")];
+                let text = "Sign in with any user name, and your API key as the password.";
+                (StatusCode::UNAUTHORIZED, challenge, text).into_response()
+            }
+            false => (error.status(), error.message().to_owned()).into_response(),
+        };
+        Some(ErrorFormat { prefix: "/feeds/mine/", render })
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(stop.cancelled_owned())
+    }
+}
+
+/// What concerns your organisation, oldest first.
+///
+/// The events, indicators and advisories that match the networks, domains and products which the hub's operator has registered for
+/// you, each with its reasons. A new version of an object comes again. `X-TLP` has the strictest label.
+#[utoipa::path(
+    get,
+    path = "/feeds/mine",
+    operation_id = "my_feed",
+    tag = "Constituents",
+    params(FeedOptions),
+    responses((status = 200, description = "Empty if nothing matches, or if you have no assets.",
+        content((Items = "application/json"), (String = "text/csv")),
+        headers(
+            ("X-Next-Cursor" = String, description = "Where to continue, now or later."),
+            ("X-More" = bool, description = "Whether there is more already.")
+        )
+    ))
+)]
+async fn feed(
+    State(concerns): State<Arc<Concerns>>,
+    caller: Caller,
+    options: Result<Query<FeedOptions>, QueryRejection>,
+) -> Result<Response, HttpError> {
+    let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    let since = options.since.as_deref().map_or(Ok(0), |text| moment(text, concerns.hub.now().0))?;
+    let selection = Selection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
+    let (started, access, account) = (Instant::now(), concerns.access.clone(), caller.clone());
+    let read = move |reader: &Reader<'_>| Ok(concerns.oldest(reader, &account, &selection)?);
+    let found = read_as(&access, caller, SURFACE, read).await;
+    pad_search(started).await;
+    let found = found?;
+    let headers = [
+        ("cache-control", "no-store".to_owned()),
+        ("x-tlp", strictest(&found).label().to_owned()),
+        ("x-next-cursor", found.cursor.clone()),
+        ("x-more", found.more.to_string()),
+    ];
+    Ok(match options.format.unwrap_or(Format::Json) {
+        Format::Json => (headers, Json(found)).into_response(),
+        Format::Csv => {
+            (headers, [(CONTENT_TYPE, "text/csv; charset=utf-8")], items_csv(&found.items, false)).into_response()
+        }
+    })
+}
+
+/// The same for a browser, newest first.
+///
+/// The browser asks for a user name, which can be anything, and for a password, which is the API key.
+#[utoipa::path(get, path = "/feeds/mine/page", operation_id = "my_page", tag = "Constituents", params(PageOptions), responses(
+    (status = 200, description = "A page without scripts.", content_type = "text/html", body = String)
+))]
+async fn page(
+    State(concerns): State<Arc<Concerns>>,
+    caller: Caller,
+    options: Result<Query<PageOptions>, QueryRejection>,
+) -> Result<Response, HttpError> {
+    let Query(PageOptions { cursor }) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    let (hub, organisation) = (concerns.hub.name(), caller.organisation.name.clone());
+    let assets = caller.assets.iter().flat_map(|assets| assets.entries()).map(ToString::to_string).collect();
+    let selection = Selection { since: 0, cursor, limit: PAGE_ITEMS };
+    let (started, access, account) = (Instant::now(), concerns.access.clone(), caller.clone());
+    let read = move |reader: &Reader<'_>| Ok(concerns.newest(reader, &account, &selection)?);
+    let found = read_as(&access, caller, SURFACE, read).await;
+    pad_search(started).await;
+    let found = found?;
+    // What an organisation has registered is not public.
+    let tlp = strictest(&found).max(Tlp::Green).label();
+    let page = Page { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };
+    let headers =
+        [(CONTENT_SECURITY_POLICY, PAGE_POLICY), (CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "no-referrer")];
+    Ok((headers, Html(page.render().map_err(|error| HttpError::internal(&error))?)).into_response())
+}
+
+/// The style sheet of that page.
+#[utoipa::path(get, path = "/feeds/mine/page.css", operation_id = "my_page_style", tag = "Constituents", responses(
+    (status = 200, description = "The same for everybody.", content_type = "text/css", body = String)
+))]
+async fn style() -> Response {
+    ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/page.css")).into_response()
+}
+
+impl Page {
+    /// Others' text with its control characters made visible.
+    fn plain(text: impl ToString) -> String {
+        clean(&text.to_string().replace(['\r', '\n', '\t'], " "))
+    }
+
+    fn time(seconds: impl Borrow<u64>) -> String {
+        cresset_hub::text::time(*seconds.borrow())
+    }
+}
+
+fn strictest(found: &Items) -> Tlp {
+    found.items.iter().map(|item| item.object.label()).max().unwrap_or(Tlp::Clear)
+}
+
+fn moment(text: &str, now: u64) -> Result<u64, HttpError> {
+    let exact = || text.parse::<Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse()).ok();
+    let seconds = text.parse().ok().or_else(|| u64::try_from(exact()?.as_second()).ok());
+    seconds.or_else(|| Some(now.saturating_sub(duration::seconds(text).ok()?))).ok_or_else(|| {
+        HttpError::bad_request("`since` is invalid: write it like 2026-12-01, 2026-12-01T08:00:00Z or 7d.")
+    })
+}

@@ -1,0 +1,136 @@
+//! One object with the reasons why it concerns one account.
+
+use cresset_analysis::exploited::Catalogue;
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_interop::observable::CveId;
+use cresset_interop::short_name;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::reason::Reason;
+use crate::service::Concerns;
+use crate::views::{Reasons, Views};
+
+/// An object as a reader may know it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ConcernObject)]
+pub struct ObjectHead {
+    /// Its UUID.
+    pub uuid: String,
+    /// Its version.
+    pub version: u64,
+    /// Its title; empty if the reader may not see one.
+    pub title: String,
+    /// Its format, for example `csaf`.
+    pub format: String,
+    /// The strictest label of what the reader sees of it.
+    pub tlp: String,
+    /// Country and domain of the hub that published it, unless policy withholds them.
+    pub from: Option<String>,
+    /// When this hub stored it, in POSIX seconds.
+    pub stored: u64,
+}
+
+/// An object that concerns an account.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Concern)]
+pub struct Item {
+    /// Which one.
+    pub object: ObjectHead,
+    /// Why; at least one.
+    pub reasons: Vec<Reason>,
+    /// For operators: how much of this the account itself gets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub readable: Option<Readable>,
+}
+
+/// How much of what concerns an account its policy lets it read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = ConcernReadable)]
+pub enum Readable {
+    /// Every reason.
+    All,
+    /// Some reasons, or all without some details.
+    Part,
+    /// Nothing, so it is not told.
+    Nothing,
+}
+
+impl Readable {
+    pub(crate) fn of(all: &Reasons, own: &Reasons) -> Self {
+        match own.is_empty() {
+            true => Self::Nothing,
+            false if own == all => Self::All,
+            false => Self::Part,
+        }
+    }
+
+    /// The answer to "may it read this?".
+    pub const fn answer(self) -> &'static str {
+        match self {
+            Self::All => "yes",
+            Self::Part => "partly",
+            Self::Nothing => "no",
+        }
+    }
+}
+
+impl ObjectHead {
+    /// Its label; the strictest if the text is none.
+    pub fn label(&self) -> Tlp {
+        Tlp::ALL.into_iter().find(|tlp| tlp.label() == self.tlp).unwrap_or(Tlp::Red)
+    }
+}
+
+impl Concerns {
+    /// What the current version of an object has for an account, as the account itself or an operator reads it.
+    pub fn item(
+        &self,
+        reader: &Reader<'_>,
+        account: &Account,
+        handle: &ObjectHandle,
+    ) -> Result<Option<Item>, StoreError> {
+        let Some(assets) = account.assets.as_deref() else { return Ok(None) };
+        let mut views = Views::new(&self.access, handle, true);
+        let reasons = views.reasons(reader.principal(), reader.surface(), assets)?;
+        if reasons.is_empty() {
+            return Ok(None);
+        }
+        let Some(object) = self.head(reader, handle)? else { return Ok(None) };
+        let readable = match reader.principal().account == account.id {
+            true => None,
+            false => Some(Readable::of(&reasons, &views.own_reasons(account)?)),
+        };
+        let catalogue = self.exploited.catalogue()?;
+        Ok(Some(Item { object, reasons: marked(&reasons, &catalogue), readable }))
+    }
+
+    /// `None` if the reader sees nothing of it but TLP:RED.
+    pub(crate) fn head(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ObjectHead>, StoreError> {
+        let reader = reader.without_red();
+        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
+        Ok(Some(ObjectHead {
+            uuid: handle.object.uuid.hyphenated(),
+            version: handle.object.version.0,
+            title: reader.describe(handle, &grant)?.title.unwrap_or_default().to_owned(),
+            format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
+            tlp: grant.strictest_tlp().label().to_owned(),
+            from: self.hub.name_of(&handle.origin).filter(|_| !grant.is_anonymous()),
+            stored: handle.stored.0,
+        }))
+    }
+}
+
+/// Copies that say which vulnerabilities are exploited.
+pub(crate) fn marked(reasons: &Reasons, catalogue: &Catalogue) -> Vec<Reason> {
+    let mut reasons: Vec<Reason> = reasons.iter().map(|reason| Reason::clone(reason)).collect();
+    for one in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {
+        let is_listed = CveId::read(&one.id).map(|cve| catalogue.lookup(&cve).known().is_some());
+        one.exploited = is_listed.filter(|is_listed| *is_listed || catalogue.is_loaded());
+    }
+    reasons
+}

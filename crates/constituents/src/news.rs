@@ -1,0 +1,58 @@
+//! Whom a version of an object tells something new.
+
+use std::collections::HashSet;
+
+use cresset_hub::access::{AccountId, ObjectHandle};
+use cresset_provenance::StoreError;
+
+use crate::reason::{Fix, Reason, Status};
+use crate::service::Concerns;
+use crate::views::Views;
+
+impl Concerns {
+    /// The enabled accounts that may read a reason in a version which the one before did not give them. With `only`, at most that one.
+    pub fn news_for(&self, handle: &ObjectHandle, only: Option<AccountId>) -> Result<Vec<AccountId>, StoreError> {
+        let ((accounts, matcher), reader) = (self.matcher(), self.operator());
+        if matcher.is_empty() {
+            return Ok(Vec::new());
+        }
+        let Some(current) = reader.current(&handle.object.uuid)? else { return Ok(Vec::new()) };
+        let mut views = Views::new(&self.access, handle, current.object == handle.object);
+        let candidates = match only {
+            Some(account) => [account].into(),
+            None => {
+                let subjects = views.subjects(reader.principal(), reader.surface())?;
+                subjects.map(|subjects| matcher.candidates(&subjects)).unwrap_or_default()
+            }
+        };
+        let versions = if candidates.is_empty() { Vec::new() } else { reader.versions(&handle.object.uuid)? };
+        let previous = versions.iter().rfind(|it| it.object.version < handle.object.version && !it.is_withdrawn);
+        let (mut before, mut told) = (previous.map(|it| Views::new(&self.access, it, false)), Vec::new());
+        for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
+            let reasons = views.own_reasons(account)?;
+            let known = match before.as_mut().filter(|_| !reasons.is_empty()) {
+                Some(before) => before.own_reasons(account)?,
+                None => Vec::new(),
+            };
+            let known: HashSet<Fact<'_>> = known.iter().flat_map(|reason| facts(reason)).collect();
+            if reasons.iter().flat_map(|reason| facts(reason)).any(|fact| !known.contains(&fact)) {
+                told.push(account.id);
+            }
+        }
+        Ok(told)
+    }
+}
+
+/// One thing that a reason says. An advisory that only loses a vulnerability is no news.
+#[derive(PartialEq, Eq, Hash)]
+enum Fact<'r> {
+    Value(Status, &'r str),
+    Vulnerability(Status, &'r str, &'r str),
+    Fix(&'r str, &'r Fix),
+}
+
+fn facts(reason: &Reason) -> impl Iterator<Item = Fact<'_>> {
+    let value = reason.vulnerabilities.is_empty().then_some(Fact::Value(reason.status, &reason.value));
+    let named = reason.vulnerabilities.iter().map(|one| Fact::Vulnerability(reason.status, &reason.asset, &one.id));
+    value.into_iter().chain(named).chain(reason.fixes.iter().map(|fix| Fact::Fix(&reason.asset, fix)))
+}

@@ -1,0 +1,141 @@
+//! Why something concerns an organisation.
+
+use std::fmt::{self, Display, Formatter};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Vulnerabilities that a sentence names.
+const NAMED_MAX: usize = 5;
+
+/// One match between an object and an asset.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+#[schema(as = ConcernReason)]
+pub struct Reason {
+    /// The registered network, domain or product.
+    pub asset: String,
+    /// What the object says about it.
+    pub status: Status,
+    /// The value or product, as the object names it.
+    pub value: String,
+    /// The kind of event or indicator; of an uncertain match, what is unknown.
+    pub detail: String,
+    /// When the event happened, as its source wrote it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    /// Whether it is part of an exercise.
+    pub exercise: bool,
+    /// The vulnerabilities of the product.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vulnerabilities: Vec<Vulnerability>,
+    /// What the advisory says to do about them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fixes: Vec<Fix>,
+}
+
+/// What an object says about an asset, the most pressing first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = ConcernStatus)]
+pub enum Status {
+    /// It is compromised, vulnerable or attacked.
+    Victim,
+    /// It is an indicator, for example the source of an attack.
+    Listed,
+    /// The product is affected.
+    Affected,
+    /// The vendor does not know yet whether the product is affected.
+    UnderInvestigation,
+    /// The product may be affected, and a person has to compare.
+    Uncertain,
+}
+
+/// A vulnerability in an advisory.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+#[schema(as = ConcernVulnerability)]
+pub struct Vulnerability {
+    /// Its CVE id, or else the vendor's id or title.
+    pub id: String,
+    /// Whether CISA or the EUVD lists it as exploited; `null` if the hub has no complete list, or if it has no CVE id.
+    pub exploited: Option<bool>,
+}
+
+/// A remediation in an advisory.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+#[schema(as = ConcernFix)]
+pub struct Fix {
+    /// As in CSAF, for example `vendor_fix` or `workaround`.
+    pub category: String,
+    /// What to do.
+    pub details: String,
+    /// Where to get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+}
+
+impl Status {
+    /// Its name for people.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Victim => "victim",
+            Self::Listed => "listed",
+            Self::Affected => "affected",
+            Self::UnderInvestigation => "under investigation",
+            Self::Uncertain => "uncertain",
+        }
+    }
+}
+
+impl Vulnerability {
+    /// Whether it is known to be exploited.
+    pub fn is_exploited(&self) -> bool {
+        self.exploited == Some(true)
+    }
+}
+
+impl Reason {
+    /// Whether any of its vulnerabilities is known to be exploited.
+    pub fn is_exploited(&self) -> bool {
+        self.vulnerabilities.iter().any(Vulnerability::is_exploited)
+    }
+
+    /// Its first vulnerabilities in words, exploited ones before the others; empty if it has none.
+    pub fn vulnerabilities_text(&self) -> String {
+        let mut all = Vec::from_iter(&self.vulnerabilities);
+        all.sort_by_key(|one| !one.is_exploited());
+        let name = |one: &&Vulnerability| format!("{}{}", one.id, if one.is_exploited() { " (exploited)" } else { "" });
+        let named = all.iter().take(NAMED_MAX).map(name).collect::<Vec<_>>().join(", ");
+        match all.len().saturating_sub(NAMED_MAX) {
+            0 => named,
+            more => format!("{named} and {more} more"),
+        }
+    }
+}
+
+impl Display for Reason {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let says = match self.status {
+            Status::Victim => "is reported as a victim",
+            Status::Listed => "is listed as an indicator",
+            Status::Affected => "is affected",
+            Status::UnderInvestigation => "is under investigation",
+            Status::Uncertain => "may be affected",
+        };
+        let exercise = if self.exercise { "EXERCISE: " } else { "" };
+        write!(f, "{exercise}{} {says}", self.value)?;
+        let vulnerabilities = self.vulnerabilities_text();
+        let facts = [vulnerabilities.as_str(), self.detail.as_str(), self.time.as_deref().unwrap_or_default()];
+        let facts: Vec<&str> = facts.into_iter().filter(|fact| !fact.is_empty()).collect();
+        if !facts.is_empty() {
+            write!(f, ": {}", facts.join("; "))?;
+        }
+        write!(f, " (registered: {})", self.asset)
+    }
+}
+
+impl Display for Fix {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.category.replace('_', " "), self.details)?;
+        self.url.as_ref().map_or(Ok(()), |url| write!(f, " {url}"))
+    }
+}

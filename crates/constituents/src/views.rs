@@ -1,0 +1,110 @@
+//! One version of an object, as any number of accounts see it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::{Access, AuthorisedView, ObjectHandle, Principal, Reader};
+use cresset_interop::assets::{Asset, Assets};
+use cresset_policy::{Client, Surface};
+use cresset_provenance::StoreError;
+
+use crate::reason::Reason;
+use crate::subjects::{FORMATS, Subjects};
+
+/// What constituents' feeds and notifications are to policy.
+pub(crate) const SURFACE: Surface = Surface::Feed;
+
+/// Accounts with the same product share its reasons.
+pub(crate) type Reasons = Vec<Arc<Reason>>;
+
+/// Asks policy once for each kind of client, and opens the version once for each of its answers.
+pub(crate) struct Views<'a> {
+    access: &'a Access,
+    handle: &'a ObjectHandle,
+    is_current: bool,
+    by_client: HashMap<(Client, Surface), Option<u64>>,
+    /// By the digest of a grant.
+    subjects: HashMap<u64, Arc<Subjects>>,
+    products: HashMap<(u64, String), Reasons>,
+    alive: Arc<()>,
+}
+
+impl<'a> Views<'a> {
+    pub(crate) fn new(access: &'a Access, handle: &'a ObjectHandle, is_current: bool) -> Self {
+        let (by_client, subjects, products) = (HashMap::new(), HashMap::new(), HashMap::new());
+        Self { access, handle, is_current, by_client, subjects, products, alive: Arc::default() }
+    }
+
+    /// What policy shows a principal, before its assets narrow it.
+    pub(crate) fn subjects(&mut self, who: &Principal, surface: Surface) -> Result<Option<Arc<Subjects>>, StoreError> {
+        Ok(self.open(who, surface)?.and_then(|digest| self.subjects.get(&digest).cloned()))
+    }
+
+    /// The reasons for some assets in that.
+    pub(crate) fn reasons(
+        &mut self,
+        who: &Principal,
+        surface: Surface,
+        assets: &Assets,
+    ) -> Result<Reasons, StoreError> {
+        let opened = self.open(who, surface)?.and_then(|digest| Some((digest, self.subjects.get(&digest)?)));
+        let Some((digest, subjects)) = opened else { return Ok(Vec::new()) };
+        let Some(advisory) = &subjects.advisory else {
+            return Ok(subjects.hosts_inside(assets).into_iter().map(Arc::new).collect());
+        };
+        let mut reasons = Vec::new();
+        for asset in assets.entries() {
+            let Asset::Product(text) = asset else { continue };
+            let judge = || advisory.reasons(text).into_iter().map(Arc::new).collect();
+            reasons.extend(self.products.entry((digest, text.clone())).or_insert_with(judge).iter().cloned());
+        }
+        reasons.sort_by_key(|reason| reason.status);
+        Ok(reasons)
+    }
+
+    /// The reasons that an account's own `Reader` shows it. That shows every unit with a host inside the assets, unless it hides the
+    /// object as a whole, which it can only do to one that is about victims as a whole.
+    pub(crate) fn own_reasons(&mut self, account: &Account) -> Result<Reasons, StoreError> {
+        let (Some(assets), principal) = (account.assets.as_deref(), account.principal()) else { return Ok(Vec::new()) };
+        let mut reasons = self.reasons(&principal, SURFACE, assets)?;
+        if !reasons.is_empty() && self.subjects(&principal, SURFACE)?.is_some_and(|subjects| subjects.is_personal) {
+            let reader = self.reader(principal, SURFACE);
+            let grant = match self.is_current {
+                true => reader.visibility(self.handle)?.grant(),
+                false => reader.superseded_grant(self.handle)?,
+            };
+            reasons.retain(|_| grant.is_some());
+        }
+        Ok(reasons)
+    }
+
+    fn reader(&self, principal: Principal, surface: Surface) -> Reader<'a> {
+        self.access.reader(principal, surface, Arc::downgrade(&self.alive)).without_red()
+    }
+
+    /// The key of the subjects; `None` if there are none to see.
+    fn open(&mut self, who: &Principal, surface: Surface) -> Result<Option<u64>, StoreError> {
+        let client = (who.client.clone(), surface);
+        if let Some(known) = self.by_client.get(&client) {
+            return Ok(*known);
+        }
+        let (reader, handle) = (self.reader(Principal { assets: None, ..who.clone() }, surface), self.handle);
+        let grant = match self.is_current {
+            _ if !handle.media_type().is_some_and(|format| FORMATS.contains(&format)) => None,
+            true => reader.visibility(handle)?.grant(),
+            false => reader.superseded_grant(handle)?,
+        };
+        let digest = grant.map(|grant| grant.digest());
+        if let Some(digest) = digest.filter(|digest| !self.subjects.contains_key(digest)) {
+            let read = |shown: AuthorisedView| Subjects::of(self.access.formats(), shown.view());
+            let subjects = match self.is_current {
+                true => reader.derive(handle, |shown| Some(read(shown)))?,
+                false => reader.open_superseded(handle)?.map(read).map(Arc::new),
+            };
+            self.subjects.insert(digest, subjects.unwrap_or_default());
+        }
+        self.by_client.insert(client, digest);
+        Ok(digest)
+    }
+}
