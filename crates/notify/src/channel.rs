@@ -109,7 +109,7 @@ impl Channel {
     pub(crate) fn status(&self) -> ChannelStatus {
         let (backlog, last_success) = (self.outbox.backlog(), *self.last_accepted.lock());
         ChannelStatus {
-            destination: self.config.destination().map(|destination| destination.to_string()).unwrap_or_default(),
+            destination: self.config.destination_text(),
             topics: self.config.subscribe.iter().copied().collect(),
             severity: self.config.severity,
             sectors: self.config.sectors.clone(),

@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use cresset_alerts::{Alert, SECTORS, Severity};
 use cresset_gateway::outbound::is_loopback;
 use cresset_gateway::outbound_section;
+use cresset_hub::access::AccountId;
+use cresset_hub::duration;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::object::marking::Tlp;
 use lettre::message::Mailbox;
@@ -18,6 +20,7 @@ const CHANNELS_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 64;
 const RECIPIENTS_MAX: usize = 100;
 const WATCHED_VALUES_MAX: usize = 5_000;
+const DIGEST_DEFAULT_S: u64 = 3_600;
 /// Prints a webhook key in the form that Standard Webhooks libraries expect.
 pub(crate) const KEY_COMMAND: &str = "echo whsec_$(openssl rand -base64 32)";
 
@@ -42,6 +45,10 @@ outbound_section! {
         /// Values to look for in arriving objects.
         #[serde(default)]
         pub(crate) watch: Vec<String>,
+        /// The id of the one constituent whose digests go to this channel's destination.
+        pub(crate) account: Option<String>,
+        /// The least time between two rounds of digests.
+        pub(crate) digest: Option<String>,
         /// The webhook. Its path is often a secret, and is never shown.
         pub(crate) url: Option<String>,
         /// Host and port of the mail server.
@@ -78,6 +85,8 @@ pub enum Topic {
     Expiry,
     /// Hubs that are away.
     Peers,
+    /// What newly concerns a constituent, for that constituent.
+    Concerns,
 }
 
 /// How the connection to a mail server is protected.
@@ -154,6 +163,11 @@ impl ChannelConfig {
         self.subscribe.contains(&topic)
     }
 
+    /// The least seconds between two rounds of digests.
+    pub(crate) fn digest_s(&self) -> u64 {
+        self.digest.as_deref().and_then(|text| duration::seconds(text).ok()).unwrap_or(DIGEST_DEFAULT_S)
+    }
+
     /// Whether an alert passes `severity` and `sectors`. One that names no sector concerns all.
     pub(crate) fn selects(&self, alert: &Alert) -> bool {
         let shares_sector = alert.sectors.iter().any(|sector| self.sectors.contains(sector));
@@ -166,6 +180,15 @@ impl ChannelConfig {
             (Some(url), None) => self.webhook(url).map(Destination::Webhook),
             (None, Some(server)) => self.mail(server).map(Destination::Mail),
             _ => Err(self.error("url", "set either `url` for a webhook or `smtp` for mail")),
+        }
+    }
+
+    /// Where its messages go, in words.
+    pub(crate) fn destination_text(&self) -> String {
+        let text = self.destination().map(|destination| destination.to_string()).unwrap_or_default();
+        match self.wants(Topic::Concerns) && self.account.is_none() {
+            true => format!("each constituent's contact address; tests by {text}"),
+            false => text,
         }
     }
 
@@ -194,6 +217,7 @@ impl ChannelConfig {
             let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
             self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `early-warning`")?;
         }
+        self.validate_digests()?;
         if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
             return Err(self.error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
         }
@@ -201,6 +225,25 @@ impl ChannelConfig {
         self.require(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
         self.require(self.watch.iter().all(|value| !value.trim().is_empty()), "watch", "a value is empty")?;
         self.require(self.watch.len() <= WATCHED_VALUES_MAX, "watch", format!("at most {WATCHED_VALUES_MAX} values"))
+    }
+
+    fn validate_digests(&self) -> Result<(), ConfigError> {
+        if !self.wants(Topic::Concerns) {
+            self.require(self.account.is_none(), "account", "applies to `concerns` only")?;
+            return self.require(self.digest.is_none(), "digest", "applies to `concerns` only");
+        }
+        let outside = "`concerns` goes outside your organisation";
+        self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
+        let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
+        self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `concerns`")?;
+        self.digest.as_deref().map(duration::seconds).transpose().map_err(|error| self.error("digest", error))?;
+        let is_id = self.account.as_deref().is_none_or(|id| AccountId::parse(id).is_some());
+        self.require(is_id, "account", "use the id that `cresset account list` shows")?;
+        self.require(
+            self.url.is_none() || self.account.is_some(),
+            "account",
+            "missing; a webhook is for one constituent",
+        )
     }
 
     fn webhook(&self, url: &str) -> Result<Url, ConfigError> {

@@ -24,6 +24,8 @@ pub(crate) struct Notice {
     pub(crate) heading: String,
     /// The content for programs, unchanged; null if there is none.
     pub(crate) content: Value,
+    /// The one address that it is mailed to, in place of the channel's.
+    pub(crate) to: Option<String>,
     title: String,
     lines: Vec<String>,
 }
@@ -39,6 +41,7 @@ impl Notice {
             is_withheld: false,
             heading: heading.into(),
             content: Value::Null,
+            to: None,
             title: String::new(),
             lines: Vec::new(),
         }

@@ -25,6 +25,7 @@ pub(crate) enum Item {
     Overdue { id: String },
     Message { id: String, stored: u64 },
     Watched { objects: Vec<String> },
+    Digest { account: String, objects: Vec<String>, since: u64 },
     Conditions { topic: Topic, keys: Vec<String> },
 }
 

@@ -102,7 +102,7 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut Entry) ->
         releases.map_err(|reason| Failure::Unavailable(format!("the hub releases nothing now: {reason}")))?;
     }
     let mut outcome = Ok(());
-    for recipient in transport.recipients() {
+    for recipient in notice.to.clone().map_or_else(|| transport.recipients(), |own| vec![own]) {
         if entry.accepted.contains(&recipient) {
             continue;
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_alerts::{AlertEntry, Alerts, Filter, MessageEntry};
+use cresset_constituents::Concerns;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{Access, AccountId, AuthorisedView, Principal, Reader};
 use cresset_hub::error::ServiceError;
@@ -19,6 +20,7 @@ pub(crate) struct Sources {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<Access>,
     pub(crate) alerts: Arc<Alerts>,
+    pub(crate) concerns: Concerns,
     pub(crate) conditions: Arc<dyn Conditions>,
     /// Each value as it is configured, and as it is searched.
     pub(crate) watched: Vec<(String, Sought)>,
@@ -43,6 +45,7 @@ impl Sources {
             hub: context.hub.clone(),
             access: context.access.clone(),
             alerts,
+            concerns: Concerns::new(context),
             conditions,
             watched: config.watch.iter().map(|value| (value.clone(), Sought::read(value))).collect(),
             principal: Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None },

@@ -1,6 +1,7 @@
 //! A collector's durable position in the change feed.
 
 use cresset_hub::access::ObjectHandle;
+use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 
 use crate::channel::Channel;
@@ -15,7 +16,8 @@ pub(super) struct FeedPage<'a> {
     name: &'static str,
     /// The position after it, if that is not the stored one.
     next: Option<String>,
-    more: bool,
+    end: Cursor,
+    pub(super) more: bool,
     /// The versions that were stored, hidden ones included.
     pub(super) stored: Vec<ObjectHandle>,
 }
@@ -28,7 +30,19 @@ impl<'a> FeedPage<'a> {
         let page = access.feed(position.unwrap_or(channel.opened_at), PAGE)?;
         let next = (position != Some(page.next)).then(|| access.encode_cursor(page.next)).transpose()?;
         let stored = page.items.into_iter().filter_map(|(_, handle)| handle).collect();
-        Ok(Self { channel, name, next, more: page.more, stored })
+        Ok(Self { channel, name, next, end: page.next, more: page.more, stored })
+    }
+
+    /// Goes on to the next page, if there is one. [`Self::commit`] then moves past both.
+    pub(super) fn turn(&mut self) -> Result<bool, ServiceError> {
+        if !self.more {
+            return Ok(false);
+        }
+        let access = &self.channel.sources.access;
+        let page = access.feed(self.end, PAGE)?;
+        self.stored = page.items.into_iter().filter_map(|(_, handle)| handle).collect();
+        (self.next, self.end, self.more) = (Some(access.encode_cursor(page.next)?), page.next, page.more);
+        Ok(true)
     }
 
     /// Moves past the page in one write with what was found in it. Returns whether the feed has more.

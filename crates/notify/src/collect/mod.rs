@@ -1,6 +1,7 @@
 //! Finds what a channel has to report. Each function is a task of its own, so that none delays an alert.
 
 mod arrivals;
+mod concerns;
 mod feed;
 mod states;
 mod watched;
@@ -31,7 +32,8 @@ pub(crate) async fn run(slot: &Slot, stop: &CancellationToken) {
 async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
     tasks.spawn(arrivals(channel.clone()));
-    tasks.spawn(watched_values(channel.clone()));
+    tasks.spawn(follow(channel.clone(), watched::collect));
+    tasks.spawn(follow(channel.clone(), concerns::collect));
     tasks.spawn(overdue(channel.clone()));
     for topic in [Topic::Reviews, Topic::Expiry, Topic::Peers] {
         tasks.spawn(conditions(channel.clone(), topic));
@@ -62,10 +64,10 @@ async fn arrivals(channel: Arc<Channel>) {
     }
 }
 
-/// Objects with watched values.
-async fn watched_values(channel: Arc<Channel>) {
+/// Objects that a collector finds in the change feed.
+async fn follow(channel: Arc<Channel>, collect: fn(&Channel) -> Result<bool, ServiceError>) {
     loop {
-        if !step(&channel, watched::collect).await {
+        if !step(&channel, collect).await {
             sleep(FEED_PERIOD).await;
         }
     }

@@ -1,6 +1,7 @@
 //! Turns an item into a notice, from what the channel may read at this moment.
 
 mod alert;
+mod digest;
 mod watched;
 
 use cresset_alerts::{MessageEntry, MessageKind};
@@ -29,6 +30,7 @@ pub(crate) fn compose(config: &ChannelConfig, sources: &Sources, item: &Item) ->
         }
         Item::Message { id, stored } => sources.message(id, *stored)?.map(|entry| message(config, &hub, &entry)),
         Item::Watched { objects } => watched::matches(config, sources, objects)?,
+        Item::Digest { account, objects, since } => digest::digest(config, sources, (account, objects, *since))?,
         Item::Conditions { topic, keys } => {
             let current = sources.conditions.current(*topic)?;
             let texts: Vec<String> =

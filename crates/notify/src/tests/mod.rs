@@ -2,6 +2,7 @@
 
 mod alerts;
 mod changes;
+mod concerns;
 mod config;
 mod mail;
 mod subscriptions;

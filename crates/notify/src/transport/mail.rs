@@ -8,6 +8,7 @@ use std::time::Duration;
 use cresset_gateway::outbound::{Egress, OutboundError, read_secret};
 use cresset_hub::text::clean;
 use lettre::address::Envelope;
+use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
@@ -99,7 +100,11 @@ impl Mailer {
             .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("MIME-Version"), "1.0".to_owned()))
             .raw_header(automatic);
         let body = format!("{}\n\n{}\n\n-- \nCresset at {}\n", notice.headline(), notice.body(), notice.hub);
-        to.iter().fold(builder, |builder, mailbox| builder.to(mailbox.clone())).body(body).ok()
+        let to = match &notice.to {
+            Some(own) => vec![Mailbox::new(None, own.parse().ok()?)],
+            None => to.clone(),
+        };
+        to.into_iter().fold(builder, |builder, mailbox| builder.to(mailbox)).body(body).ok()
     }
 
     /// Blocks. Fails if the server does not offer STARTTLS: there is no fallback to plain text.

@@ -1,0 +1,101 @@
+//! Objects in the change feed that newly concern constituents, as one digest for each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::access::{AccountId, ObjectHandle};
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
+
+use super::feed::{FeedPage, forget};
+use crate::channel::Channel;
+use crate::config::Topic;
+use crate::outbox::{Item, row};
+
+const POSITION: &str = "position/concerns";
+/// When digests were queued last.
+const LAST_ROUND: &str = "state/concerns";
+/// Objects with an embargo, whose end the change feed does not report.
+const EMBARGOED: &str = "state/embargoed";
+const OBJECTS_PER_DIGEST: usize = 100;
+/// Pairs of an account and an object, and pages of the feed, after which a round is queued and another one follows.
+const PAIRS_MAX: usize = 1_000_000;
+const PAGES_MAX: usize = 64;
+/// With this backlog the collector pauses. It loses nothing, because its position stays.
+const BACKLOG_MAX: u64 = 200_000;
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Embargo {
+    ends: u64,
+    /// The accounts that have heard of the version, because the embargo is on other parts.
+    told: BTreeSet<String>,
+}
+
+/// What one round has found.
+struct Round<'a> {
+    channel: &'a Channel,
+    only: Option<AccountId>,
+    digests: BTreeMap<AccountId, BTreeSet<ObjectUuid>>,
+    pairs: usize,
+    embargoed: BTreeMap<String, Embargo>,
+}
+
+/// Handles all changes since the last round, unless that was too recently; returns whether there are more.
+pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
+    let (config, outbox, now) = (&channel.config, &channel.outbox, channel.sources.hub.now().0);
+    if !config.wants(Topic::Concerns) {
+        return forget(channel, POSITION);
+    }
+    let is_early = outbox.state::<u64>(LAST_ROUND)?.is_some_and(|last| now.abs_diff(last) < config.digest_s());
+    if is_early || outbox.backlog() >= BACKLOG_MAX {
+        return Ok(false);
+    }
+    let unknown = |id: &str| ServiceError::usage(format!("`account`: there is no account `{id}`"));
+    let only = config.account.as_deref().map(|id| channel.sources.concerns.account(id).ok_or_else(|| unknown(id)));
+    let before: BTreeMap<String, Embargo> = outbox.state(EMBARGOED)?.unwrap_or_default();
+    let only = only.transpose()?.map(|account| account.id);
+    let mut round = Round { channel, only, digests: BTreeMap::new(), pairs: 0, embargoed: before.clone() };
+    for (id, embargo) in before.iter().filter(|(_, embargo)| embargo.ends <= now) {
+        round.embargoed.remove(id);
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
+        if let Some(live) = channel.sources.access.live_version(&uuid)? {
+            round.add(&live.handle, embargo.told.clone())?;
+        }
+    }
+    let mut page = FeedPage::read(channel, POSITION)?;
+    for number in 1.. {
+        page.stored.iter().try_for_each(|handle| round.add(handle, BTreeSet::new()))?;
+        if number == PAGES_MAX || round.pairs >= PAIRS_MAX || !page.turn()? {
+            break;
+        }
+    }
+    let (mut items, mut state) = (Vec::new(), Vec::new());
+    for (account, objects) in &round.digests {
+        let objects: Vec<String> = objects.iter().map(ObjectUuid::hyphenated).collect();
+        let digest =
+            |part: &[String]| Item::Digest { account: account.to_string(), objects: part.to_vec(), since: now };
+        items.extend(objects.chunks(OBJECTS_PER_DIGEST).map(digest));
+    }
+    state.extend((!items.is_empty() && !page.more).then(|| row(LAST_ROUND, &now)));
+    state.extend((round.embargoed != before).then(|| row(EMBARGOED, &round.embargoed)));
+    page.commit(items, state)
+}
+
+impl Round<'_> {
+    /// Adds a version to the digests of those who are not `told` yet.
+    fn add(&mut self, handle: &ObjectHandle, mut told: BTreeSet<String>) -> Result<(), ServiceError> {
+        let (sources, uuid) = (&self.channel.sources, handle.object.uuid);
+        let (concerned, accounts) = (sources.concerns.news_for(handle, self.only)?, sources.concerns.accounts());
+        for id in concerned {
+            let has_address = self.only.is_some() || accounts.get(&id).is_some_and(|account| account.email.is_some());
+            if has_address && told.insert(id.to_string()) {
+                self.digests.entry(id).or_default().insert(uuid);
+                self.pairs += 1;
+            }
+        }
+        if let Some(end) = sources.access.live_version(&uuid)?.and_then(|live| live.embargo_ends) {
+            self.embargoed.insert(uuid.hyphenated(), Embargo { ends: end.0, told });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! Digests of what concerns a constituent.
+
+use cresset_constituents::Item;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use serde_json::json;
+
+use crate::config::{ChannelConfig, Topic};
+use crate::notice::{Notice, inert};
+use crate::sources::Sources;
+
+/// Of one object in the text; the feed has all.
+const REASONS_MAX: usize = 50;
+const FIXES_MAX: usize = 5;
+/// After this time a digest for a contact address is dropped: among thousands of addresses, some are always wrong.
+const AGE_MAX_S: u64 = 7 * 86_400;
+
+/// Read as the account. The strictest unit that it sees of each object decides whether that is within the ceiling.
+pub(super) fn digest(
+    config: &ChannelConfig,
+    sources: &Sources,
+    (id, objects, since): (&str, &[String], u64),
+) -> Result<Option<Notice>, ServiceError> {
+    let Some(account) = sources.concerns.account(id).filter(|account| account.is_enabled()) else { return Ok(None) };
+    // The configuration may have changed while the digest waited, and the destination with it.
+    let to = match &config.account {
+        _ if !config.wants(Topic::Concerns) => return Ok(None),
+        Some(only) if only == id => None,
+        None if account.email.is_some() => account.email.clone(),
+        _ => return Ok(None),
+    };
+    if to.is_some() && sources.hub.now().0.saturating_sub(since) > AGE_MAX_S {
+        tracing::warn!(channel = config.name, account = id, "a digest was not accepted for a week and is dropped");
+        return Ok(None);
+    }
+    let (reader, mut items) = (sources.concerns.reader_of(&account), Vec::new());
+    for uuid in objects.iter().filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()) {
+        if let Some(handle) = reader.current(&uuid)? {
+            items.extend(sources.concerns.item(&reader, &account, &handle)?);
+        }
+    }
+    items.sort_by_key(|item| item.object.stored);
+    let is_carried = |item: &&Item| item.object.label() <= config.ceiling;
+    let shown: Vec<&Item> = items.iter().filter(is_carried).collect();
+    let strictest = shown.iter().map(|item| item.object.label()).max();
+    let Some(tlp) = strictest.or(items.iter().map(|item| item.object.label()).max()) else { return Ok(None) };
+    let heading = match items.len() {
+        1 => "A report concerns your organisation".to_owned(),
+        count => format!("{count} reports concern your organisation"),
+    };
+    // What an organisation has registered is not public, even if the object is.
+    let mut notice =
+        Notice::new(&sources.hub.name(), Topic::Concerns, tlp.max(Tlp::Green.min(config.ceiling)), heading);
+    notice.is_exercise = items.iter().flat_map(|item| &item.reasons).all(|reason| reason.exercise);
+    (notice.is_withheld, notice.to) = (shown.is_empty(), to);
+    notice.set_title(&account.organisation.name);
+    notice.list(&Vec::from_iter(items.iter().map(|item| lines(item, is_carried(&item)))));
+    notice
+        .say("The hub has everything for you at /feeds/mine/page, and for programs at /feeds/mine. Use your API key.");
+    if !shown.is_empty() {
+        notice.content = json!({ "account": id, "items": shown });
+    }
+    Ok(Some(notice))
+}
+
+fn lines(Item { object, reasons, .. }: &Item, is_carried: bool) -> String {
+    let exercise = if reasons.iter().all(|reason| reason.exercise) { ", EXERCISE" } else { "" };
+    let name = format!("{} ({}{exercise})", object.uuid, object.tlp);
+    if !is_carried {
+        return format!("{name}: this channel does not carry its content");
+    }
+    let mut lines = vec![format!("{name}: {}", inert(&object.title))];
+    for reason in reasons.iter().take(REASONS_MAX) {
+        lines.push(inert(&reason.to_string()));
+        let fixes = reason.fixes.iter().take(FIXES_MAX).map(|fix| fix.to_string().replace(['\r', '\n', '\t'], " "));
+        lines.extend(fixes.map(|fix| format!("  {}", inert(&fix))));
+        lines
+            .extend((reason.fixes.len() > FIXES_MAX).then(|| format!("  and {} more", reason.fixes.len() - FIXES_MAX)));
+    }
+    lines.extend((reasons.len() > REASONS_MAX).then(|| format!("and {} more", reasons.len() - REASONS_MAX)));
+    lines.join("\n    ")
+}

@@ -1,0 +1,100 @@
+//! Digests for constituents.
+
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::Right;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_test_support::smtp::{NEEDS, SmtpServer};
+use serde_json::json;
+
+use super::*;
+
+/// Returns the id of its account.
+fn constituent(hub: &TestGateway, name: &str, rights: &[Right]) -> String {
+    hub.account_of(name, AccountKind::Constituent, rights);
+    hub.set_assets(name, &[&format!("{name}.example")]);
+    let id = hub.context.accounts.snapshot().all().find(|account| account.organisation.name == name).unwrap().id;
+    hub.context.accounts.change(&id, |account| account.email = Some(format!("soc@{name}.example"))).unwrap();
+    id.to_string()
+}
+
+async fn publish(hub: &TestGateway, (number, version): (u8, u64), label: &str, domains: &[&str]) {
+    let attributes = Vec::from_iter(domains.iter().map(|domain| json!({ "type": "domain", "value": domain })));
+    let event = json!({ "Event": {
+        "uuid": format!("0b1c2d3e-0000-4000-8000-0000000000{number:02x}"), "info": format!("Report {number}"),
+        "timestamp": (1_790_000_000 + version).to_string(), "distribution": "3",
+        "Tag": [{ "name": format!("tlp:{label}") }], "Attribute": attributes,
+    }});
+    hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_constituent_is_mailed_its_own_news_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = SmtpServer::start(&directory.path().join("smtp"), "tls") else {
+        return cresset_test_support::skip("smtp", NEEDS);
+    };
+    let hub = TestGateway::start().await;
+    constituent(&hub, "grid", &[Right::NeedToKnow]);
+    constituent(&hub, "rail", &[]);
+    let settings = format!(
+        "[[notify]]\nname = 'all'\nsubscribe = ['concerns']\nto = ['duty@cert.example']\n{}",
+        server.settings()
+    );
+    let mails = async |count: usize| {
+        let mut mails = eventually(|| Some(server.messages()).filter(|mails| mails.len() >= count)).await;
+        mails.sort_by_key(|mail| mail["to"][0].to_string());
+        mails
+    };
+    let running = Running::start(&hub.context, &settings);
+    publish(&hub, (1, 0), "green", &["vpn.grid.example", "www.rail.example"]).await;
+    let first = mails(2).await;
+    assert_eq!(first[0]["headers"]["subject"], "[TLP:GREEN] A report concerns your organisation: grid");
+    assert_eq!(
+        (&first[0]["to"], &first[0]["headers"]["to"]),
+        (&json!(["soc@grid.example"]), &json!("soc@grid.example"))
+    );
+    let body = first[0]["body"].as_str().unwrap();
+    assert!(body.contains("vpn[.]grid[.]example is listed") && !body.contains("rail"), "{body}");
+    running.until(|target| target.backlog == 0).await;
+    running.stop().await;
+
+    publish(&hub, (1, 1), "green", &["vpn.grid.example", "www.rail.example", "other.example"]).await;
+    publish(&hub, (2, 0), "amber", &["secret.grid.example", "secret.rail.example"]).await;
+    publish(&hub, (3, 0), "red", &["red.grid.example"]).await;
+    publish(&hub, (4, 0), "green", &["mail.grid.example"]).await;
+    let running = Running::start(&hub.context, &settings);
+    hub.hub.pass(3_600);
+    mails(3).await;
+    running.until(|target| target.backlog == 0).await;
+    running.stop().await;
+    let all = mails(3).await;
+    let body = all[1]["body"].as_str().unwrap();
+    assert!(all.len() == 3 && body.contains("2 reports concern") && body.contains("mail[.]grid"), "{all:?}");
+    assert!(body.contains("(TLP:AMBER): this channel does not carry") && !body.contains("secret"), "{body}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_gets_the_digests_of_one_account() {
+    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let (grid, _) = (constituent(&hub, "grid", &[]), constituent(&hub, "rail", &[]));
+    let channel = |keys: &str| receiver.channel("grid", keys);
+    let running = Running::start(&hub.context, &channel(&format!("subscribe = ['concerns']\naccount = '{grid}'")));
+    publish(&hub, (1, 0), "green", &["www.rail.example"]).await;
+    publish(&hub, (2, 0), "green", &["vpn.grid.example", "www.rail.example"]).await;
+    let body = receiver.accepted(1).await.remove(0);
+    let items = &body["cresset"]["content"]["items"];
+    assert_eq!((items.as_array().unwrap().len(), &items[0]["reasons"][0]["value"]), (1, &json!("vpn.grid.example")));
+    assert!(!body.to_string().contains("rail"), "{body}");
+    running.stop().await;
+
+    for (keys, reason) in [
+        ("subscribe = ['concerns']".to_owned(), "a webhook is for one constituent"),
+        ("subscribe = ['concerns']\naccount = 'grid'".to_owned(), "use the id"),
+        (format!("subscribe = ['concerns', 'alerts']\naccount = '{grid}'"), "a channel of its own"),
+        (format!("account = '{grid}'"), "applies to `concerns` only"),
+        (format!("subscribe = ['concerns']\naccount = '{grid}'\ndigest = 'often'"), "`digest`"),
+    ] {
+        let error = parse(&channel(&keys)).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+}
