@@ -158,6 +158,7 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route("/v1/misp/{name}/withdraw/{event}", post(connectors::withdraw))
         .with_state(gateways.misp.clone())
         .merge(notify::routes(gateways.notify.clone()))
+        .merge(cresset_control::concerns::routes(gateways.constituents.concerns.clone()))
         .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async {
             refuse(ErrorCode::Refused, 405, "that route does not take this method")

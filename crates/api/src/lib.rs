@@ -11,6 +11,7 @@ pub mod alerts;
 pub mod benign;
 pub mod blocklist;
 pub mod client;
+pub mod concerns;
 pub mod confirmation;
 pub mod consent;
 pub mod console;

@@ -8,6 +8,7 @@ pub mod account;
 pub mod alert;
 pub mod benign;
 pub mod blocklist;
+pub mod concerns;
 pub mod consent;
 pub mod console;
 pub mod contacts;

@@ -9,6 +9,7 @@ pub mod accounts;
 pub mod alerts;
 pub mod benign;
 pub mod blocklist;
+pub mod concerns;
 pub mod confirmation;
 pub mod connectors;
 pub mod consent;

@@ -132,6 +132,8 @@ pub(crate) enum Command {
     Lookup(lookup::LookupArguments),
     /// List the objects that share values or techniques with one, and why.
     Related(related::RelatedArguments),
+    /// List the constituents that an object concerns, or what concerns one of them.
+    Concerns(cresset_commands::concerns::ConcernsArguments),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::BenignCommand),
@@ -255,6 +257,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Search(arguments) => search::run(&client(config)?, arguments, output),
         Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
+        Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
         Command::Benign(command) => benign::run(&client(config)?, command, output),
         Command::Exploited(command) => exploited::run(&client(config)?, command, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),

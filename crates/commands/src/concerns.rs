@@ -1,0 +1,106 @@
+//! `cresset concerns`: whom an object concerns, or what concerns an account.
+
+use clap::Args;
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::concerns::{AudienceAnswer, ConcernsAnswer};
+use cresset_constituents::{ObjectHead, Readable, Reason};
+use cresset_hub::text::{clean, time};
+use cresset_protocol::ids::UnixSeconds;
+
+use crate::output::counted;
+use crate::{Outcome, Output};
+
+/// Accounts that text shows unless `--limit` says otherwise, and reasons of each; `--json` has all.
+const ACCOUNTS_SHOWN: usize = 50;
+const REASONS_SHOWN: usize = 10;
+
+#[derive(Debug, Args)]
+pub struct ConcernsArguments {
+    /// List the constituents whose networks, domains or products this object names.
+    #[arg(value_name = "UUID", required_unless_present = "account", conflicts_with = "account")]
+    object: Option<String>,
+    /// List the objects that concern this account instead, newest first. Give its id or name.
+    #[arg(long, value_name = "ID")]
+    account: Option<String>,
+    /// Only objects that were stored since this day (2026-12-01) or time, in UTC.
+    #[arg(long, value_name = "DATE", conflicts_with = "object", value_parser = cresset_cli::period::start)]
+    since: Option<UnixSeconds>,
+    /// Continue an earlier list of objects.
+    #[arg(long, conflicts_with = "object")]
+    cursor: Option<String>,
+    /// At most this many accounts or objects [default: 50 accounts, or all with --json; 20 objects].
+    #[arg(long)]
+    limit: Option<usize>,
+}
+
+pub fn run(client: &Client, arguments: &ConcernsArguments, output: Output) -> Outcome {
+    if let Some(object) = &arguments.object {
+        let query = Query::default().with("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
+        let path = format!("/v1/objects/{}/constituents", percent_encode(object));
+        return output.finish(&client.get_with::<AudienceAnswer>(&path, query)?, audience);
+    }
+    let query = Query::default()
+        .with("account", arguments.account.as_ref())
+        .with("since", arguments.since.map(|since| since.0))
+        .with("cursor", arguments.cursor.as_ref())
+        .with("limit", arguments.limit);
+    output.finish(&client.get_with::<ConcernsAnswer>("/v1/concerns", query)?, objects)
+}
+
+fn audience(answer: &AudienceAnswer) -> String {
+    let mut text = format!("{}\nIt concerns {}", heading(&answer.object), counted(answer.total, "account"));
+    text += &match answer.excluded {
+        0 => ".\n".to_owned(),
+        excluded => format!("; {excluded} of them may not read it.\n"),
+    };
+    for one in &answer.constituents {
+        let name = if one.name == one.organisation { String::new() } else { format!(", {}", clean(&one.name)) };
+        text += &format!("\n{}{name} ({}){}\n", clean(&one.organisation), one.account, remark(Some(one.readable)));
+        text += &reasons(&one.reasons);
+    }
+    if answer.total > answer.constituents.len() {
+        text += &format!("\nand {} more: raise --limit\n", answer.total - answer.constituents.len());
+    }
+    text
+}
+
+fn objects(answer: &ConcernsAnswer) -> String {
+    let name = format!("{} ({})", clean(&answer.organisation), answer.account);
+    if answer.assets == 0 {
+        return format!("{name} has no assets. `cresset account assets {}` registers them.\n", answer.account);
+    }
+    let mut text = format!("{name}: {}\n", counted(answer.found.items.len(), "object"));
+    for item in &answer.found.items {
+        text += &format!("\n{}{}\n{}", heading(&item.object), remark(item.readable), reasons(&item.reasons));
+    }
+    if answer.found.more {
+        text += &format!("\nThere are older ones: add --cursor {}\n", answer.found.cursor);
+    }
+    text
+}
+
+fn heading(object: &ObjectHead) -> String {
+    format!("{}  {}  {}\n{}", object.uuid, time(object.stored), object.tlp, clean(&object.title))
+}
+
+fn remark(readable: Option<Readable>) -> &'static str {
+    match readable {
+        Some(Readable::Nothing) => "  [may not read it, and is not told]",
+        Some(Readable::Part) => "  [may read a part]",
+        Some(Readable::All) | None => "",
+    }
+}
+
+fn reasons(reasons: &[Reason]) -> String {
+    let mut text = String::new();
+    for reason in reasons.iter().take(REASONS_SHOWN) {
+        text += &format!("  {}\n", clean(&reason.to_string()));
+        for fix in &reason.fixes {
+            text += &format!("    {}\n", clean(&fix.to_string().replace(['\r', '\n', '\t'], " ")));
+        }
+    }
+    if reasons.len() > REASONS_SHOWN {
+        text += &format!("  and {} more: --json has all\n", reasons.len() - REASONS_SHOWN);
+    }
+    text
+}
