@@ -2,6 +2,7 @@
 import { after, before, describe, it } from "node:test";
 import * as admin from "./admin.js";
 import { launch } from "./browser.js";
+import * as constituents from "./constituents.js";
 import * as duty from "./duty.js";
 import { up } from "./network.js";
 import * as objects from "./objects.js";
@@ -22,6 +23,7 @@ const TESTS = [
   duty.redOpensOnRequest,
   duty.aRequestIsAnswered,
   duty.aWarningRingsAndIsAcknowledged,
+  constituents.anAdvisoryNamesItsConstituentsInFiveClicks,
   sharing.searchFindsADefangedValue,
   pivot.anAddressTellsWhoSawItAndWithWhat,
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,

@@ -32,6 +32,8 @@ async function allPages(page, ids) {
     "object-rule": `/objects/${ids.rule}`,
     "object-events": `/objects/${ids.events}`,
     ...(await pivotPages(page, ids)),
+    "object-constituents": `/objects/${ids.concerningAdvisory}/constituents`,
+    constituent: `/constituents/${ids.constituent}`,
     "sign-in": "/signin",
   };
 }

@@ -130,6 +130,8 @@ impl Console {
 
         let pages = pages.merge(crate::accounts::routes()).merge(crate::subscriptions::routes(self.notifier.clone()));
 
+        let pages = pages.merge(crate::constituents::routes(&self.site.context));
+
         pages.merge(participation::routes(self.activity.clone()))
     }
 

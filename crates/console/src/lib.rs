@@ -16,6 +16,7 @@ mod activity;
 mod alerts;
 mod app;
 mod config;
+mod constituents;
 mod error;
 #[cfg(test)]
 mod fixture;
