@@ -5,6 +5,7 @@
 mod alerts;
 mod blocklist;
 mod console;
+mod constituents;
 mod events;
 mod hostile;
 mod intelmq;
@@ -84,6 +85,9 @@ pub(crate) struct Options {
     /// Values of the block list.
     #[arg(long, default_value_t = 1_000_000)]
     listed: usize,
+    /// Accounts of the part `constituents`, which matches twice as many IntelMQ events.
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u16).range(1..))]
+    constituents: u16,
 }
 
 /// A part that can run alone.
@@ -117,6 +121,8 @@ enum Part {
     Console,
     /// A block list of `--listed` values: first, unchanged, changed and with scores; memory.
     Blocklist,
+    /// Constituents are imported from CSV, and IntelMQ events are matched against their networks.
+    Constituents,
 }
 
 impl Options {
@@ -142,6 +148,7 @@ pub(crate) struct Figures {
     postgres: Option<postgres::Comparison>,
     console: Option<console::Pages>,
     blocklist: Option<blocklist::BlockList>,
+    constituents: Option<constituents::Constituents>,
     limits: limits::Limits,
 }
 
@@ -167,6 +174,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         postgres: None,
         console: None,
         blocklist: None,
+        constituents: None,
         limits,
     };
     let mut measure = || {
@@ -211,6 +219,13 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let mut network = start(&story, &programs, &topology)?;
             let hubs = (PUBLISHER, AWAY);
             figures.blocklist = Some(blocklist::measure(&story, &runtime, &mut network, hubs, options.listed)?);
+            network.stop_all()?;
+        }
+        if options.wants(Part::Constituents) {
+            let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
+            let mut network = start(&story, &programs, &topology)?;
+            let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
+            figures.constituents = Some(story.step("Import constituents, and match events against them", measure)?);
             network.stop_all()?;
         }
         if options.wants(Part::Withdrawal) {

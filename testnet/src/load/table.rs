@@ -4,6 +4,7 @@ use super::Figures;
 use super::alerts::{self, Alerts, Phase};
 use super::blocklist::BlockList;
 use super::console::Pages;
+use super::constituents::Constituents;
 use super::intelmq::IntelMq;
 use super::lake::Lake;
 use super::large::Large;
@@ -22,6 +23,8 @@ type Row = Vec<String>;
 const PAGE_MS_MAX: f64 = 300.0;
 /// What an alert may take during an import, at p99.
 const ALERT_MS_MAX: f64 = 500.0;
+/// What matching 100,000 events against 50,000 constituents may take.
+const MATCH_S_MAX: f64 = 5.0;
 
 pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
@@ -35,6 +38,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.transfer.iter().flat_map(transfer));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
     rows.extend(figures.intelmq.iter().flat_map(intelmq));
+    rows.extend(figures.constituents.iter().flat_map(constituents));
     rows.extend(figures.lake.iter().flat_map(lake));
     rows.extend(figures.blocklist.iter().flat_map(block_list));
     rows.extend(figures.large.iter().map(large));
@@ -181,6 +185,16 @@ fn intelmq(measured: &IntelMq) -> [Row; 4] {
         row(&format!("  published, as {} objects", measured.objects), measured.published_per_s),
         row("  collected", measured.collected_per_s),
         row("  acknowledged one by one", measured.single_per_s),
+    ]
+}
+
+fn constituents(measured: &Constituents) -> [Row; 4] {
+    let matched = format!("  {} IntelMQ events matched, after a start", measured.events);
+    [
+        alone(&format!("{} constituents imported from CSV", measured.accounts), measured.import_s, " s", ""),
+        beside(&matched, measured.match_s, " s", MATCH_S_MAX, "at most"),
+        beside("  again", measured.again_s, " s", measured.match_s, "after a start"),
+        beside("  what concerns one of them", measured.one_ms, " ms", PAGE_MS_MAX, "for a page"),
     ]
 }
 

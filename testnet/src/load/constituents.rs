@@ -1,0 +1,100 @@
+//! Many constituents: their import from CSV, and the matching of IntelMQ events against their networks.
+
+use std::net::Ipv4Addr;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::network::Network;
+
+const EVENTS_PER_CONSTITUENT: usize = 2;
+const EVENTS_PER_BATCH: usize = 10_000;
+/// Each constituent has a /26, from here on.
+const FIRST_ADDRESS: u32 = 0x2d00_0000;
+const ADDRESSES: usize = 64;
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Constituents {
+    pub(crate) accounts: usize,
+    pub(crate) events: usize,
+    pub(crate) import_s: f64,
+    /// Whom each batch concerns and who may read it, directly after a start.
+    pub(crate) match_s: f64,
+    /// The same with the matcher built and the batches cached.
+    pub(crate) again_s: f64,
+    /// What concerns one of them.
+    pub(crate) one_ms: f64,
+}
+
+pub(super) fn measure(network: &mut Network<'_>, (at, other): (usize, usize), accounts: usize) -> Result<Constituents> {
+    network.stop(other)?;
+    let hub = network.hub(at);
+    let file = |name: &str| hub.site.directory.join(name).to_string_lossy().into_owned();
+    let header = "organisation,sector,need_to_know,email,networks,domains,products\n".to_owned();
+    std::fs::write(file("constituents.csv"), (0..accounts).fold(header, |table, number| table + &row(number)))?;
+    let began = Instant::now();
+    hub.run(&["account", "import", &file("constituents.csv"), "--keys-out", &file("keys.csv")], &[0])?;
+    let import_s = began.elapsed().as_secs_f64();
+
+    let (events, mut batches) = (accounts * EVENTS_PER_CONSTITUENT, Vec::new());
+    for first in (0..events).step_by(EVENTS_PER_BATCH) {
+        let (numbers, uuid) =
+            (first..events.min(first + EVENTS_PER_BATCH), format!("c0c0c0c0-0000-4000-8000-{first:012}"));
+        let concerned = numbers.len().min(accounts);
+        let events: Vec<Value> = numbers.map(|number| event(number, accounts)).collect();
+        let batch = json!({ "__type": "Batch", "uuid": uuid, "timestamp": 1_790_000_000, "events": events });
+        std::fs::write(file("batch.json"), batch.to_string())?;
+        // TLP:AMBER needs an addressee, which gets none of the victims.
+        hub.run(&["publish", &file("batch.json"), "--to", &network.hub(other).site.country], &[0])?;
+        batches.push((uuid, concerned));
+    }
+
+    // Nothing that publishing left in memory may help.
+    network.stop(at)?;
+    network.restart(at)?;
+    let hub = network.hub(at);
+    let ask = |arguments: &[&str]| -> Result<Value> {
+        Ok(serde_json::from_slice(&hub.run(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
+    };
+    let match_all = || -> Result<(f64, Value)> {
+        let (began, mut last) = (Instant::now(), Value::Null);
+        for (uuid, concerned) in &batches {
+            last = ask(&[uuid, "--limit", "1"])?;
+            ensure!(last["total"] == *concerned && last["excluded"] == 0, "{concerned} should be concerned: {last}");
+        }
+        Ok((began.elapsed().as_secs_f64(), last))
+    };
+    let ((match_s, _), (again_s, last)) = (match_all()?, match_all()?);
+    let began = Instant::now();
+    let one = ask(&["--account", last["constituents"][0]["account"].as_str().context("no account")?])?;
+    let one_ms = began.elapsed().as_secs_f64() * 1e3;
+    let reasons = one["items"].as_array().into_iter().flatten().filter_map(|item| item["reasons"].as_array());
+    ensure!(reasons.flatten().count() == EVENTS_PER_CONSTITUENT, "a constituent lacks its events: {one}");
+    Ok(Constituents { accounts, events, import_s, match_s, again_s, one_ms })
+}
+
+fn address(constituent: usize, host: usize) -> Ipv4Addr {
+    Ipv4Addr::from(FIRST_ADDRESS + (constituent * ADDRESSES + host) as u32)
+}
+
+fn row(number: usize) -> String {
+    let (sector, network) = (["energy", "health", "transport"][number % 3], address(number, 0));
+    let domain = format!("org{number}.example");
+    format!(
+        "Organisation {number},{sector},yes,soc@{domain},{network}/26,{domain},Fortinet FortiOS 7.{}.1\n",
+        number % 5
+    )
+}
+
+/// An infected system, as a sinkhole reports it.
+fn event(number: usize, accounts: usize) -> Value {
+    json!({
+        "tlp": "AMBER", "classification.taxonomy": "malicious-code", "classification.type": "infected-system",
+        "malware.name": "qakbot", "source.ip": address(number % accounts, 1 + number / accounts).to_string(),
+        "source.port": 1_024 + number % 60_000, "source.asn": 64_496, "source.geolocation.cc": "AT",
+        "destination.ip": "198.51.100.22", "destination.port": 443,
+        "time.source": "2026-11-02T08:16:00+00:00", "time.observation": "2026-11-02T08:20:00+00:00",
+    })
+}
