@@ -12,11 +12,11 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
 use cresset_notify::Notifier;
+use cresset_report::activity::Activity;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
 
-use crate::activity::Activity;
 use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};

@@ -12,7 +12,6 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod accounts;
-mod activity;
 mod alerts;
 mod app;
 mod config;

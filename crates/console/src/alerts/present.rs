@@ -6,6 +6,7 @@ use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
+pub(crate) use cresset_report::text::sector_name;
 
 use crate::ui::{Map, Tone, text};
 
@@ -125,10 +126,6 @@ pub(crate) fn kind_name(kind: AlertKind) -> String {
         AlertKind::Sensor => "Sensor report".to_owned(),
         other => text::label(other),
     }
-}
-
-pub(crate) fn sector_name(sector: impl std::fmt::Display) -> String {
-    text::label(sector).replace("Ict ", "ICT ")
 }
 
 /// Path and title of an object that another one names; `None` if it is absent or hidden. TLP:RED stays closed.

@@ -1,6 +1,8 @@
 //! The participation page: indicators by hub and contributor, with their definitions and as CSV.
 
 mod csv;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +16,10 @@ use axum::routing::get;
 use cresset_gateway::HubInfo;
 use cresset_policy::input::contribution_tier;
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_report::activity::Activity;
+use cresset_report::activity::indicators::{Indicators, Participation, WEEKS};
+use cresset_report::text::format_title;
 
-use crate::activity::indicators::{Indicators, Participation, WEEKS};
-use crate::activity::{Activity, format_title};
 use crate::frame::{Nav, Page, PageError, PageResult, Viewer, render};
 use crate::ui::{Bars, Sparkline, text};
 

@@ -13,9 +13,9 @@ use cresset_interop::short_name;
 use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::object::marking::Tlp;
+use cresset_report::text::format_title;
 
 use super::{ask, export, file, reject};
-use crate::activity::format_title;
 use crate::alerts::present::sector_name;
 use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render_with};
 use crate::ui::text::{country, number};

@@ -12,9 +12,9 @@ use axum::extract::State;
 use axum::routing::get;
 use cresset_alerts::{AlertEntry, Alerts, Filter};
 use cresset_protocol::object::marking::Tlp;
+use cresset_report::activity::Activity;
 
 use self::trends::Trends;
-use crate::activity::Activity;
 use crate::alerts::present::{self, ShowAlert};
 use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render};
 use crate::ui::{Map, Shade, Tone, text};

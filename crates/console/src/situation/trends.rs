@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use cresset_gateway::HubInfo;
 use cresset_protocol::object::marking::Tlp;
+use cresset_report::activity::DailyCount;
+use cresset_report::text::format_title;
 
-use crate::activity::{DailyCount, format_title};
 use crate::alerts::present::sector_name;
 use crate::ui::{Bars, Columns, Sparkline, text};
 

@@ -29,7 +29,7 @@ const DIRECTION: [(&str, &[&str]); 36] = [
     ("crates/alerts", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/analysis", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/constituents", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "analysis"]),
-    ("crates/report", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"]),
+    ("crates/report", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"]),
     ("crates/mcp", &["protocol", "policy", "interop", "hub", "gateway", "analysis"]),
     (
         "crates/notify",

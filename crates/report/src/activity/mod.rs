@@ -6,7 +6,7 @@
 
 mod counts;
 mod fact;
-pub(crate) mod indicators;
+pub mod indicators;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -21,7 +21,7 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind, Surface};
 use parking_lot::Mutex;
 
-pub(crate) use counts::{Counted, DailyCount, format_title};
+pub use counts::{Counted, DailyCount};
 use tally::{Sources, Tally};
 
 /// How long a page waits for the changes since the last count.
@@ -34,7 +34,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const VIEWERS_MAX: usize = 8;
 
 /// The tallies of all viewers.
-pub(crate) struct Activity {
+pub struct Activity {
     sources: Sources,
     accounts: Arc<Accounts>,
     /// The most recently used last.
@@ -51,7 +51,7 @@ struct Viewer {
 
 impl Activity {
     /// Nothing is counted yet.
-    pub(crate) fn new(context: &GatewayContext) -> Self {
+    pub fn new(context: &GatewayContext) -> Self {
         Self {
             sources: Sources::new(context),
             accounts: context.accounts.clone(),
@@ -61,7 +61,7 @@ impl Activity {
     }
 
     /// The latest count for a principal. `None` while the first one under the policy in force is under way.
-    pub(crate) async fn counted(&self, principal: Principal) -> Result<Option<Arc<Counted>>, ServiceError> {
+    pub async fn counted(&self, principal: Principal) -> Result<Option<Arc<Counted>>, ServiceError> {
         let viewer = self.viewer(principal);
         if let Ok(updated) = tokio::time::timeout(UPDATE_WAIT, self.update(viewer.clone())).await {
             updated?;
@@ -72,7 +72,7 @@ impl Activity {
     }
 
     /// Keeps a tally for every person up to date, so that the first page of the morning has figures. Runs until it is dropped.
-    pub(crate) async fn run(&self) {
+    pub async fn run(&self) {
         loop {
             let (began, accounts) = (Instant::now(), self.accounts.snapshot());
             for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {

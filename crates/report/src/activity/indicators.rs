@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::fact::{DAY_S, Delay, Fact};
 
 /// The indicators cover this many weeks of seven days, of which the last ends today.
-pub(crate) const WEEKS: usize = 13;
+pub const WEEKS: usize = 13;
 /// Active weeks from which tier 1, 2 and 3 are suggested.
 const TIER_WEEKS: [usize; 3] = [1, 4, 9];
 /// Percentage of withdrawn objects, or of listed indicators, above which a lower tier is suggested.
@@ -16,47 +16,61 @@ const FAULTS_PERCENT_MAX: u64 = 10;
 
 /// The indicators of everybody who shared something under their name.
 #[derive(Default)]
-pub(crate) struct Participation {
-    pub(crate) hubs: BTreeMap<HubId, Indicators>,
+pub struct Participation {
+    /// By hub.
+    pub hubs: BTreeMap<HubId, Indicators>,
     /// By hub and the organisation's name.
-    pub(crate) contributors: BTreeMap<(HubId, String), Indicators>,
+    pub contributors: BTreeMap<(HubId, String), Indicators>,
     /// Whether the numbers of values come from a sample.
-    pub(crate) is_estimated: bool,
+    pub is_estimated: bool,
 }
 
 /// Of one hub or contributor. Apart from `withdrawn`, withdrawn objects count for nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Indicators {
-    pub(crate) objects: u64,
-    /// Distinct values, and those of them that no object had earlier.
-    pub(crate) values: u64,
-    pub(crate) first_reported: u64,
-    /// Objects by week, oldest first.
-    pub(crate) weeks: [u64; WEEKS],
+pub struct Indicators {
     /// Objects.
-    pub(crate) with_context: u64,
-    pub(crate) sighted: u64,
-    pub(crate) withdrawn: u64,
-    /// Indicators for detection, and those of them that are on a warning list.
-    pub(crate) indicators: u64,
-    pub(crate) listed: u64,
-    /// Objects by type.
-    pub(crate) formats: BTreeMap<&'static str, u64>,
-    pub(crate) sectors: BTreeMap<&'static str, u64>,
-    pub(crate) labels: BTreeMap<Tlp, u64>,
-    pub(crate) to_release: Option<Speed>,
-    pub(crate) to_warning: Option<Speed>,
-    pub(crate) contributors: u64,
-    pub(crate) consumers: u64,
+    pub objects: u64,
+    /// Distinct values.
+    pub values: u64,
+    /// Those of them that no object had earlier.
+    pub first_reported: u64,
+    /// Objects by week, oldest first.
+    pub weeks: [u64; WEEKS],
+    /// Objects with context.
+    pub with_context: u64,
+    /// Objects that others have sighted.
+    pub sighted: u64,
+    /// Objects that were withdrawn.
+    pub withdrawn: u64,
+    /// Indicators for detection.
+    pub indicators: u64,
+    /// Those of them that are on a warning list.
+    pub listed: u64,
+    /// Objects by format.
+    pub formats: BTreeMap<&'static str, u64>,
+    /// Objects by sector.
+    pub sectors: BTreeMap<&'static str, u64>,
+    /// Objects by label.
+    pub labels: BTreeMap<Tlp, u64>,
+    /// From first seen to release.
+    pub to_release: Option<Speed>,
+    /// From awareness to warning.
+    pub to_warning: Option<Speed>,
+    /// Organisations that created the objects.
+    pub contributors: u64,
+    /// Hubs and organisations that sighted them.
+    pub consumers: u64,
 }
 
 /// Delays in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Speed {
-    pub(crate) median: u32,
-    pub(crate) p95: u32,
+pub struct Speed {
+    /// The median.
+    pub median: u32,
+    /// The 95th percentile.
+    pub p95: u32,
     /// How many were measured.
-    pub(crate) count: u64,
+    pub count: u64,
 }
 
 #[derive(Default)]
@@ -94,12 +108,13 @@ impl Participation {
 }
 
 impl Indicators {
-    pub(crate) fn active_weeks(&self) -> usize {
+    /// Weeks with any object.
+    pub fn active_weeks(&self) -> usize {
         self.weeks.iter().filter(|objects| **objects > 0).count()
     }
 
     /// The contribution tier that they support. It ignores the amount, because quotas produce junk.
-    pub(crate) fn suggested_tier(&self) -> u8 {
+    pub fn suggested_tier(&self) -> u8 {
         let tier: u8 = TIER_WEEKS.iter().map(|weeks| u8::from(self.active_weeks() >= *weeks)).sum();
         let faults = [(self.withdrawn, self.objects + self.withdrawn), (self.listed, self.indicators)];
         tier.saturating_sub(faults.iter().any(|(part, all)| part * 100 > all * FAULTS_PERCENT_MAX).into())

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::indicators::Indicators;
 use super::*;
-use crate::fixture::{Browser, account};
 
 const DAY_S: u64 = 86_400;
 
@@ -20,8 +19,8 @@ struct Bench {
 impl Bench {
     async fn start() -> Self {
         let hub = TestGateway::start().await;
-        let id = account(&hub, AccountKind::Person, &[Right::Cleared]);
-        let viewer = hub.context.accounts.snapshot().get(&id).unwrap().principal();
+        hub.account(AccountKind::Person, &[Right::Cleared]);
+        let viewer = hub.context.accounts.snapshot().all().next().unwrap().principal();
         Self { activity: Arc::new(Activity::new(&hub.context)), hub, viewer }
     }
 
@@ -96,31 +95,4 @@ async fn red_and_exercises_count_for_nothing_even_for_the_cleared() {
     let grid = bench.contributor("Grid").await;
     assert_eq!((grid.values, grid.first_reported), (1, 1));
     assert!(bench.hub.context.access.records(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
-    let bench = Bench::start().await;
-    bench.publish(1, "=1+1,<b>", &["tlp:green"], vec![domain("one")]).await;
-    let router = crate::Console::new(
-        &bench.hub.context,
-        &crate::ConsoleConfig::default(),
-        std::sync::Arc::new(cresset_alerts::Alerts::new(&bench.hub.context)),
-    )
-    .unwrap()
-    .router();
-    let browser = Browser::signed_in(router, &bench.hub.context, &bench.viewer.account);
-    let began = Instant::now();
-    let csv = loop {
-        let reply = browser.get("/participation.csv").await;
-        if reply.status.is_success() || began.elapsed() > Duration::from_secs(60) {
-            break reply.text();
-        }
-    };
-    let lines: Vec<&str> = csv.lines().collect();
-    assert_eq!(lines.len(), 5, "a header, three hubs and a contributor: {csv}");
-    assert_eq!(lines[0].split(',').count(), lines[1].split(',').count());
-    assert!(lines[4].contains(",\"'=1+1,<b>\","), "{csv}");
-    let page = browser.get("/participation").await.text();
-    assert!(page.contains("=1+1,&#60;b&#62;") && !page.contains(",<b>"), "{page}");
 }

@@ -11,33 +11,36 @@ use super::fact::{DAY_S, Fact};
 use super::indicators::Participation;
 
 /// Days before today that are counted: a quarter, and the one before it for comparison.
-pub(crate) const HISTORY_DAYS: u64 = 182;
+pub const HISTORY_DAYS: u64 = 182;
 
 /// What one kind of viewer may know.
-pub(crate) struct Counted {
+pub struct Counted {
     /// When it last changed.
-    pub(crate) at: UnixSeconds,
+    pub at: UnixSeconds,
     /// By day, oldest first. Withdrawn objects are left out.
-    pub(crate) days: Vec<DailyCount>,
-    pub(crate) participation: Participation,
+    pub days: Vec<DailyCount>,
+    /// Of hubs and contributors.
+    pub participation: Participation,
     pub(super) checkpoint: Checkpoint,
 }
 
 /// The objects of one day that are alike in all of these.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DailyCount {
+pub struct DailyCount {
     /// Days since 1970, in UTC: when they arrived here.
-    pub(crate) day: u64,
+    pub day: u64,
     /// The hub that shared them; `None` if policy withholds it.
-    pub(crate) hub: Option<HubId>,
+    pub hub: Option<HubId>,
     /// The name of their format, such as `misp` or `alert`.
-    pub(crate) format: &'static str,
-    pub(crate) tlp: Tlp,
+    pub format: &'static str,
+    /// Their label.
+    pub tlp: Tlp,
     /// The sectors that each of them names.
-    pub(crate) sectors: Sectors,
-    pub(crate) objects: u64,
+    pub sectors: Sectors,
+    /// How many they are.
+    pub objects: u64,
     /// Their indicators for detection.
-    pub(crate) indicators: u64,
+    pub indicators: u64,
 }
 
 impl Counted {
@@ -65,14 +68,5 @@ impl Counted {
             indicators,
         });
         Self { at, days: days.collect(), participation: Participation::of(&facts, sampling, at.0 / DAY_S), checkpoint }
-    }
-}
-
-/// The name of a format as people write it.
-pub(crate) fn format_title(name: &str) -> String {
-    match name {
-        "misp" | "stix" | "csaf" | "yara" => name.to_uppercase(),
-        "intelmq" => "IntelMQ".to_owned(),
-        other => crate::ui::text::label(other),
     }
 }
