@@ -22,6 +22,7 @@ mod lineage;
 mod list;
 mod narrowing;
 mod principal;
+mod reach;
 mod reader;
 mod service;
 mod timeline;
