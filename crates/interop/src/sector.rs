@@ -48,6 +48,22 @@ impl Sectors {
         WORDS.iter().enumerate().filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, (sector, _))| *sector)
     }
 
+    /// Those whose names are wanted.
+    pub fn named(is_wanted: impl Fn(&str) -> bool) -> Self {
+        Self(WORDS.iter().enumerate().map(|(bit, (sector, _))| u32::from(is_wanted(sector)) << bit).sum())
+    }
+
+    /// Those in either set.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Whether a sector is in both sets.
+    pub fn intersects(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+
     fn add_tag(&mut self, tag: &str) {
         if let Some((kind, name)) = tag.split_once('=').or_else(|| tag.split_once(':'))
             && kind.to_lowercase().contains("sector")

@@ -128,3 +128,13 @@ pub fn format_title(name: &str) -> String {
 pub fn sector_name(sector: impl Display) -> String {
     label(sector).replace("Ict ", "ICT ")
 }
+
+/// The name of the country that shared something.
+pub fn source(code: Option<&str>) -> String {
+    code.map_or_else(|| "Not named".to_owned(), country)
+}
+
+/// Days since 1970 as `2027-03-01`.
+pub fn date(day: u64) -> String {
+    formatted(day.saturating_mul(86_400), "%Y-%m-%d")
+}

@@ -1,52 +1,85 @@
 //! What is counted about one object.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use cresset_hub::access::AuthorisedView;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_interop::Formats;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE};
+use cresset_interop::fields::texts;
 use cresset_interop::indicator::indicators;
 use cresset_interop::sector::Sectors;
 use cresset_interop::sightings::{SIGHTINGS_MEDIA_TYPE, SightingKind};
+use cresset_interop::topic::topics;
 use cresset_interop::warninglist::WarningLists;
-use cresset_protocol::ids::{HubId, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{Marking, Pap, Tlp};
+use cresset_protocol::object::schema::FieldRoles;
 
-pub(super) const DAY_S: u64 = 86_400;
+use super::term::{Key, Term, hash};
+use crate::audience::{Audience, Label};
+
+/// Seconds of a day.
+pub const DAY_S: u64 = 86_400;
+/// The tag of a shared situation report. What it repeats of other objects is no further report of that.
+pub(crate) const REPORT_TAG: &str = "situation-report";
 
 /// Who shared an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Source {
+pub(crate) struct Source {
     /// `None` if policy withholds the origin.
-    pub(super) hub: Option<HubId>,
+    pub(crate) hub: Option<HubId>,
     /// The organisation that created it; empty if the object does not say.
     pub(super) contributor: String,
 }
 
 /// The visible part of one object, as numbers.
-pub(super) struct Fact {
+#[derive(Clone)]
+pub(crate) struct Fact {
+    pub(crate) uuid: ObjectUuid,
     /// The version and the digest of the grant that it was read under.
     pub(super) stamp: (ObjectVersion, u64),
     /// When its first visible version was stored here.
-    pub(super) time: UnixSeconds,
-    pub(super) source: Arc<Source>,
-    pub(super) format: &'static str,
+    pub(crate) time: UnixSeconds,
+    pub(crate) source: Arc<Source>,
+    pub(crate) format: &'static str,
     /// The label of the object as a whole.
     pub(super) tlp: Tlp,
-    pub(super) sectors: Sectors,
+    /// Its units by their label; those like its container first.
+    parts: Box<[Part]>,
+    /// Sorted.
+    pub(super) terms: Box<[Term]>,
+    /// Whether the tally had no room for some of its terms.
+    pub(crate) lacks_terms: bool,
+    /// Whether every hub was given it; `None` while that is unknown.
+    pub(super) went_to_all: Option<bool>,
     /// Hashes of its distinct values, as far as they are in the sample.
     pub(super) values: Box<[u64]>,
     /// Hashes of the other hubs and organisations that reported a sighting.
     pub(super) consumers: Box<[u64]>,
-    /// Indicators for detection, and those of them that are on a warning list.
-    pub(super) indicators: u32,
+    /// Its indicators for detection that are on a warning list.
     pub(super) listed: u32,
     pub(super) has_context: bool,
-    pub(super) is_withdrawn: bool,
+    pub(crate) withdrawn: Option<UnixSeconds>,
     pub(super) delay: Option<Delay>,
+}
+
+/// The units of an object that have one label.
+#[derive(Clone)]
+struct Part {
+    label: Label,
+    sectors: Sectors,
+    indicators: u32,
+}
+
+/// The sum of some parts of an object.
+pub(crate) struct Seen {
+    pub(crate) tlp: Tlp,
+    pub(crate) pap: Pap,
+    pub(crate) sectors: Sectors,
+    /// Those for detection.
+    pub(crate) indicators: u32,
 }
 
 /// Seconds until an object was stored here.
@@ -78,39 +111,71 @@ impl Fact {
         if is_reference || marking.exercise {
             return None;
         }
+        let (mut parts, mut terms, mut is_report) = (Vec::new(), Vec::new(), false);
+        part_of(&mut parts, &marking);
+        for unit in units.iter() {
+            let Some((number, part)) = part_of(&mut parts, &unit.marking) else { continue };
+            part.sectors.add_unit(schema, &unit);
+            terms.extend(topics(schema, &unit).iter().filter_map(Key::of_topic).map(|key| Term::new(key, number)));
+            is_report |=
+                unit.kind == UnitKind::Tag && texts(schema, &unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG);
+        }
+        let mut has_context = alert.as_ref().is_some_and(|alert| !alert.description.is_empty())
+            || parts.iter().any(|part| part.sectors != Sectors::default());
+        let (mut values, mut first_seen, mut listed) = (Vec::new(), None, 0);
+        for indicator in indicators(schema, view).filter(|indicator| !indicator.marking.exercise) {
+            let Some((number, part)) = part_of(&mut parts, &indicator.marking) else { continue };
+            values.extend(indicator.observables.iter().map(|observable| hash(&observable.key())));
+            terms.extend(Key::of_indicator(&indicator).map(|(key, _)| Term::new(key, number)));
+            first_seen = first_seen.into_iter().chain(indicator.first_seen).min();
+            has_context |= indicator.comment.is_some();
+            if indicator.to_detect {
+                part.indicators += 1;
+                listed += u32::from(!lists.find(&indicator.type_name, &indicator.value).is_empty());
+            }
+        }
         let since = |then: u64| time.0.checked_sub(then).map(|delay| u32::try_from(delay).unwrap_or(u32::MAX));
-        let hub = (!authorised.grant().is_anonymous()).then_some(handle.origin);
+        let warning = alert.and_then(|alert| since(alert.aware_at?)).map(Delay::Warning);
+        let hub = (!authorised.grant().is_anonymous() && !marking.strip_attribution).then_some(handle.origin);
         let mut fact = Self {
+            uuid: handle.object.uuid,
             stamp: (handle.object.version, authorised.grant().digest()),
             time,
             source: Arc::new(Source { hub, contributor: cresset_hub::catalog::source_name(schema, units) }),
             format: formats.get(media_type).ok()?.name(),
             tlp: marking.tlp,
-            sectors: Sectors::default(),
-            values: Box::default(),
+            parts: parts.into(),
+            terms: if is_report { Box::default() } else { distinct(terms) },
+            lacks_terms: false,
+            went_to_all: None,
+            values: distinct(values),
             consumers: Box::default(),
-            indicators: 0,
-            listed: 0,
-            has_context: alert.as_ref().is_some_and(|alert| !alert.description.is_empty()),
-            is_withdrawn: false,
-            delay: alert.and_then(|alert| since(alert.aware_at?)).map(Delay::Warning),
+            listed,
+            has_context,
+            withdrawn: None,
+            delay: warning.or(first_seen.and_then(since).map(Delay::Release)),
         };
-        units.iter().for_each(|unit| fact.sectors.add_unit(schema, &unit));
-        fact.has_context |= fact.sectors != Sectors::default();
-        let (mut values, mut first_seen) = (Vec::new(), None);
-        for indicator in indicators(schema, view).filter(|indicator| !indicator.marking.exercise) {
-            values.extend(indicator.observables.iter().map(|observable| hash(&observable.key())));
-            first_seen = first_seen.into_iter().chain(indicator.first_seen).min();
-            fact.has_context |= indicator.comment.is_some();
-            if indicator.to_detect {
-                fact.indicators += 1;
-                fact.listed += u32::from(!lists.find(&indicator.type_name, &indicator.value).is_empty());
-            }
-        }
-        fact.delay = fact.delay.or(first_seen.and_then(since).map(Delay::Release));
-        fact.values = distinct(values);
         fact.sample(sampling);
         Some(fact)
+    }
+
+    /// All that the viewer sees of it.
+    pub(super) fn whole(&self) -> Seen {
+        Seen { tlp: self.tlp, ..sum(self.parts.iter(), u64::MAX) }
+    }
+
+    /// What a report for an audience may know of it, or without one what the viewer sees; `None` if that is nothing.
+    pub(crate) fn seen(&self, audience: Option<Audience>, now: u64) -> Option<Seen> {
+        let Some(audience) = audience else { return Some(self.whole()) };
+        let parts = self.parts.iter().filter(|part| audience.admits(&part.label, now));
+        self.is_for(audience, now).then(|| sum(parts, now))
+    }
+
+    /// The keys of the terms in the same, ascending. A key may repeat.
+    pub(crate) fn keys(&self, audience: Option<Audience>, now: u64) -> impl Iterator<Item = Key> {
+        let terms = if audience.is_none_or(|audience| self.is_for(audience, now)) { &*self.terms } else { &[] };
+        let admits = move |term: &&Term| audience.is_none_or(|audience| self.admits(term.part(), audience, now));
+        terms.iter().filter(admits).map(|term| term.key())
     }
 
     /// Keeps one value in two to the power of `sampling`, the same ones in every object; returns how many remain.
@@ -128,16 +193,40 @@ impl Fact {
         });
         self.consumers = distinct(consumers.collect());
     }
+
+    fn is_for(&self, audience: Audience, now: u64) -> bool {
+        let is_common = self.went_to_all == Some(true) && self.source.hub.is_some();
+        self.admits(0, audience, now) && (is_common || !audience.is_shared)
+    }
+
+    fn admits(&self, part: usize, audience: Audience, now: u64) -> bool {
+        self.parts.get(part).is_some_and(|part| audience.admits(&part.label, now))
+    }
 }
 
-fn hash(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+/// The part for a marking, with its number. Units with yet another label than 256 others are not counted.
+fn part_of<'p>(parts: &'p mut Vec<Part>, marking: &Marking) -> Option<(u8, &'p mut Part)> {
+    let label = Label::of(marking);
+    let position = parts.iter().position(|part| part.label == label).unwrap_or(parts.len());
+    let number = u8::try_from(position).ok()?;
+    if position == parts.len() {
+        parts.push(Part { label, sectors: Sectors::default(), indicators: 0 });
+    }
+    Some((number, parts.get_mut(position)?))
 }
 
-fn distinct(mut hashes: Vec<u64>) -> Box<[u64]> {
-    hashes.sort_unstable();
-    hashes.dedup();
-    hashes.into()
+fn sum<'p>(parts: impl Iterator<Item = &'p Part>, now: u64) -> Seen {
+    let nothing = Seen { tlp: Tlp::Clear, pap: Pap::Clear, sectors: Sectors::default(), indicators: 0 };
+    parts.fold(nothing, |sum, part| Seen {
+        tlp: sum.tlp.max(part.label.tlp_at(now)),
+        pap: sum.pap.max(part.label.pap),
+        sectors: sum.sectors.union(part.sectors),
+        indicators: sum.indicators + part.indicators,
+    })
+}
+
+fn distinct<T: Ord>(mut items: Vec<T>) -> Box<[T]> {
+    items.sort_unstable();
+    items.dedup();
+    items.into()
 }

@@ -1,6 +1,7 @@
 //! The participation indicators of hubs and contributors. The participation page defines each.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
@@ -85,11 +86,12 @@ struct Sums<'f> {
 
 impl Participation {
     /// Of facts in the order of their time. Those before the first week only take away first reports.
-    pub(super) fn of(facts: &[&Fact], sampling: u32, today: u64) -> Self {
+    pub(super) fn of(facts: &[Arc<Fact>], sampling: u32, today: u64) -> Self {
         let mut known = HashSet::new();
         let (mut hubs, mut contributors) = (BTreeMap::<_, Sums<'_>>::new(), BTreeMap::<_, Sums<'_>>::new());
         for fact in facts {
-            let new = fact.values.iter().filter(|value| !fact.is_withdrawn && known.insert(**value)).count() as u64;
+            let new =
+                fact.values.iter().filter(|value| fact.withdrawn.is_none() && known.insert(**value)).count() as u64;
             let weeks_ago = usize::try_from(today.saturating_sub(fact.time.0 / DAY_S) / 7).unwrap_or(WEEKS);
             let (Some(hub), Some(week)) = (fact.source.hub, (WEEKS - 1).checked_sub(weeks_ago)) else { continue };
             hubs.entry(hub).or_default().add(fact, week, new);
@@ -124,10 +126,11 @@ impl Indicators {
 impl<'f> Sums<'f> {
     fn add(&mut self, fact: &'f Fact, week: usize, first_reported: u64) {
         let sums = &mut self.indicators;
-        if fact.is_withdrawn {
+        if fact.withdrawn.is_some() {
             sums.withdrawn += 1;
             return;
         }
+        let whole = fact.whole();
         sums.objects += 1;
         sums.first_reported += first_reported;
         if let Some(objects) = sums.weeks.get_mut(week) {
@@ -135,11 +138,11 @@ impl<'f> Sums<'f> {
         }
         sums.with_context += u64::from(fact.has_context);
         sums.sighted += u64::from(!fact.consumers.is_empty());
-        sums.indicators += u64::from(fact.indicators);
+        sums.indicators += u64::from(whole.indicators);
         sums.listed += u64::from(fact.listed);
         *sums.formats.entry(fact.format).or_default() += 1;
         *sums.labels.entry(fact.tlp).or_default() += 1;
-        fact.sectors.iter().for_each(|sector| *sums.sectors.entry(sector).or_default() += 1);
+        whole.sectors.iter().for_each(|sector| *sums.sectors.entry(sector).or_default() += 1);
         self.values.extend(&fact.values);
         self.consumers.extend(&fact.consumers);
         self.contributors.extend(Some(fact.source.contributor.as_str()).filter(|name| !name.is_empty()));

@@ -1,13 +1,14 @@
-//! Counts of what was shared, for the situation and participation pages.
+//! Counts of what was shared, for the report and for the console's situation and participation pages.
 //!
-//! Counting opens every recent object, so it runs in the background and pages show the last finished count. It reads as the viewer
-//! does: viewers whom policy cannot tell apart share one tally, and what policy hides from them is in none of its figures. TLP:RED
-//! and exercises are never counted.
+//! Counting opens every recent object, so a tally is kept up to date once somebody has asked for it, and pages show its last finished
+//! count. It reads as the viewer does: viewers whom policy cannot tell apart share one tally, and what policy hides from them is in none
+//! of its figures. TLP:RED and exercises are never counted.
 
 mod counts;
-mod fact;
+pub(crate) mod fact;
 pub mod indicators;
 mod tally;
+pub(crate) mod term;
 #[cfg(test)]
 mod tests;
 
@@ -21,32 +22,40 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind, Surface};
 use parking_lot::Mutex;
 
-pub use counts::{Counted, DailyCount};
+pub use counts::{Counted, Countries, DailyCount, HISTORY_DAYS};
+pub use fact::DAY_S;
 use tally::{Sources, Tally};
 
 /// How long a page waits for the changes since the last count.
 const UPDATE_WAIT: Duration = Duration::from_millis(120);
+/// A count that ended longer ago is not shown: a tally that nothing keeps up to date would say that nothing has happened.
+const AGE_MAX: Duration = Duration::from_secs(300);
 /// The pause between updates in the background is this many times as long as the last one took, within these bounds.
 const PAUSE_FACTOR: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Kinds of viewer whose tally is kept. The one that was used longest ago makes room.
+/// Kinds of viewer whose tally is kept.
 const VIEWERS_MAX: usize = 8;
+/// A tally that nobody asks for is dropped after this time, which a weekly report does not reach.
+const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
 
 /// The tallies of all viewers.
 pub struct Activity {
     sources: Sources,
     accounts: Arc<Accounts>,
-    /// The most recently used last.
-    viewers: Mutex<Vec<Arc<Viewer>>>,
+    /// Each with the time of its last use; the most recently used last.
+    viewers: Mutex<Vec<(Arc<Viewer>, Instant)>>,
     /// Counting stops when this is dropped.
     alive: Arc<()>,
 }
 
 struct Viewer {
-    principal: Principal,
+    /// Constituents and other accounts with assets share their tally with nobody: what they see depends on those.
+    key: (Client, Option<AccountId>),
+    principal: Mutex<Principal>,
     tally: Arc<tokio::sync::Mutex<Tally>>,
-    latest: Mutex<Option<Arc<Counted>>>,
+    /// With the time at which it was last found to hold.
+    latest: Mutex<Option<(Arc<Counted>, Instant)>>,
 }
 
 impl Activity {
@@ -62,59 +71,97 @@ impl Activity {
 
     /// The latest count for a principal. `None` while the first one under the policy in force is under way.
     pub async fn counted(&self, principal: Principal) -> Result<Option<Arc<Counted>>, ServiceError> {
-        let viewer = self.viewer(principal);
-        if let Ok(updated) = tokio::time::timeout(UPDATE_WAIT, self.update(viewer.clone())).await {
+        self.counted_within(principal, UPDATE_WAIT).await
+    }
+
+    /// The same, after waiting this long for the changes since the last count.
+    pub async fn counted_within(
+        &self,
+        principal: Principal,
+        wait: Duration,
+    ) -> Result<Option<Arc<Counted>>, ServiceError> {
+        let Some(viewer) = self.viewer(principal) else { return Ok(None) };
+        if let Ok(updated) = tokio::time::timeout(wait, self.update(viewer.clone())).await {
             updated?;
         }
-        let Some(latest) = viewer.latest.lock().clone() else { return Ok(None) };
+        let latest = viewer.latest.lock().clone();
+        let Some((latest, _)) = latest.filter(|(_, held)| held.elapsed() < AGE_MAX) else { return Ok(None) };
         let now = self.read(viewer, |reader, _| Ok(reader.checkpoint()?)).await?;
         Ok(now.has_basis_of(&latest.checkpoint).then_some(latest))
     }
 
-    /// Keeps a tally for every person up to date, so that the first page of the morning has figures. Runs until it is dropped.
-    pub async fn run(&self) {
+    /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
+    pub(crate) async fn run(&self) {
         loop {
-            let (began, accounts) = (Instant::now(), self.accounts.snapshot());
-            for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {
-                if self.viewers.lock().len() < VIEWERS_MAX {
-                    self.viewer(person.principal());
-                }
-            }
+            let began = Instant::now();
+            self.viewers.lock().retain(|(_, used)| used.elapsed() < IDLE_MAX);
             let viewers = self.viewers.lock().clone();
-            for viewer in viewers {
+            for (viewer, _) in viewers {
                 if let Err(error) = self.update(viewer).await {
-                    tracing::warn!(%error, "cannot count the activity for the console; trying again");
+                    tracing::warn!(%error, "cannot count what was shared; trying again");
                 }
             }
             tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
-    fn viewer(&self, principal: Principal) -> Arc<Viewer> {
-        let client = Client { cleared: false, ..principal.client };
-        let mut viewers = self.viewers.lock();
-        let viewer = match viewers.iter().position(|viewer| viewer.principal.client == client) {
-            Some(position) => viewers.remove(position),
-            None => Arc::new(Viewer {
-                principal: Principal { account: AccountId::of_connector("console"), client, ..principal },
-                tally: Arc::default(),
-                latest: Mutex::default(),
-            }),
-        };
-        if viewers.len() >= VIEWERS_MAX {
-            viewers.remove(0);
+    /// Asks for a tally for every person, so that the console's first page of the morning has figures. Runs until it is dropped.
+    pub async fn prepare_for_people(&self) {
+        loop {
+            let accounts = self.accounts.snapshot();
+            for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {
+                if self.viewers.lock().len() < VIEWERS_MAX {
+                    self.viewer(person.principal());
+                }
+            }
+            tokio::time::sleep(PAUSE_MIN).await;
         }
-        viewers.push(viewer.clone());
-        viewer
+    }
+
+    /// Holds up the counting for a principal until the result is dropped.
+    #[cfg(test)]
+    pub(crate) async fn pause(&self, principal: Principal) -> impl Sized + use<> {
+        self.viewer(principal).unwrap().tally.clone().lock_owned().await
+    }
+
+    /// `None` if there is no room for another tally at the moment.
+    fn viewer(&self, principal: Principal) -> Option<Arc<Viewer>> {
+        let client = Client { cleared: false, ..principal.client };
+        let is_alone = client.kind == ClientKind::Constituent || principal.assets.is_some();
+        let key = (client.clone(), is_alone.then_some(principal.account));
+        let principal = Principal { account: AccountId::of_connector("console"), client, ..principal };
+        let mut viewers = self.viewers.lock();
+        let viewer = match viewers.iter().position(|(viewer, _)| viewer.key == key) {
+            Some(position) => {
+                let (viewer, _) = viewers.remove(position);
+                *viewer.principal.lock() = principal;
+                viewer
+            }
+            None => {
+                if viewers.len() >= VIEWERS_MAX {
+                    // Constituents make room first, and never displace the staff. A count under way would keep its memory anyway.
+                    let is_idle = |viewer: &Viewer| viewer.tally.try_lock().is_ok();
+                    let constituent = viewers.iter().position(|(it, _)| it.key.1.is_some() && is_idle(it));
+                    let any = || viewers.iter().position(|(it, _)| key.1.is_none() && is_idle(it));
+                    let position = constituent.or_else(any)?;
+                    viewers.remove(position);
+                }
+                let principal = Mutex::new(principal);
+                Arc::new(Viewer { key, principal, tally: Arc::default(), latest: Mutex::default() })
+            }
+        };
+        viewers.push((viewer.clone(), Instant::now()));
+        Some(viewer)
     }
 
     /// Once it has begun, it goes on even if nobody waits for it.
     async fn update(&self, viewer: Arc<Viewer>) -> Result<(), ServiceError> {
         let mut tally = viewer.tally.clone().lock_owned().await;
         self.read(viewer.clone(), move |reader, sources| {
-            if let Some(counted) = tally.update(reader, sources)? {
-                *viewer.latest.lock() = Some(Arc::new(counted));
-            }
+            let counted = tally.update(reader, sources)?.map(Arc::new);
+            let mut latest = viewer.latest.lock();
+            let counted = counted.or_else(|| latest.take().map(|(unchanged, _)| unchanged));
+            *latest = counted.map(|counted| (counted, Instant::now()));
             Ok(())
         })
         .await
@@ -126,7 +173,8 @@ impl Activity {
         work: impl FnOnce(&Reader<'_>, &Sources) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let (sources, alive) = (self.sources.clone(), Arc::downgrade(&self.alive));
-        let read = move || work(&sources.access.reader(viewer.principal.clone(), Surface::Misp, alive), &sources);
+        let principal = viewer.principal.lock().clone();
+        let read = move || work(&sources.access.reader(principal, Surface::Misp, alive), &sources);
         tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
     }
 }

@@ -8,10 +8,13 @@ use cresset_hub::access::{Access, Checkpoint, Grant, ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::Sightings;
+use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
 
 use super::counts::{Counted, HISTORY_DAYS};
 use super::fact::{DAY_S, Fact, Source};
+use super::term::{Kind, Term, hash, repeated};
 
 /// Rows of the change feed that are read at a time.
 const FEED_PAGE: usize = 1_024;
@@ -19,6 +22,8 @@ const FEED_PAGE: usize = 1_024;
 const VERSIONS_MAX: usize = 64;
 /// Hashes of values that a tally keeps: 16 MB. Beyond that it keeps a sample, and the figures about values are estimates.
 const VALUES_MAX: usize = 2 << 20;
+/// Terms that a tally keeps: 128 MB. A sample would miss most of what several hubs report, so the oldest objects make room.
+const TERMS_MAX: usize = 16 << 20;
 
 /// What counting reads.
 #[derive(Clone)]
@@ -27,24 +32,46 @@ pub(super) struct Sources {
     hub: HubInfo,
     sightings: Arc<Sightings>,
     publisher: Arc<Publisher>,
+    withdrawals: Arc<Withdrawals>,
 }
 
 #[derive(Default)]
 pub(super) struct Tally {
-    facts: BTreeMap<ObjectUuid, Fact>,
+    /// Finished counts share them.
+    facts: BTreeMap<ObjectUuid, Arc<Fact>>,
     /// Facts share these: a million objects have a few hundred sources.
     sources: HashSet<Arc<Source>>,
+    /// Objects that are ahead of the mirror of their log, and are read again until it has caught up.
+    unsettled: BTreeSet<ObjectUuid>,
     /// One value in two to the power of this is kept.
     sampling: u32,
     values: usize,
+    terms: usize,
     /// What the facts cover, and the day on which they were last summed.
     state: Option<(Checkpoint, u64)>,
 }
 
+/// What holds for all objects of one update.
+struct Round<'a> {
+    reader: &'a Reader<'a>,
+    sources: &'a Sources,
+    since: UnixSeconds,
+    /// Whether the roster may have changed.
+    has_new_basis: bool,
+}
+
 impl Sources {
     pub(super) fn new(context: &GatewayContext) -> Self {
-        let GatewayContext { access, hub, sightings, publisher, .. } = context.clone();
-        Self { access, hub, sightings, publisher }
+        let GatewayContext { access, hub, sightings, publisher, withdrawals, .. } = context.clone();
+        Self { access, hub, sightings, publisher, withdrawals }
+    }
+
+    fn withdrawn(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, ServiceError> {
+        if !handle.is_withdrawn {
+            return Ok(None);
+        }
+        let case = self.withdrawals.cases_of(&handle.object.uuid)?.pop();
+        Ok(Some(case.map_or(handle.stored, |case| case.since.max(handle.stored))))
     }
 }
 
@@ -57,44 +84,46 @@ impl Tally {
         let now = sources.hub.now();
         let today = now.0 / DAY_S;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * DAY_S);
+        let has_new_basis = !earlier.is_some_and(|earlier| earlier.has_basis_of(&checkpoint));
+        let round = Round { reader, sources, since, has_new_basis };
         let mut is_changed = summed_on != Some(today) || changed.is_none();
-        let changed = match changed {
+        let mut changed = match changed {
             Some(changed) => changed,
             None => changed_since(&sources.access, since)?.into_iter().chain(self.facts.keys().copied()).collect(),
         };
+        changed.append(&mut self.unsettled);
         for uuid in changed {
             if reader.is_cancelled() {
                 return Ok(None);
             }
-            is_changed |= self.read(reader, sources, uuid, since)?;
+            is_changed |= self.read(&round, uuid)?;
         }
         self.state = Some((checkpoint.clone(), today));
         if !is_changed {
             return Ok(None);
         }
-        self.facts.retain(|_, fact| fact.time >= since);
+        self.facts.retain(|_, fact| fact.withdrawn.unwrap_or(fact.time) >= since);
         self.values = self.facts.values().map(|fact| fact.values.len()).sum();
+        self.terms = self.facts.values().map(|fact| fact.terms.len()).sum();
         self.sources.retain(|source| Arc::strong_count(source) > 1);
         Ok(Some(Counted::of(self.facts.values(), self.sampling, now, checkpoint)))
     }
 
     /// Reads one object again; returns whether it counts or counted.
-    fn read(
-        &mut self,
-        reader: &Reader<'_>,
-        sources: &Sources,
-        uuid: ObjectUuid,
-        since: UnixSeconds,
-    ) -> Result<bool, ServiceError> {
+    fn read(&mut self, round: &Round<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
+        let Round { reader, sources, .. } = round;
         let known = self.facts.remove(&uuid);
         let counted = known.is_some();
         self.values -= known.as_ref().map_or(0, |fact| fact.values.len());
-        let Some((handle, grant, time)) = visible(reader, &uuid)?.filter(|(.., time)| *time >= since) else {
+        self.terms -= known.as_ref().map_or(0, |fact| fact.terms.len());
+        let Some((handle, grant, time)) = visible(reader, &uuid)? else { return Ok(counted) };
+        let withdrawn = sources.withdrawn(&handle)?;
+        if withdrawn.unwrap_or(time) < round.since {
             return Ok(counted);
-        };
+        }
         let stamp = (handle.object.version, grant.digest());
-        let mut fact = match known.filter(|fact| fact.stamp == stamp) {
-            Some(unchanged) => unchanged,
+        let mut fact = match known.as_deref().filter(|fact| fact.stamp == stamp) {
+            Some(unchanged) => unchanged.clone(),
             None => {
                 let Some(view) = reader.open_superseded(&handle)? else { return Ok(counted) };
                 let guard = sources.publisher.benign.guard();
@@ -105,17 +134,59 @@ impl Tally {
                 fact
             }
         };
-        fact.is_withdrawn = handle.is_withdrawn;
+        fact.withdrawn = withdrawn;
         if !handle.is_withdrawn {
             fact.set_sightings(&sources.sightings.visible(reader, &handle)?, &handle.origin, &sources.hub.id());
         }
+        if fact.went_to_all.is_none() || round.has_new_basis {
+            fact.went_to_all = if fact.tlp > Tlp::Green { Some(false) } else { reader.went_to_all(&handle, &grant)? };
+            self.unsettled.extend(fact.went_to_all.is_none().then_some(uuid));
+        }
+        // The last count holds the known fact too, so reading everything again would otherwise double the memory.
+        let state = |fact: &Fact| (fact.stamp, fact.withdrawn, fact.went_to_all);
+        let unchanged = known.filter(|known| state(known) == state(&fact) && known.consumers == fact.consumers);
+        let is_changed = unchanged.is_none();
+        self.insert(unchanged.unwrap_or_else(|| Arc::new(fact)));
+        Ok(is_changed)
+    }
+
+    fn insert(&mut self, fact: Arc<Fact>) {
         self.values += fact.values.len();
-        self.facts.insert(uuid, fact);
+        self.terms += fact.terms.len();
+        self.facts.insert(fact.uuid, fact);
         while self.values > VALUES_MAX {
             self.sampling += 1;
-            self.values = self.facts.values_mut().map(|fact| fact.sample(self.sampling)).sum();
+            self.values = self.facts.values_mut().map(|fact| Arc::make_mut(fact).sample(self.sampling)).sum();
         }
-        Ok(true)
+        if self.terms > TERMS_MAX {
+            self.shed_terms(TERMS_MAX / 4 * 3);
+        }
+    }
+
+    /// Drops terms of the oldest objects until `target` remain: first the values that only one hub has reported, then any.
+    pub(super) fn shed_terms(&mut self, target: usize) {
+        let shared = repeated(|| {
+            self.facts.values().flat_map(|fact| {
+                let hub = hash(&fact.source.hub) as u32;
+                fact.terms.iter().map(move |term| (term.key(), hub))
+            })
+        });
+        let mut facts: Vec<_> = self.facts.values_mut().collect();
+        facts.sort_by_cached_key(|fact| fact.time);
+        let is_wanted = |term: &Term| term.key().kind() != Kind::Value || shared.contains(&term.key());
+        for keeps_wanted in [true, false] {
+            for fact in &mut facts {
+                if self.terms <= target {
+                    return;
+                }
+                let kept: Box<[Term]> = fact.terms.iter().copied().filter(|it| keeps_wanted && is_wanted(it)).collect();
+                if kept.len() < fact.terms.len() {
+                    self.terms -= fact.terms.len() - kept.len();
+                    let fact = Arc::make_mut(fact);
+                    (fact.terms, fact.lacks_terms) = (kept, true);
+                }
+            }
+        }
     }
 }
 

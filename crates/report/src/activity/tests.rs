@@ -8,8 +8,6 @@ use serde_json::{Value, json};
 use super::indicators::Indicators;
 use super::*;
 
-const DAY_S: u64 = 86_400;
-
 struct Bench {
     hub: TestGateway,
     activity: Arc<Activity>,
@@ -35,7 +33,7 @@ impl Bench {
     }
 
     async fn counted(&self) -> Arc<Counted> {
-        self.activity.update(self.activity.viewer(self.viewer.clone())).await.unwrap();
+        self.activity.update(self.activity.viewer(self.viewer.clone()).unwrap()).await.unwrap();
         self.activity.counted(self.viewer.clone()).await.unwrap().unwrap()
     }
 
@@ -95,4 +93,27 @@ async fn red_and_exercises_count_for_nothing_even_for_the_cleared() {
     let grid = bench.contributor("Grid").await;
     assert_eq!((grid.values, grid.first_reported), (1, 1));
     assert!(bench.hub.context.access.records(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
+    let bench = Bench::start().await;
+    bench.publish(1, "Grid", &["tlp:green"], ["common", "one", "two"].map(domain).to_vec()).await;
+    let peer = bench.hub.peer("LU").await;
+    let event = json!({ "Event": {
+        "uuid": uuid(2).hyphenated(), "info": "Another", "distribution": "3", "Tag": [{ "name": "tlp:green" }],
+        "timestamp": peer.hub.now().0.to_string(), "Attribute": [domain("common"), domain("three")],
+    }});
+    peer.publisher.publish(None, event.to_string().into_bytes(), Default::default()).await.unwrap();
+    let (sources, alive, mut tally) = (Sources::new(&peer), Arc::new(()), Tally::default());
+    let reader = peer.access.reader(bench.viewer.clone(), Surface::Misp, Arc::downgrade(&alive));
+    let counted = tokio::task::block_in_place(|| {
+        tally.update(&reader, &sources).unwrap();
+        tally.shed_terms(2);
+        bench.hub.hub.pass(DAY_S);
+        tally.update(&reader.refreshed(), &sources).unwrap().unwrap()
+    });
+    let facts = counted.arrived(&(0..u64::MAX));
+    let keys: Vec<Vec<_>> = facts.iter().map(|fact| fact.keys(None, 0).collect()).collect();
+    assert!(keys[0].len() == 1 && keys[0] == keys[1] && facts.iter().all(|fact| fact.lacks_terms), "{keys:?}");
 }

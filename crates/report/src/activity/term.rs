@@ -1,0 +1,117 @@
+//! The values, campaigns and vulnerabilities that an object names, in eight bytes each and without their text.
+
+use std::collections::HashSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use cresset_interop::benign::is_checked;
+use cresset_interop::indicator::Indicator;
+use cresset_interop::observable::Observable;
+use cresset_interop::topic::{Topic, TopicKind};
+
+const KIND_SHIFT: u32 = 54;
+const CVE_NUMBER_BITS: u32 = 40;
+/// Terms are compared in this many passes, each of which holds its share of them a second time.
+const PASSES: u64 = 4;
+
+/// What a key stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Value,
+    /// An actor, a malware family or a campaign.
+    Topic,
+    Vulnerability,
+}
+
+/// The kind, and 54 bits of a hash; of a vulnerability, the year and number of its CVE id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Key(pub(crate) u64);
+
+/// A key, and the number of the object's part that has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Term(u64);
+
+impl Key {
+    /// The values of an indicator that an attacker may control. Two reports that cite one web page have nothing in common.
+    pub(crate) fn of_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
+        let values = indicator.observables.iter().filter(|value| indicator.type_name != "link" && is_checked(value));
+        values.map(|value| (Self::new(Kind::Value, hash(value)), value))
+    }
+
+    /// `None` for techniques and products, which unrelated campaigns share.
+    pub(crate) fn of_topic(topic: &Topic) -> Option<Self> {
+        match topic.kind {
+            TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign => Some(Self::new(Kind::Topic, hash(topic))),
+            TopicKind::Vulnerability => Self::of_cve(&topic.name),
+            TopicKind::Technique | TopicKind::Product => None,
+        }
+    }
+
+    pub(crate) fn of_cve(id: &str) -> Option<Self> {
+        let (year, number) = id.strip_prefix("CVE-")?.split_once('-')?;
+        let (year, number) = (year.parse::<u64>().ok()?, number.parse::<u64>().ok()?);
+        let fits = year < 10_000 && number >> CVE_NUMBER_BITS == 0;
+        fits.then(|| Self::new(Kind::Vulnerability, (year << CVE_NUMBER_BITS) | number))
+    }
+
+    pub(crate) fn kind(self) -> Kind {
+        match self.0 >> KIND_SHIFT {
+            0 => Kind::Value,
+            1 => Kind::Topic,
+            _ => Kind::Vulnerability,
+        }
+    }
+
+    /// The id of a vulnerability.
+    pub(crate) fn cve(self) -> String {
+        let bits = self.0 & ((1 << KIND_SHIFT) - 1);
+        format!("CVE-{}-{:04}", bits >> CVE_NUMBER_BITS, bits & ((1 << CVE_NUMBER_BITS) - 1))
+    }
+
+    fn new(kind: Kind, bits: u64) -> Self {
+        Self(((kind as u64) << KIND_SHIFT) | (bits & ((1 << KIND_SHIFT) - 1)))
+    }
+}
+
+impl Term {
+    pub(crate) fn new(key: Key, part: u8) -> Self {
+        Self((key.0 << 8) | u64::from(part))
+    }
+
+    pub(crate) fn key(self) -> Key {
+        Key(self.0 >> 8)
+    }
+
+    pub(crate) fn part(self) -> usize {
+        (self.0 & 0xff) as usize
+    }
+}
+
+/// Calls `visit` once for each key, with the distinct numbers that came with it, ascending. `pairs` is read once in each pass.
+pub(crate) fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl FnMut(Key, &[u32])) {
+    let (mut sorted, mut numbers) = (Vec::new(), Vec::new());
+    for pass in 0..PASSES {
+        sorted.clear();
+        sorted.extend(pairs().filter(|(key, _)| key.0 % PASSES == pass));
+        sorted.sort_unstable();
+        sorted.dedup();
+        for equal in sorted.chunk_by(|one, other| one.0 == other.0) {
+            let Some((key, _)) = equal.first() else { continue };
+            numbers.clear();
+            numbers.extend(equal.iter().map(|(_, number)| *number));
+            visit(*key, &numbers);
+        }
+    }
+}
+
+/// The keys that came with several numbers.
+pub(super) fn repeated<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I) -> HashSet<Key> {
+    let mut keys = HashSet::new();
+    group(pairs, |key, numbers| keys.extend((numbers.len() > 1).then_some(key)));
+    keys
+}
+
+pub(crate) fn hash(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}

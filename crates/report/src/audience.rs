@@ -1,0 +1,97 @@
+//! Whom a report is for, and so which units it may draw on.
+
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
+
+/// Whom a report is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Audience {
+    /// The strictest label that it may have. TLP:RED is left out whatever this is.
+    pub ceiling: Tlp,
+    /// Whether it goes to other hubs. It then draws only on what all of them were given.
+    pub is_shared: bool,
+}
+
+/// What decides whether a unit is in a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Label {
+    tlp: Tlp,
+    pub(crate) pap: Pap,
+    /// To sharing groups, countries or hubs.
+    is_limited: bool,
+    is_anonymous: bool,
+    /// Exercise data, what waits for review, and identifiers of anybody but an attacker.
+    is_excluded: bool,
+    embargo_ends: u64,
+}
+
+impl Default for Audience {
+    fn default() -> Self {
+        Self { ceiling: Tlp::AmberStrict, is_shared: false }
+    }
+}
+
+impl Audience {
+    /// Whether a report for it may draw on a unit. For other hubs the object must also have gone to all of them.
+    pub(crate) fn admits(self, label: &Label, now: u64) -> bool {
+        let highest = if self.is_shared { Tlp::Green } else { Tlp::AmberStrict };
+        // The date and the neighbours of an entry could give its origin away.
+        let is_withheld = label.is_excluded || (self.is_shared && label.is_anonymous);
+        !is_withheld && label.tlp_at(now) <= self.ceiling.min(highest)
+    }
+}
+
+impl Label {
+    pub(crate) fn of(marking: &Marking) -> Self {
+        Self {
+            tlp: marking.tlp,
+            pap: marking.pap,
+            is_limited: marking.groups.is_some()
+                || marking.releasable_to.is_some()
+                || marking.releasable_to_hubs.is_some()
+                || !marking.not_releasable_to.is_empty()
+                || !marking.not_releasable_to_hubs.is_empty(),
+            is_anonymous: marking.strip_attribution,
+            is_excluded: marking.exercise
+                || marking.held.is_some()
+                || marking.identifier_role > Some(IdentifierRole::Attacker),
+            embargo_ends: marking.not_before.map_or(0, |end| end.0),
+        }
+    }
+
+    /// A printed page cannot enforce a sharing group or an embargo, so these make it TLP:AMBER+STRICT, as in other formats that cannot.
+    pub(crate) fn tlp_at(&self, now: u64) -> Tlp {
+        if self.is_limited || self.embargo_ends > now { self.tlp.max(Tlp::AmberStrict) } else { self.tlp }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use cresset_protocol::ids::UnixSeconds;
+    use cresset_protocol::object::marking::Handling;
+
+    use super::*;
+
+    #[test]
+    fn each_restriction_keeps_a_unit_from_a_wider_audience() {
+        let green = || Handling::new(Tlp::Green);
+        let own = Audience::default();
+        let audiences = [own, Audience { ceiling: Tlp::Amber, ..own }, Audience { is_shared: true, ..own }];
+        for (handling, expected) in [
+            (green(), [true, true, true]),
+            (Handling { not_before: Some(UnixSeconds(100)), ..green() }, [true, true, true]),
+            (Handling::new(Tlp::Amber), [true, true, false]),
+            (Handling { strip_attribution: true, ..green() }, [true, true, false]),
+            (Handling { not_before: Some(UnixSeconds(101)), ..green() }, [true, false, false]),
+            (Handling { groups: Some(BTreeSet::new()), ..green() }, [true, false, false]),
+            (Handling { releasable_to: Some(BTreeSet::new()), ..green() }, [true, false, false]),
+            (Handling { identifier_role: Some(IdentifierRole::Victim), ..green() }, [false; 3]),
+            (Handling { exercise: true, ..green() }, [false; 3]),
+            (Handling::new(Tlp::Red), [false; 3]),
+        ] {
+            let label = Label::of(&Marking::stated(handling).unwrap());
+            assert_eq!(audiences.map(|audience| audience.admits(&label, 100)), expected, "{label:?}");
+        }
+    }
+}

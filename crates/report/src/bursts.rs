@@ -1,0 +1,178 @@
+//! Bursts: weeks in which a sector, a hub or a format has far more objects than its earlier weeks make likely.
+//!
+//! Weekly counts vary more than a Poisson distribution allows, so the earlier weeks are fitted with a negative binomial one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::activity::{Countries, DAY_S, DailyCount, HISTORY_DAYS};
+use crate::selection::{Figure, Selection};
+use crate::text;
+
+/// Earlier weeks without which no week is judged.
+pub const HISTORY_WEEKS_MIN: usize = 8;
+const OBJECTS_MIN: u64 = 5;
+const PROBABILITY_MAX: f64 = 0.01;
+const WEEKS: usize = HISTORY_DAYS as usize / 7 + 1;
+
+/// What has bursts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Series {
+    /// The objects that name a sector.
+    Sector,
+    /// Those from the hubs of a country.
+    Source,
+    /// Those of a format.
+    Format,
+}
+
+/// One unusual week of one series.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Burst {
+    /// What `name` is.
+    pub series: Series,
+    /// As people write it.
+    pub name: String,
+    /// The last day of the week, such as `2027-03-01`.
+    pub week_ending: String,
+    /// The objects of that week.
+    pub objects: Figure,
+    /// The mean of the earlier weeks, to one decimal place.
+    pub usual: f64,
+}
+
+/// The bursts of some weeks.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Bursts {
+    /// Weeks with data before the last one.
+    pub history_weeks: usize,
+    /// Weeks that had enough history to be judged. With none, an empty list says nothing.
+    pub judged_weeks: usize,
+    /// The newest week first, and in it the largest.
+    pub found: Vec<Burst>,
+}
+
+impl Bursts {
+    /// Judges `weeks` weeks of seven days, of which the last ends with `last_day`. Figures lead to objects within `scope`.
+    pub fn find(counts: &[DailyCount], countries: &Countries, last_day: u64, weeks: usize, scope: &Selection) -> Self {
+        let mut all = BTreeMap::<(Series, &str), [u64; WEEKS]>::new();
+        for count in counts {
+            let Some(weeks_ago) = last_day.checked_sub(count.day).map(|days| days as usize / 7) else { continue };
+            let source = countries.get(count.hub).map(|country| (Series::Source, country));
+            let sectors = count.sectors.iter().map(|sector| (Series::Sector, sector));
+            for series in source.into_iter().chain([(Series::Format, count.format)]) {
+                add(all.entry(series).or_default(), weeks_ago, count.objects);
+            }
+            sectors.for_each(|series| add(all.entry(series).or_default(), weeks_ago, count.objects));
+        }
+        let oldest = |weekly: &[u64; WEEKS]| weekly.iter().rposition(|objects| *objects > 0).unwrap_or(0);
+        let history_weeks = all.values().map(oldest).max().unwrap_or(0);
+        let judged_weeks = weeks.min((history_weeks + 1).saturating_sub(HISTORY_WEEKS_MIN));
+        let mut found = Vec::new();
+        for weeks_ago in 0..judged_weeks {
+            let end = (last_day + 1).saturating_sub(7 * weeks_ago as u64);
+            let week = scope.during(end.saturating_sub(7) * DAY_S..end * DAY_S);
+            for (&(series, name), weekly) in &all {
+                // A hub's silence before it joined is no history.
+                let first = if series == Series::Source { oldest(weekly) } else { history_weeks };
+                let Some((&objects, earlier)) = weekly.get(weeks_ago..=first).and_then(<[u64]>::split_first) else {
+                    continue;
+                };
+                let Some(usual) = usual_if_exceeded(objects, earlier) else { continue };
+                let (name, selection) = match series {
+                    Series::Sector => (text::sector_name(name), week.of_sectors([name])),
+                    Series::Source => (text::country(name), week.of_countries([Some(name)])),
+                    Series::Format => (text::format_title(name), week.of_formats([name])),
+                };
+                let week_ending = text::date(end.saturating_sub(1));
+                found.push(Burst { series, name, week_ending, objects: selection.figure(objects), usual });
+            }
+        }
+        found.sort_by_key(|burst| Reverse((burst.week_ending.clone(), burst.objects.count)));
+        Self { history_weeks, judged_weeks, found }
+    }
+
+    /// Why the list is empty.
+    pub fn absence(&self) -> String {
+        if self.judged_weeks > 0 {
+            return "No sector, source or format had unusually many objects.".to_owned();
+        }
+        let known = text::counted(self.history_weeks, "earlier week");
+        format!("There is too little history to find bursts: {known} of the {HISTORY_WEEKS_MIN} that are needed.")
+    }
+}
+
+impl Burst {
+    /// What has the burst: `Energy sector`, `From Estonia`, `STIX objects`.
+    pub fn subject(&self) -> String {
+        match self.series {
+            Series::Sector => format!("{} sector", self.name),
+            Series::Source => format!("From {}", self.name),
+            Series::Format => format!("{} objects", self.name),
+        }
+    }
+}
+
+fn add(weekly: &mut [u64; WEEKS], weeks_ago: usize, objects: u64) {
+    if let Some(sum) = weekly.get_mut(weeks_ago) {
+        *sum += objects;
+    }
+}
+
+/// The mean of the earlier weeks, newest first, if a week is a burst.
+fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
+    // The oldest week is incomplete, or holds a first import that would mask every burst.
+    let earlier = earlier.get(..earlier.len().saturating_sub(1).max(HISTORY_WEEKS_MIN))?;
+    let (weeks, sum) = (earlier.len() as f64, earlier.iter().sum::<u64>() as f64);
+    let variance = earlier.iter().map(|count| (*count as f64 - sum / weeks).powi(2)).sum::<f64>() / (weeks - 1.0);
+    // Half an object (Jeffreys' prior) gives silent weeks a distribution, and the factor allows for the error of the estimated mean.
+    let mean = (sum + 0.5) / weeks;
+    let variance = variance.max(mean) * (1.0 + 1.0 / weeks);
+    let is_burst = objects >= OBJECTS_MIN && objects as f64 > mean && tail(objects, mean, variance) < PROBABILITY_MAX;
+    is_burst.then(|| (sum / weeks * 10.0).round() / 10.0)
+}
+
+/// The probability of at least `count` under the negative binomial distribution with this mean and a greater variance.
+fn tail(count: u64, mean: f64, variance: f64) -> f64 {
+    let (success, size) = (mean / variance, mean * mean / (variance - mean));
+    // In logarithms: with a large mean, the probability of zero is below the smallest number.
+    let (mut logarithm, mut below) = (size * success.ln(), 0.0);
+    for value in 0..count {
+        below += logarithm.exp();
+        logarithm += ((value as f64 + size) * (1.0 - success) / (value as f64 + 1.0)).ln();
+    }
+    (1.0 - below).max(0.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tail_has_the_known_values() {
+        // Size 1 is the geometric distribution. With size r and p = 1/2, at least k failures are fewer than r successes in k + r - 1 tosses.
+        for (count, mean, variance, expected) in [
+            (0, 3.0, 12.0, 1.0),
+            (10, 3.0, 12.0, 0.75f64.powi(10)),
+            (5, 2.0, 4.0, 7.0 / 64.0),
+            (10, 3.0, 6.0, 79.0 / 4_096.0),
+            (1, 0.5, 1.0, 1.0 - 0.5f64.sqrt()),
+            (100_000, 100_000.0, 200_000.0, 0.5),
+        ] {
+            let found = tail(count, mean, variance);
+            assert!((found - expected).abs() < 1e-6, "{count}, {mean}, {variance}: {found}");
+        }
+    }
+
+    #[test]
+    fn a_burst_needs_history_five_objects_and_more_than_the_usual_spread() {
+        assert_eq!(usual_if_exceeded(1_000, &[2; 7]), None);
+        assert_eq!([4, 5].map(|objects| usual_if_exceeded(objects, &[0; 8])), [None, Some(0.0)]);
+        assert_eq!([15, 25].map(|objects| usual_if_exceeded(objects, &[10; 8])), [None, Some(10.0)]);
+        assert_eq!(usual_if_exceeded(25, &[0, 20, 0, 20, 0, 20, 0, 20]), None);
+        assert_eq!(usual_if_exceeded(25, &[10, 10, 10, 10, 10, 10, 10, 10, 50_000]), Some(10.0));
+    }
+}

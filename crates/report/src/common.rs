@@ -1,0 +1,191 @@
+//! What the objects of a period have in common: campaigns and values that cross borders, and exploited vulnerabilities.
+//!
+//! Hashes are compared first. Only the objects of the leading entries are opened, which gives the text and confirms the match.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::text::clean;
+use cresset_interop::indicator::indicators;
+use cresset_interop::topic::topics;
+
+use crate::activity::fact::Fact;
+use crate::activity::term::{Key, Kind, group, hash};
+use crate::inputs::{Opened, Opener, Used};
+use crate::model::{Campaign, Overlap, Section, Spread, Vulnerability};
+use crate::selection::Selection;
+
+/// Entries of each section.
+const LISTED_MAX: usize = 10;
+const VULNERABILITIES_MAX: usize = 20;
+/// Objects and values that an entry names.
+const EXAMPLES_MAX: usize = 3;
+/// Candidates of each kind that are kept. Sets of objects need far more than are listed, because their values may all be benign.
+const CANDIDATES_MAX: usize = 500;
+
+/// More countries first, then more objects; then a hash, so that the order is total.
+type Rank = (Reverse<usize>, Reverse<usize>, u64);
+
+/// Some objects, by their position in the period, and the keys that they and no others have.
+struct Candidate {
+    objects: Vec<u32>,
+    keys: Vec<Key>,
+}
+
+/// The leading candidates of one kind.
+#[derive(Default)]
+struct Ranking {
+    leading: BTreeMap<Rank, Candidate>,
+    /// The last part of the rank of every candidate.
+    all: HashSet<u64>,
+}
+
+/// The comparison of the objects of a period.
+pub(crate) struct Common<'a> {
+    opener: &'a Opener<'a>,
+    facts: &'a [Arc<Fact>],
+    period: &'a Selection,
+    topics: Ranking,
+    values: Ranking,
+    exploited: Ranking,
+}
+
+impl Ranking {
+    fn add(&mut self, countries: usize, identity: u64, key: Key, objects: &[u32]) {
+        self.all.insert(identity);
+        let rank = (Reverse(countries), Reverse(objects.len()), identity);
+        if self.leading.len() >= CANDIDATES_MAX && self.leading.last_key_value().is_some_and(|(last, _)| *last < rank) {
+            return;
+        }
+        let candidate = || Candidate { objects: objects.to_vec(), keys: Vec::new() };
+        self.leading.entry(rank).or_insert_with(candidate).keys.push(key);
+        if self.leading.len() > CANDIDATES_MAX {
+            self.leading.pop_last();
+        }
+    }
+
+    /// The first entries that `confirm` makes. The total includes the candidates that were not examined.
+    fn section<T>(
+        &self,
+        limit: usize,
+        mut confirm: impl FnMut(&Candidate) -> Result<Option<T>, ServiceError>,
+    ) -> Result<Section<T>, ServiceError> {
+        let mut section = Section { entries: Vec::new(), total: self.all.len() };
+        for candidate in self.leading.values() {
+            if section.entries.len() >= limit {
+                break;
+            }
+            match confirm(candidate)? {
+                Some(entry) => section.entries.push(entry),
+                None => section.total = section.total.saturating_sub(1),
+            }
+        }
+        Ok(section)
+    }
+}
+
+impl<'a> Common<'a> {
+    /// Compares the objects of a period, oldest first. `is_exploited` is asked once about each CVE id.
+    pub(crate) fn of(
+        opener: &'a Opener<'a>,
+        facts: &'a [Arc<Fact>],
+        period: &'a Selection,
+        is_exploited: impl Fn(&str) -> bool,
+    ) -> Self {
+        let (audience, now) = (period.audience, opener.now);
+        let origins: Vec<Option<&str>> = facts.iter().map(|fact| opener.countries.get(fact.source.hub)).collect();
+        let (mut topics, mut values, mut exploited) = <(Ranking, Ranking, Ranking)>::default();
+        let pairs = || {
+            let numbered = facts.iter().zip(0u32..);
+            numbered.flat_map(move |(fact, number)| fact.keys(audience, now).map(move |key| (key, number)))
+        };
+        group(pairs, |key, objects| {
+            let countries = || {
+                let mut countries = BTreeSet::new();
+                countries.extend(objects.iter().filter_map(|number| *origins.get(*number as usize)?));
+                countries.len()
+            };
+            let crossing = || (objects.len() > 1).then(countries).filter(|countries| *countries > 1);
+            match key.kind() {
+                Kind::Vulnerability if is_exploited(&key.cve()) => exploited.add(countries(), !key.0, key, objects),
+                Kind::Vulnerability => {}
+                Kind::Topic => crossing().into_iter().for_each(|count| topics.add(count, key.0, key, objects)),
+                Kind::Value => crossing().into_iter().for_each(|count| values.add(count, hash(&objects), key, objects)),
+            }
+        });
+        Self { opener, facts, period, topics, values, exploited }
+    }
+
+    pub(crate) fn campaigns(&self, used: &mut Used) -> Result<Section<Campaign>, ServiceError> {
+        self.topics.section(LISTED_MAX, |candidate| {
+            let examples = self.examples(candidate)?;
+            let named = examples.iter().find_map(|Opened { view, schema, .. }| {
+                let mut all = view.units().iter().flat_map(|unit| topics(*schema, &unit));
+                all.find_map(|topic| Some((Key::of_topic(&topic).filter(|key| candidate.keys.contains(key))?, topic)))
+            });
+            Ok(named.map(|(key, topic)| Campaign {
+                kind: topic.kind.name().to_owned(),
+                name: clean(&topic.name),
+                spread: self.spread(candidate, key, &examples, used),
+            }))
+        })
+    }
+
+    pub(crate) fn overlaps(&self, used: &mut Used) -> Result<Section<Overlap>, ServiceError> {
+        let guard = self.opener.context.publisher.benign.guard();
+        self.values.section(LISTED_MAX, |candidate| {
+            let Some(fact) = self.objects(candidate).next() else { return Ok(None) };
+            let Some(Opened { view, schema, .. }) = self.opener.open(&fact.uuid)? else { return Ok(None) };
+            let (keys, mut found) = (candidate.keys.iter().collect::<HashSet<_>>(), BTreeMap::new());
+            for indicator in indicators(schema, &view) {
+                let common = Key::of_indicator(&indicator).filter(|(key, _)| keys.contains(key));
+                let common = common.filter(|(_, value)| guard.check(value).is_none());
+                found.extend(common.map(|(key, value)| (value.clone(), key)));
+            }
+            let Some(key) = found.values().next().copied() else { return Ok(None) };
+            let entries = found.keys().take(EXAMPLES_MAX).map(|value| clean(&value.to_string())).collect();
+            let spread = self.spread(candidate, key, &self.examples(candidate)?, used);
+            Ok(Some(Overlap { values: Section { entries, total: found.len() }, spread }))
+        })
+    }
+
+    /// `remark` says what the catalogues know of a CVE id.
+    pub(crate) fn vulnerabilities(
+        &self,
+        used: &mut Used,
+        remark: impl Fn(&str) -> String,
+    ) -> Result<Section<Vulnerability>, ServiceError> {
+        self.exploited.section(VULNERABILITIES_MAX, |candidate| {
+            let examples = self.examples(candidate)?;
+            Ok(candidate.keys.first().filter(|_| !examples.is_empty()).map(|key| Vulnerability {
+                id: key.cve(),
+                remark: clean(&remark(&key.cve())),
+                spread: self.spread(candidate, *key, &examples, used),
+            }))
+        })
+    }
+
+    /// Newest first.
+    fn objects(&self, candidate: &Candidate) -> impl Iterator<Item = &Arc<Fact>> {
+        candidate.objects.iter().rev().filter_map(|number| self.facts.get(*number as usize))
+    }
+
+    /// The newest object of each of a few countries.
+    fn examples(&self, candidate: &Candidate) -> Result<Vec<Opened<'a>>, ServiceError> {
+        let mut countries = BTreeSet::new();
+        let newest =
+            self.objects(candidate).filter(|fact| countries.insert(self.opener.countries.get(fact.source.hub)));
+        newest.take(EXAMPLES_MAX).filter_map(|fact| self.opener.open(&fact.uuid).transpose()).collect()
+    }
+
+    fn spread(&self, candidate: &Candidate, key: Key, examples: &[Opened<'_>], used: &mut Used) -> Spread {
+        let countries = self.objects(candidate).filter_map(|fact| self.opener.countries.get(fact.source.hub));
+        Spread {
+            countries: countries.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect(),
+            objects: self.period.of_term(key).figure(candidate.objects.len() as u64),
+            examples: examples.iter().map(|opened| used.name(opened)).collect(),
+        }
+    }
+}

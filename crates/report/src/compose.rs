@@ -1,0 +1,205 @@
+//! Puts a report together from a finished count.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use cresset_alerts::{Alert, Alerts};
+use cresset_analysis::exploited::{self, Catalogue, Day};
+use cresset_hub::error::ServiceError;
+use cresset_hub::text::clean;
+use cresset_hub::withdrawal::{Class, class_name};
+use cresset_interop::observable::CveId;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+
+use crate::activity::{Counted, DAY_S, DailyCount, HISTORY_DAYS};
+use crate::bursts::Bursts;
+use crate::common::Common;
+use crate::inputs::{Opener, UNTITLED, Used};
+use crate::model::{Named, Report, Row, Section, Warning, Withdrawal};
+use crate::request::Scope;
+use crate::selection::Selection;
+use crate::text;
+use crate::warnings::open_warnings;
+
+/// Entries that are listed.
+const WARNINGS_MAX: usize = 25;
+const WITHDRAWALS_MAX: usize = 10;
+const NEWLY_EXPLOITED_MAX: usize = 10;
+
+/// The daily counts of the period, and of as many days before it.
+struct Periods<'c> {
+    counts: &'c [DailyCount],
+    first_day: u64,
+    /// Whether the earlier one is counted in full.
+    compares: bool,
+}
+
+/// The report, without the address of a console. It blocks.
+pub(crate) fn compose(
+    opener: &Opener<'_>,
+    alerts: &Alerts,
+    catalogue: &Catalogue,
+    counted: &Counted,
+    scope: Scope,
+) -> Result<Report, ServiceError> {
+    let Scope { first_day, last_day, audience, assessment, label } = scope;
+    let (hub, countries, now, days) = (&opener.context.hub, opener.countries, opener.now, last_day + 1 - first_day);
+    let period = Selection::default().during(first_day * DAY_S..(last_day + 1) * DAY_S).for_audience(audience);
+    let history = counted.days_for(audience, period.span.end, now);
+    let bursts = Bursts::find(&history, countries, last_day, (days as usize / 7).max(1), &period);
+    let recent = history.partition_point(|count| count.day + days < first_day);
+    let counts = history.get(recent..).unwrap_or_default();
+    let periods = Periods { counts, first_day, compares: first_day + HISTORY_DAYS >= now / DAY_S + days };
+    let mut used = Used::new(label, now);
+    // Whether a week is a burst depends on all earlier ones.
+    let drawn_on = if bursts.judged_weeks > 0 { history.as_slice() } else { counts };
+    drawn_on.iter().for_each(|count| used.count(count.tlp, count.pap));
+
+    let facts = counted.arrived(&period.span);
+    let known = |id: &str| catalogue.lookup(&CveId::read(id)?).known();
+    let common = Common::of(opener, facts, &period, |id| known(id).is_some());
+    let (campaigns, overlaps) = (common.campaigns(&mut used)?, common.overlaps(&mut used)?);
+    let vulnerabilities = common.vulnerabilities(&mut used, |id| known(id).map(remark).unwrap_or_default())?;
+    let added =
+        catalogue.added_between(Day::of(UnixSeconds(period.span.start)), Day::of(UnixSeconds(last_day * DAY_S)));
+    let named = added.iter().take(NEWLY_EXPLOITED_MAX).map(|it| clean(&format!("{}: {}", it.cve, remark(it))));
+    let warnings = warnings(opener, alerts, &mut used)?;
+    let (withdrawn, withdrawals) = withdrawals(opener, counted, &period.withdrawn(), &mut used)?;
+
+    let lacking = facts.iter().filter(|fact| fact.lacks_terms && fact.seen(Some(audience), now).is_some());
+    let lacking = lacking.map(|fact| fact.time.0 / DAY_S).max().map(|day| {
+        format!("There were too many values to compare all: some of those up to {} were left out.", text::date(day))
+    });
+    let outdated = catalogue.warning(UnixSeconds(now)).filter(|_| catalogue.is_loaded()).map(text::sentence);
+    let mut daily: BTreeMap<u64, u64> = (first_day..=last_day).map(|day| (day, 0)).collect();
+    for count in counts {
+        daily.entry(count.day).and_modify(|objects| *objects += count.objects);
+    }
+    let day_row = |(day, objects): (u64, u64)| {
+        let figure = period.during(day * DAY_S..(day + 1) * DAY_S).figure(objects);
+        Row { name: text::date(day), figure, before: None }
+    };
+    Ok(Report {
+        country: countries.get(Some(hub.id())).unwrap_or_default().to_owned(),
+        hub: hub.domain().unwrap_or_else(|| hub.name()),
+        console: None,
+        first_day: text::date(first_day),
+        last_day: text::date(last_day),
+        days,
+        shared: audience.is_shared,
+        tlp: used.tlp,
+        pap: used.pap.to_string(),
+        conditions: used.conditions(),
+        assessment,
+        objects: periods.total("Objects", &period, |count| count.objects),
+        indicators: periods.total("Indicators", &period.with_indicators(), |count| count.indicators),
+        daily: daily.into_iter().map(day_row).collect(),
+        warnings,
+        bursts,
+        sectors: periods.ranking(|count| count.sectors.iter(), |it| (text::sector_name(it), period.of_sectors([it]))),
+        sources: periods
+            .ranking(|count| [countries.get(count.hub)], |it| (text::source(it), period.of_countries([it]))),
+        campaigns,
+        overlaps,
+        vulnerabilities: (catalogue.is_loaded() || vulnerabilities.total > 0).then_some(vulnerabilities),
+        newly_exploited: Section { entries: named.collect(), total: added.len() },
+        withdrawn: period.withdrawn().figure(withdrawn),
+        withdrawals,
+        notes: lacking.into_iter().chain(outdated).collect(),
+        inputs: used.inputs,
+    })
+}
+
+impl Periods<'_> {
+    fn total(&self, name: &str, selection: &Selection, value: impl Fn(&DailyCount) -> u64) -> Row {
+        let sum = |is_now: bool| -> u64 {
+            self.counts.iter().filter(|count| (count.day >= self.first_day) == is_now).map(&value).sum()
+        };
+        Row { name: name.to_owned(), figure: selection.figure(sum(true)), before: self.compares.then(|| sum(false)) }
+    }
+
+    /// The objects under each key, the most first.
+    fn ranking<K: Ord, I: IntoIterator<Item = K>>(
+        &self,
+        keys: impl Fn(&DailyCount) -> I,
+        describe: impl Fn(K) -> (String, Selection),
+    ) -> Vec<Row> {
+        let mut sums = BTreeMap::<K, (u64, u64)>::new();
+        for count in self.counts {
+            for key in keys(count) {
+                let (now, before) = sums.entry(key).or_default();
+                *(if count.day >= self.first_day { now } else { before }) += count.objects;
+            }
+        }
+        let rows = sums.into_iter().filter(|(_, (now, _))| *now > 0).map(|(key, (now, before))| {
+            let (name, selection) = describe(key);
+            Row { name, figure: selection.figure(now), before: self.compares.then_some(before) }
+        });
+        let mut rows: Vec<Row> = rows.collect();
+        rows.sort_by_key(|row| Reverse(row.figure.count));
+        rows
+    }
+}
+
+fn warnings(opener: &Opener<'_>, alerts: &Alerts, used: &mut Used) -> Result<Section<Warning>, ServiceError> {
+    let mut section = Section { entries: Vec::new(), total: 0 };
+    for entry in open_warnings(alerts, &opener.reader)? {
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
+        let Some(opened) = opener.open(&uuid)? else { continue };
+        let Some(Alert { severity, title, countries, sectors, .. }) = Alert::from_view(&opened.view) else { continue };
+        section.total += 1;
+        if section.entries.len() >= WARNINGS_MAX {
+            used.count_all(&opened);
+            continue;
+        }
+        let (object, day) = (used.name(&opened), text::date(entry.stored / DAY_S));
+        let object = if title.trim().is_empty() { object } else { Named { title: clean(&title), ..object } };
+        let cleaned = |names: Vec<String>| names.iter().map(|name| clean(name)).collect();
+        section.entries.push(Warning {
+            object,
+            severity,
+            day,
+            countries: cleaned(countries),
+            sectors: cleaned(sectors),
+        });
+    }
+    Ok(section)
+}
+
+/// Their number, and the latest.
+fn withdrawals(
+    opener: &Opener<'_>,
+    counted: &Counted,
+    selection: &Selection,
+    used: &mut Used,
+) -> Result<(u64, Vec<Withdrawal>), ServiceError> {
+    let (mut total, mut latest) = (0, Vec::new());
+    for (fact, _) in selection.facts(counted, opener.countries, opener.now) {
+        total += 1;
+        fact.seen(selection.audience, opener.now).into_iter().for_each(|seen| used.count(seen.tlp, seen.pap));
+        if latest.len() >= WITHDRAWALS_MAX {
+            continue;
+        }
+        let class = opener.context.withdrawals.class_of(&fact.uuid)?;
+        // The other classes ask holders to destroy the content, and other hubs must not be sent again what its owner took back.
+        let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
+        let opened = if has_title { opener.open_withdrawn(&fact.uuid)? } else { None };
+        let country = opener.countries.get(fact.source.hub).map(str::to_owned);
+        let untitled = Named { uuid: fact.uuid.hyphenated(), title: UNTITLED.to_owned(), country };
+        latest.push(Withdrawal {
+            object: opened.map_or(untitled, |opened| used.name(&opened)),
+            day: text::date(fact.withdrawn.unwrap_or(fact.time).0 / DAY_S),
+            class: class.map_or("unknown", class_name).to_owned(),
+        });
+    }
+    Ok((total, latest))
+}
+
+/// `Ivanti Connect Secure, listed since 2027-03-01, used by ransomware`.
+fn remark(known: &exploited::Vulnerability) -> String {
+    let product = [known.vendor.as_deref(), known.product.as_deref()].into_iter().flatten();
+    let product = Some(product.collect::<Vec<_>>().join(" ")).filter(|product| !product.is_empty());
+    let ransomware = known.known_ransomware_use.then(|| "used by ransomware".to_owned());
+    let parts = [product, Some(format!("listed since {}", known.added)), ransomware];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,124 @@
+//! The report as an object to share: a MISP event whose event report has the text, in Markdown.
+
+use std::fmt::Write;
+
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::activity::fact::REPORT_TAG;
+use crate::model::{Named, Report, Row, Spread};
+use crate::text;
+
+impl Report {
+    /// The event, with `now` as its version; `None` unless the report was made for other hubs. Publish it as derived from
+    /// [`Self::inputs`]. The same report always has the same UUID, so that sending it twice makes one object.
+    pub fn event(&self, now: u64) -> Option<Vec<u8>> {
+        let (content, timestamp) = (self.shared.then(|| self.markdown())?, now.to_string());
+        let hub = Uuid::new_v5(&Uuid::NAMESPACE_DNS, self.hub.as_bytes());
+        let event = Uuid::new_v5(&hub, format!("{} {content}", self.tlp).as_bytes());
+        let uuid = |name: &str| Uuid::new_v5(&event, name.as_bytes()).to_string();
+        let attribute = |type_name: &str, category: &str, value: &str| {
+            json!({
+                "uuid": uuid(value), "type": type_name, "category": category, "value": value, "to_ids": false,
+                "distribution": "5", "timestamp": timestamp,
+            })
+        };
+        let mut attributes = vec![attribute("text", "Other", &self.summary().join(" "))];
+        let exploited = self.vulnerabilities.iter().flat_map(|section| &section.entries);
+        attributes.extend(exploited.map(|entry| attribute("vulnerability", "External analysis", &entry.id)));
+        let conditions = self.conditions.iter().map(|(name, value)| format!("cresset:{name}=\"{value}\""));
+        let tags = [self.tlp.label().to_lowercase(), self.pap.clone(), REPORT_TAG.to_owned()];
+        let tags: Vec<Value> = tags.into_iter().chain(conditions).map(|name| json!({ "name": name })).collect();
+        let document = json!({ "Event": {
+            "uuid": event.to_string(), "info": format!("{} ({})", self.title(), text::country(&self.country)),
+            "date": self.last_day, "timestamp": timestamp, "published": true, "distribution": "3",
+            "analysis": "2", "threat_level_id": "4",
+            "Orgc": { "name": self.author(), "uuid": hub.to_string() },
+            "Tag": tags, "Attribute": attributes,
+            "EventReport": [{
+                "uuid": uuid("report"), "name": self.title(), "content": content, "distribution": "5",
+                "timestamp": timestamp,
+            }],
+        }});
+        Some(document.to_string().into_bytes())
+    }
+
+    /// It has no label in its text, which would be read as a sign of restriction, and no values: a recipient has them in the objects
+    /// that are named, each with its own role and marking.
+    fn markdown(&self) -> String {
+        let mut out = format!("# {}\n", self.title());
+        let mut section = |heading: &str, lines: Vec<String>, absence: &str| {
+            let body = if lines.is_empty() { absence.to_owned() } else { format!("- {}", lines.join("\n- ")) };
+            if !body.is_empty() {
+                // Writing to a string cannot fail.
+                let _ = write!(out, "\n## {heading}\n\n{body}\n");
+            }
+        };
+        section("In brief", self.summary().iter().map(|sentence| escaped(sentence)).collect(), "");
+        section("Assessment", Vec::new(), &self.assessment);
+        let warnings = self.warnings.entries.iter().map(|warning| {
+            let affects = Some(escaped(&warning.affects())).filter(|names| !names.is_empty());
+            let affects = affects.map(|names| format!("; concerns {names}")).unwrap_or_default();
+            format!("{}: {}{affects}", text::label(warning.severity), named(&warning.object))
+        });
+        section("Open warnings", with_rest(warnings, self.warnings.rest()), "None.");
+        let bursts = self.bursts.found.iter().map(|burst| {
+            let (subject, count) = (burst.subject(), text::number(burst.objects.count));
+            format!("{subject}: {count} in the week to {}, usually {}", burst.week_ending, burst.usual)
+        });
+        section("Bursts", bursts.collect(), &self.bursts.absence());
+        let campaigns = self.campaigns.entries.iter();
+        let campaigns = campaigns.map(|it| format!("{} ({}): {}", escaped(&it.name), it.kind, spread(&it.spread)));
+        section("Campaigns that cross borders", with_rest(campaigns, self.campaigns.rest()), "None.");
+        let overlaps = self.overlaps.entries.iter();
+        let overlaps =
+            overlaps.map(|it| format!("{}: {}", text::counted(it.values.total, "value"), spread(&it.spread)));
+        section("Values that several countries report", overlaps.collect(), "None.");
+        if let Some(exploited) = &self.vulnerabilities {
+            let lines = exploited.entries.iter();
+            let lines = lines.map(|it| format!("{} ({}): {}", it.id, escaped(&it.remark), spread(&it.spread)));
+            section("Exploited vulnerabilities", with_rest(lines, exploited.rest()), "None.");
+        }
+        let added = self.newly_exploited.entries.iter().map(|entry| escaped(entry));
+        section("New in the public catalogues", with_rest(added, self.newly_exploited.rest()), "");
+        section("Sectors", self.sectors.iter().map(row).collect(), "No object names a sector.");
+        section("Sources", self.sources.iter().map(row).collect(), "None.");
+        let withdrawals =
+            self.withdrawals.iter().map(|it| format!("{}, {}: {}", it.day, it.object.source(), it.object.uuid));
+        let rest = (self.withdrawn.count as usize).saturating_sub(self.withdrawals.len());
+        section("Withdrawals", with_rest(withdrawals, rest), "None.");
+        let scope = "This report draws only on objects that every hub was given.".to_owned();
+        section("About this report", [scope].into_iter().chain(self.notes.iter().cloned()).collect(), "");
+        out
+    }
+}
+
+fn with_rest(lines: impl Iterator<Item = String>, rest: usize) -> Vec<String> {
+    lines.chain((rest > 0).then(|| format!("and {} more", text::number(rest)))).collect()
+}
+
+fn row(row: &Row) -> String {
+    let change = row.before.filter(|before| *before > 0).map(|_| format!(" ({})", row.change()));
+    format!("{}: {}{}", row.name, text::counted(row.figure.count, "object"), change.unwrap_or_default())
+}
+
+fn named(object: &Named) -> String {
+    format!("{} ({}, {})", escaped(&object.title), object.source(), object.uuid)
+}
+
+fn spread(spread: &Spread) -> String {
+    let examples: String = spread.examples.iter().map(|object| format!("\n  - {}", named(object))).collect();
+    format!("{} from {}{examples}", text::counted(spread.objects.count, "object"), spread.sources())
+}
+
+/// Others' text stays text: it makes no link, image or markup.
+fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if "\\`*_[]<>|#~&".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
+}

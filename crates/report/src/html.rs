@@ -1,0 +1,113 @@
+//! The report as HTML: the sections, which the console also shows, and the file around them.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+use cresset_alerts::Severity;
+use cresset_hub::error::ServiceError;
+use cresset_hub::text::clean;
+use cresset_protocol::object::marking::Tlp;
+
+use crate::model::{Named, Report, Row, Warning};
+use crate::selection::Figure;
+use crate::text;
+
+/// The console's page for the objects of a figure.
+pub const OBJECTS_PATH: &str = "/situation/objects";
+const STYLES: &str = concat!(include_str!("../assets/file.css"), include_str!("../assets/report.css"));
+
+/// The sections of a report, styled by `assets/report.css`.
+#[derive(Template)]
+#[template(path = "sections.html")]
+pub struct Sections {
+    report: Report,
+    /// What the paths of links follow; `None` for no links.
+    base: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "file.html")]
+struct File<'r> {
+    report: &'r Report,
+    sections: Sections,
+    styles: &'static str,
+}
+
+impl Report {
+    /// One file that needs no other, and no scripts.
+    pub fn html(&self) -> Result<String, ServiceError> {
+        let base = self.console.as_ref().map(|url| url.trim_end_matches('/').to_owned());
+        let sections = Sections { report: self.clone(), base };
+        File { report: self, sections, styles: STYLES }.render().map_err(ServiceError::internal)
+    }
+
+    /// Its sections for a page of the console.
+    pub fn into_sections(self) -> Sections {
+        Sections { report: self, base: Some(String::new()) }
+    }
+}
+
+impl HtmlSafe for Sections {}
+
+impl Sections {
+    fn figure_url(&self, figure: &Figure) -> Option<String> {
+        self.base.as_ref().filter(|_| figure.count > 0).map(|base| format!("{base}{OBJECTS_PATH}?{}", figure.query))
+    }
+
+    fn object_url(&self, section: &str, object: &Named) -> Option<String> {
+        self.base.as_ref().map(|base| format!("{base}/{section}/{}", object.uuid))
+    }
+
+    /// The assessment's paragraphs, with their line breaks.
+    fn paragraphs(&self) -> Vec<String> {
+        let lines = |paragraph: &str| paragraph.lines().map(|line| clean(&line.replace('\t', " "))).collect::<Vec<_>>();
+        let paragraphs = self.report.assessment.split("\n\n").map(str::trim).filter(|text| !text.is_empty());
+        paragraphs.map(|paragraph| lines(paragraph).join("\n")).collect()
+    }
+
+    /// A row's share of the largest one, in percent.
+    fn share(rows: &[Row], row: &Row) -> String {
+        let highest = rows.iter().map(|row| row.figure.count).max().unwrap_or(0).max(1);
+        format!("{:.1}%", row.figure.count as f64 * 100.0 / highest as f64)
+    }
+
+    fn rankings(&self) -> [(&'static str, &'static str, &[Row]); 2] {
+        [("Sectors", "Sector", &self.report.sectors), ("Sources", "Country", &self.report.sources)]
+    }
+
+    /// The left edge, the width and the height of each day's column, in percent.
+    fn columns(&self) -> Vec<(&Row, String, String, String)> {
+        let (daily, width) = (&self.report.daily, 100.0 / self.report.daily.len().max(1) as f64);
+        let left = |number: usize| format!("{:.2}%", width * (number as f64 + 0.12));
+        let column = |(number, row)| (row, left(number), format!("{:.2}%", width * 0.76), Self::share(daily, row));
+        daily.iter().enumerate().map(column).collect()
+    }
+
+    fn busiest(&self) -> u64 {
+        self.report.daily.iter().map(|row| row.figure.count).max().unwrap_or(0)
+    }
+
+    fn tone(warning: &Warning) -> &'static str {
+        match warning.severity {
+            Severity::Critical => "bad solid",
+            Severity::High => "bad",
+            Severity::Medium => "warn",
+            Severity::Low => "idle",
+        }
+    }
+
+    fn unlisted_withdrawals(&self) -> usize {
+        (self.report.withdrawn.count as usize).saturating_sub(self.report.withdrawals.len())
+    }
+}
+
+impl File<'_> {
+    /// What the label allows, for readers who do not know TLP.
+    fn handling(&self) -> &'static str {
+        match self.report.tlp {
+            Tlp::Clear => "May be passed on without limit.",
+            Tlp::Green => "May be passed on within the community, but not published.",
+            Tlp::Amber => "Only for your organisation and its clients, as far as they need to know.",
+            Tlp::AmberStrict | Tlp::Red => "Only for your organisation, as far as it needs to know.",
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Opens the objects that a report names, without the units that its audience may not have, and notes what they ask of its marking.
+
+use std::collections::BTreeSet;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AuthorisedView, Reader};
+use cresset_hub::catalog::title;
+use cresset_hub::error::ServiceError;
+use cresset_hub::inputs::{Input, Inputs};
+use cresset_hub::text::{clean, time};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::{Marking, Pap, Tlp};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+
+use crate::activity::Countries;
+use crate::audience::{Audience, Label};
+use crate::model::Named;
+
+/// In place of a title that an object lacks, or that the report may not show.
+pub(crate) const UNTITLED: &str = "Title not shown";
+
+/// The only way from a report to the content of an object.
+pub(crate) struct Opener<'a> {
+    pub(crate) context: &'a GatewayContext,
+    pub(crate) reader: Reader<'a>,
+    pub(crate) countries: &'a Countries,
+    pub(crate) audience: Audience,
+    pub(crate) now: u64,
+}
+
+/// What an audience may have of an object.
+pub(crate) struct Opened<'a> {
+    pub(crate) view: VerifiedView,
+    pub(crate) schema: &'a dyn Schema,
+    named: Named,
+    input: Option<Input>,
+}
+
+/// What a report has drawn on so far.
+pub(crate) struct Used {
+    pub(crate) tlp: Tlp,
+    pub(crate) pap: Pap,
+    pub(crate) inputs: Inputs,
+    conditions: BTreeSet<(String, String)>,
+    destroy_by: Option<UnixSeconds>,
+    now: u64,
+}
+
+impl<'a> Opener<'a> {
+    /// The current version; `None` if the audience may not have it, whatever an earlier count said.
+    pub(crate) fn open(&self, uuid: &ObjectUuid) -> Result<Option<Opened<'a>>, ServiceError> {
+        self.reader.get(uuid)?.map_or(Ok(None), |authorised| self.admit(authorised))
+    }
+
+    /// The last version of a withdrawn object.
+    pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<Opened<'a>>, ServiceError> {
+        let Some(handle) = self.reader.versions(uuid)?.pop() else { return Ok(None) };
+        self.reader.open_superseded(&handle)?.map_or(Ok(None), |authorised| self.admit(authorised))
+    }
+
+    fn admit(&self, authorised: AuthorisedView) -> Result<Option<Opened<'a>>, ServiceError> {
+        let admits = |marking: &Marking| self.audience.admits(&Label::of(marking), self.now);
+        let (handle, grant) = (authorised.handle().clone(), authorised.grant().clone());
+        let view = authorised.into_view();
+        let container = view.units().of_kind(UnitKind::Container).next().map(|unit| unit.marking.clone());
+        let Some(container) = container.filter(admits) else { return Ok(None) };
+        let origin = (!grant.is_anonymous() && !container.strip_attribution).then_some(handle.origin);
+        if self.audience.is_shared && (origin.is_none() || self.reader.went_to_all(&handle, &grant)? != Some(true)) {
+            return Ok(None);
+        }
+        let is_whole = view.units().markings().all(admits);
+        let view = if is_whole { view } else { view.only(|_, unit, _| admits(&unit.marking)) };
+        let schema = self.context.access.formats().schema(&view.share().media_type);
+        let title = Some(clean(&title(schema, view.units()))).filter(|title| !title.trim().is_empty());
+        let named = Named {
+            uuid: handle.object.uuid.hyphenated(),
+            title: title.unwrap_or_else(|| UNTITLED.to_owned()),
+            country: self.countries.get(origin).map(str::to_owned),
+        };
+        Ok(Some(Opened { view, schema, named, input: (!handle.is_withdrawn).then(|| handle.as_input()) }))
+    }
+}
+
+impl Used {
+    pub(crate) fn new(tlp: Tlp, now: u64) -> Self {
+        Self { tlp, pap: Pap::Clear, inputs: Inputs::default(), conditions: BTreeSet::new(), destroy_by: None, now }
+    }
+
+    /// Notes that something with these labels was counted.
+    pub(crate) fn count(&mut self, tlp: Tlp, pap: Pap) {
+        (self.tlp, self.pap) = (self.tlp.max(tlp), self.pap.max(pap));
+    }
+
+    /// The same for all that was opened of an object.
+    pub(crate) fn count_all(&mut self, opened: &Opened<'_>) {
+        for marking in opened.view.units().markings() {
+            self.count(Label::of(marking).tlp_at(self.now), marking.pap);
+        }
+    }
+
+    /// Notes that the report names an object, or quotes from it.
+    pub(crate) fn name(&mut self, opened: &Opened<'_>) -> Named {
+        self.count_all(opened);
+        for marking in opened.view.units().markings().collect::<BTreeSet<_>>() {
+            self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();
+            // Advisories have a copyright notice in the place of a licence, which asks nothing of a report that names them.
+            let licences = marking.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
+            let terms = (marking.purposes.iter().map(|term| ("purpose", term)))
+                .chain(marking.lawful_bases.iter().map(|term| ("lawful-basis", term)))
+                .chain(licences.map(|term| ("licence", term)));
+            self.conditions.extend(terms.map(|(name, term)| (name.to_owned(), clean(term))));
+        }
+        self.inputs.0.extend(opened.input);
+        opened.named.clone()
+    }
+
+    /// Each as the predicate and the value of its tag.
+    pub(crate) fn conditions(&self) -> BTreeSet<(String, String)> {
+        let destroy_by = self.destroy_by.map(|limit| ("destroy-by".to_owned(), time(limit.0)));
+        self.conditions.iter().cloned().chain(destroy_by).collect()
+    }
+}

@@ -1,0 +1,99 @@
+//! One page of the objects behind a figure.
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_hub::withdrawal::{Class, class_name};
+use cresset_interop::alert::tlp_label;
+use cresset_protocol::object::marking::Tlp;
+use serde::{Deserialize, Serialize};
+
+use crate::activity::fact::Fact;
+use crate::activity::{Counted, Countries};
+use crate::selection::Selection;
+
+/// Objects on a page.
+pub const PAGE_SIZE: usize = 50;
+
+/// A page of selected objects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Listing {
+    /// The objects on all pages.
+    pub total: usize,
+    /// Their indicators for detection.
+    pub indicators: u64,
+    /// From 1.
+    pub page: usize,
+    /// At least 1.
+    pub pages: usize,
+    /// Newest first.
+    pub objects: Vec<ListedObject>,
+}
+
+/// An object in a list.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListedObject {
+    /// Hyphenated.
+    pub uuid: String,
+    /// `None` if it has none, if policy withholds it, or if the object was withdrawn for another reason than an error.
+    pub title: Option<String>,
+    /// The strictest of what the reader sees.
+    #[serde(with = "tlp_label")]
+    pub tlp: Tlp,
+    /// Of the hub that shared it; `None` if that is not named.
+    pub country: Option<String>,
+    /// The name of its format.
+    pub format: String,
+    /// When it arrived, or was withdrawn, in POSIX seconds.
+    pub time: u64,
+    /// Its indicators for detection.
+    pub indicators: u32,
+    /// The class of its withdrawal.
+    pub withdrawal: Option<String>,
+}
+
+impl Listing {
+    /// Pages count from 1, and one beyond the last is empty. It blocks.
+    pub fn of(
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        counted: &Counted,
+        selection: &Selection,
+        page: usize,
+    ) -> Result<Self, ServiceError> {
+        let (countries, reader, page) = (Countries::of(&context.hub), reader.without_red(), page.max(1));
+        let mut listing = Self { total: 0, indicators: 0, page, pages: 1, objects: Vec::new() };
+        for (fact, indicators) in selection.facts(counted, &countries, context.hub.now().0) {
+            if listing.total / PAGE_SIZE + 1 == page {
+                let country = countries.get(fact.source.hub).map(str::to_owned);
+                let object = ListedObject::of(context, &reader, fact)?;
+                listing.objects.extend(object.map(|object| ListedObject { country, indicators, ..object }));
+            }
+            listing.total += 1;
+            listing.indicators += u64::from(indicators);
+        }
+        Ok(Self { pages: listing.total.div_ceil(PAGE_SIZE).max(1), ..listing })
+    }
+}
+
+impl ListedObject {
+    /// `None` if it was hidden, withdrawn or destroyed since it was counted.
+    fn of(context: &GatewayContext, reader: &Reader<'_>, fact: &Fact) -> Result<Option<Self>, ServiceError> {
+        let newest = reader.versions(&fact.uuid)?.pop();
+        let Some(handle) = newest.filter(|it| it.is_withdrawn == fact.withdrawn.is_some()) else { return Ok(None) };
+        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
+        let class = if handle.is_withdrawn { context.withdrawals.class_of(&fact.uuid)? } else { None };
+        let has_title = !handle.is_withdrawn || class == Some(Class::Error);
+        let title = reader.describe(&handle, &grant)?.title.filter(|title| has_title && !title.is_empty());
+        Ok(Some(Self {
+            uuid: fact.uuid.hyphenated(),
+            title: title.map(str::to_owned),
+            tlp: grant.strictest_tlp(),
+            country: None,
+            format: fact.format.to_owned(),
+            time: fact.withdrawn.unwrap_or(fact.time).0,
+            indicators: 0,
+            withdrawal: class.map(|class| class_name(class).to_owned()),
+        }))
+    }
+}

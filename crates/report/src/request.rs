@@ -1,0 +1,96 @@
+//! What somebody asks of a report, and its checks.
+
+use cresset_hub::error::ServiceError;
+use cresset_protocol::object::marking::Tlp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::activity::{DAY_S, HISTORY_DAYS};
+use crate::audience::Audience;
+use crate::selection::parse_tlp;
+
+/// The longest period.
+pub const DAYS_MAX: u64 = 90;
+/// The longest assessment: some twenty pages.
+pub const ASSESSMENT_BYTES_MAX: usize = 64 << 10;
+/// The longest request as JSON, in which a character may take six bytes.
+pub const REQUEST_BYTES_MAX: usize = 8 * ASSESSMENT_BYTES_MAX;
+
+/// What a report is to cover.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ReportRequest {
+    /// The length of the period, from 1 to 90; 7 by default.
+    pub days: u64,
+    /// Its last day in UTC, such as `2027-03-07`; today by default.
+    pub until: Option<String>,
+    /// Leave out what is marked more strictly: `clear`, `green`, `amber` or `amber+strict`.
+    pub max_tlp: Option<String>,
+    /// Draw only on what every hub was given.
+    pub shared: bool,
+    /// A person's assessment, as plain text.
+    pub assessment: String,
+    /// The TLP of the assessment; `green` by default, or `clear` under that ceiling.
+    pub label: Option<String>,
+}
+
+/// A request that is valid.
+pub(crate) struct Scope {
+    /// Days since 1970.
+    pub(crate) first_day: u64,
+    pub(crate) last_day: u64,
+    pub(crate) audience: Audience,
+    pub(crate) assessment: String,
+    /// The report is marked at least so.
+    pub(crate) label: Tlp,
+}
+
+impl Default for ReportRequest {
+    fn default() -> Self {
+        Self { days: 7, until: None, max_tlp: None, shared: false, assessment: String::new(), label: None }
+    }
+}
+
+impl ReportRequest {
+    pub(crate) fn check(&self, now: u64) -> Result<Scope, ServiceError> {
+        let today = now / DAY_S;
+        if !(1..=DAYS_MAX).contains(&self.days) {
+            return Err(ServiceError::usage(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
+        }
+        let last_day = self.until.as_deref().map_or(Ok(today), day)?;
+        let first_day = (last_day + 1).saturating_sub(self.days);
+        if last_day > today || first_day + HISTORY_DAYS < today {
+            return Err(ServiceError::usage(format!("the period must lie within the last {HISTORY_DAYS} days")));
+        }
+        if self.assessment.len() > ASSESSMENT_BYTES_MAX {
+            return Err(ServiceError::usage(format!("the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"))
+                .hint("shorten it, and share the rest as a file of its own"));
+        }
+        let assessment = self.assessment.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n");
+        let ceiling = self.max_tlp.as_deref().map_or(Ok(Tlp::AmberStrict), tlp)?;
+        let unstated = if assessment.is_empty() { Tlp::Clear } else { Tlp::Green.min(ceiling) };
+        let label = self.label.as_deref().map_or(Ok(unstated), tlp)?;
+        // The file is read by its marking, whatever the text says further down.
+        let label = cresset_interop::signs::in_text(&assessment).tlp.map_or(label, |stated| label.max(stated));
+        if label > ceiling {
+            return Err(ServiceError::usage(format!(
+                "the assessment is {label}, but the report may be {ceiling} at most"
+            ))
+            .hint("raise the ceiling, or write an assessment for this audience"));
+        }
+        Ok(Scope { first_day, last_day, audience: Audience { ceiling, is_shared: self.shared }, assessment, label })
+    }
+}
+
+fn day(text: &str) -> Result<u64, ServiceError> {
+    let start = format!("{text}T00:00:00Z").parse::<jiff::Timestamp>().ok();
+    let seconds = start.and_then(|start| u64::try_from(start.as_second()).ok());
+    let invalid = || ServiceError::usage("the last day is not a date").hint("write it as 2027-03-07");
+    Ok(seconds.ok_or_else(invalid)? / DAY_S)
+}
+
+fn tlp(text: &str) -> Result<Tlp, ServiceError> {
+    parse_tlp(text).filter(|tlp| *tlp != Tlp::Red).ok_or_else(|| {
+        ServiceError::usage("a report cannot have this TLP").hint("use clear, green, amber or amber+strict")
+    })
+}

@@ -1,0 +1,104 @@
+//! The HTTPS routes below `/report`.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, RawQuery, State};
+use axum::response::{Html, IntoResponse, Response};
+use cresset_gateway::body::read_body;
+use cresset_gateway::{Caller, Gateway, HttpError};
+use cresset_policy::ClientKind;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use serde::Deserialize;
+use tokio_util::sync::CancellationToken;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::model::Report;
+use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
+use crate::selection::Selection;
+use crate::service::{COUNT_WAIT, Reports};
+
+type Service = State<Arc<Reports>>;
+type Asked<T> = Result<Query<T>, QueryRejection>;
+type Reply = Result<Response, HttpError>;
+
+#[derive(Deserialize)]
+struct Paging {
+    #[serde(default)]
+    page: usize,
+}
+
+impl Reports {
+    /// The description of its routes, without a running hub.
+    pub fn describe() -> OpenApi {
+        router().into_openapi()
+    }
+}
+
+impl Gateway for Reports {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        router().with_state(self)
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(stop.run_until_cancelled_owned(async move { self.activity.run().await }).map(drop))
+    }
+}
+
+fn router() -> OpenApiRouter<Arc<Reports>> {
+    OpenApiRouter::new().routes(routes!(as_json)).routes(routes!(as_html)).routes(routes!(objects))
+}
+
+/// The situation report, on what the account may see.
+///
+/// While the hub counts for the first time, the status is 503: try again.
+#[utoipa::path(method(get, post), path = "/report", tag = "Report", request_body = ReportRequest,
+    responses((status = 200, description = "Each figure has its `count`, and the `query` that lists its objects.", body = Object))
+)]
+async fn as_json(State(reports): Service, caller: Caller, query: Asked<ReportRequest>, body: Body) -> Reply {
+    Ok(Json(report(&reports, &caller, query, body).await?).into_response())
+}
+
+/// The situation report as one printable file.
+#[utoipa::path(method(get, post), path = "/report.html", tag = "Report", request_body = ReportRequest,
+    responses((status = 200, description = "It needs no other file.", body = String, content_type = "text/html"))
+)]
+async fn as_html(State(reports): Service, caller: Caller, query: Asked<ReportRequest>, body: Body) -> Reply {
+    Ok(Html(report(&reports, &caller, query, body).await?.html()?).into_response())
+}
+
+/// The objects behind a figure of the report.
+///
+/// Send the figure's `query` as the query string.
+#[utoipa::path(get, path = "/report/objects", tag = "Report",
+    params(("page" = Option<u64>, Query, description = "From 1. A page has 50 objects, the newest first.")),
+    responses((status = 200, description = "`total`, `pages` and `objects`.", body = Object))
+)]
+async fn objects(State(reports): Service, caller: Caller, RawQuery(query): RawQuery, paging: Asked<Paging>) -> Reply {
+    let (selection, page) = (Selection::parse(&query.unwrap_or_default())?, asked(paging)?.page);
+    Ok(Json(reports.objects(caller.principal(), selection, page, COUNT_WAIT).await?).into_response())
+}
+
+async fn report(
+    reports: &Arc<Reports>,
+    caller: &Caller,
+    query: Asked<ReportRequest>,
+    body: Body,
+) -> Result<Report, HttpError> {
+    let body = read_body(body, REQUEST_BYTES_MAX).await?;
+    let invalid = |error| HttpError::bad_request(format!("The request is invalid: {error}."));
+    let request = if body.is_empty() { asked(query)? } else { serde_json::from_slice(&body).map_err(invalid)? };
+    let report = reports.report(caller.principal(), &request, COUNT_WAIT).await?;
+    // Nobody else can sign in to the console, or needs to know where it is.
+    let is_staff = matches!(caller.kind, ClientKind::Person | ClientKind::Organisation);
+    Ok(if is_staff { report } else { Report { console: None, ..report } })
+}
+
+fn asked<T>(query: Asked<T>) -> Result<T, HttpError> {
+    query.map(|Query(query)| query).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
+}

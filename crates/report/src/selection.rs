@@ -1,0 +1,230 @@
+//! The objects behind a figure, written as a query string.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_interop::sector::Sectors;
+use cresset_protocol::object::marking::Tlp;
+use serde::{Deserialize, Serialize};
+use url::form_urlencoded;
+
+use crate::activity::fact::Fact;
+use crate::activity::term::Key;
+use crate::activity::{Counted, Countries};
+use crate::audience::Audience;
+use crate::text;
+
+/// Stands for the country of a hub that is not named.
+const UNNAMED: &str = "none";
+/// Names in one list of a query: more than there are countries in a consortium.
+const NAMES_MAX: usize = 64;
+
+/// A number, and what it counts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Figure {
+    /// The number.
+    pub count: u64,
+    /// The query that lists its objects.
+    pub query: String,
+}
+
+/// Some of the counted objects. An empty list of names selects all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// When they arrived, or were withdrawn, in POSIX seconds.
+    pub span: Range<u64>,
+    /// Whether it is of withdrawn objects in place of the others.
+    pub is_withdrawn: bool,
+    /// Whether it is of objects with indicators for detection only.
+    pub has_indicators: bool,
+    /// What counts of each object; all that the viewer sees if absent.
+    pub audience: Option<Audience>,
+    countries: Vec<String>,
+    sectors: Vec<String>,
+    formats: Vec<String>,
+    term: Option<Key>,
+}
+
+impl Default for Selection {
+    fn default() -> Self {
+        let (countries, sectors, formats) = Default::default();
+        let (is_withdrawn, has_indicators) = (false, false);
+        Self {
+            span: 0..u64::MAX,
+            is_withdrawn,
+            has_indicators,
+            audience: None,
+            countries,
+            sectors,
+            formats,
+            term: None,
+        }
+    }
+}
+
+impl Selection {
+    /// Reads what [`Self::query`] writes. Other parameters are the caller's.
+    pub fn parse(query: &str) -> Result<Self, ServiceError> {
+        let mut selection = Self::default();
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            let invalid = || {
+                ServiceError::usage(format!("the parameter `{name}` is invalid"))
+                    .hint("use the query of a figure unchanged")
+            };
+            let names = || Some(owned(value.split(','))).filter(|names| names.len() <= NAMES_MAX).ok_or_else(invalid);
+            let flag = || value.parse::<bool>().map_err(|_| invalid());
+            let number = || value.parse::<u64>().map_err(|_| invalid());
+            match name.as_ref() {
+                "from" => selection.span.start = number()?,
+                "to" => selection.span.end = number()?,
+                "withdrawn" => selection.is_withdrawn = flag()?,
+                "indicators" => selection.has_indicators = flag()?,
+                "country" => selection.countries = names()?,
+                "sector" => selection.sectors = names()?,
+                "format" => selection.formats = names()?,
+                "term" => selection.term = Some(Key(number()?)),
+                "shared" => selection.audience.get_or_insert_default().is_shared = flag()?,
+                "max_tlp" => {
+                    selection.audience.get_or_insert_default().ceiling = parse_tlp(&value).ok_or_else(invalid)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(selection)
+    }
+
+    /// As the query string of a URL.
+    pub fn query(&self) -> String {
+        let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
+        let flag = |is_set: bool| is_set.then(|| true.to_string());
+        let pairs = [
+            ("from", Some(self.span.start.to_string())),
+            ("to", (self.span.end < u64::MAX).then(|| self.span.end.to_string())),
+            ("withdrawn", flag(self.is_withdrawn)),
+            ("indicators", flag(self.has_indicators)),
+            ("country", list(&self.countries)),
+            ("sector", list(&self.sectors)),
+            ("format", list(&self.formats)),
+            ("term", self.term.map(|key| key.0.to_string())),
+            ("max_tlp", self.audience.map(|audience| tlp_name(audience.ceiling))),
+            ("shared", flag(self.audience.is_some_and(|audience| audience.is_shared))),
+        ];
+        let pairs = pairs.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+    }
+
+    /// A number that counts these objects, or something in them.
+    pub fn figure(&self, count: u64) -> Figure {
+        Figure { count, query: self.query() }
+    }
+
+    /// The same in another span of time.
+    pub fn during(&self, span: Range<u64>) -> Self {
+        Self { span, ..self.clone() }
+    }
+
+    /// Those from any of these countries; `None` stands for hubs that are not named.
+    pub fn of_countries<'n>(&self, codes: impl IntoIterator<Item = Option<&'n str>>) -> Self {
+        Self { countries: owned(codes.into_iter().map(|code| code.unwrap_or(UNNAMED))), ..self.clone() }
+    }
+
+    /// Those that name any of these sectors.
+    pub fn of_sectors<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
+        Self { sectors: owned(names), ..self.clone() }
+    }
+
+    /// Those in any of these formats.
+    pub fn of_formats<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
+        Self { formats: owned(names), ..self.clone() }
+    }
+
+    /// Those that have indicators for detection.
+    pub fn with_indicators(&self) -> Self {
+        Self { has_indicators: true, ..self.clone() }
+    }
+
+    /// The objects that were withdrawn in the same time.
+    pub fn withdrawn(&self) -> Self {
+        Self { is_withdrawn: true, ..self.clone() }
+    }
+
+    /// The same as a report for an audience counts them.
+    pub fn for_audience(self, audience: Audience) -> Self {
+        Self { audience: Some(audience), ..self }
+    }
+
+    pub(crate) fn of_term(&self, key: Key) -> Self {
+        Self { term: Some(key), ..self.clone() }
+    }
+
+    /// Its conditions other than the time, for people.
+    pub fn conditions(&self) -> Vec<String> {
+        let list = |what: &str, names: &[String], name: &dyn Fn(&str) -> String| {
+            let names: Vec<String> = names.iter().map(|one| name(one)).collect();
+            (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
+        };
+        let conditions = [
+            list("Source", &self.countries, &|code| text::source(Some(code).filter(|code| *code != UNNAMED))),
+            list("Sector", &self.sectors, &|name| text::sector_name(name)),
+            list("Format", &self.formats, &text::format_title),
+            self.has_indicators.then(|| "With indicators for detection".to_owned()),
+            self.term.map(|_| "With the same campaign, value or vulnerability".to_owned()),
+            self.audience.map(|audience| match audience.is_shared {
+                true => "As in a report for other hubs".to_owned(),
+                false => format!("As in a report up to {}", audience.ceiling),
+            }),
+        ];
+        conditions.into_iter().flatten().collect()
+    }
+
+    /// The objects, newest first, each with the number of its indicators.
+    pub(crate) fn facts<'c>(
+        &'c self,
+        counted: &'c Counted,
+        countries: &'c Countries,
+        now: u64,
+    ) -> impl Iterator<Item = (&'c Arc<Fact>, u32)> {
+        let facts = if self.is_withdrawn { counted.withdrawn(&self.span) } else { counted.arrived(&self.span) };
+        let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
+        let sectors = Sectors::named(|name| has(&self.sectors, name));
+        facts.iter().rev().filter_map(move |fact| {
+            let country = || countries.get(fact.source.hub).unwrap_or(UNNAMED);
+            let fits = (self.formats.is_empty() || has(&self.formats, fact.format))
+                && (self.countries.is_empty() || has(&self.countries, country()))
+                && self.term.is_none_or(|term| fact.keys(self.audience, now).any(|key| key == term));
+            let seen = fits.then(|| fact.seen(self.audience, now)).flatten()?;
+            let fits = (self.sectors.is_empty() || seen.sectors.intersects(sectors))
+                && (seen.indicators > 0 || !self.has_indicators);
+            fits.then_some((fact, seen.indicators))
+        })
+    }
+}
+
+/// Reads `amber+strict` or `TLP:AMBER+STRICT`. An unescaped plus sign arrives from a URL as a space.
+pub(crate) fn parse_tlp(text: &str) -> Option<Tlp> {
+    let name = text.trim().to_lowercase().replace([' ', '-'], "+");
+    Tlp::ALL.into_iter().find(|tlp| tlp_name(*tlp) == name.trim_start_matches("tlp:"))
+}
+
+fn tlp_name(tlp: Tlp) -> String {
+    tlp.label().trim_start_matches("TLP:").to_lowercase()
+}
+
+fn owned<'n>(names: impl IntoIterator<Item = &'n str>) -> Vec<String> {
+    names.into_iter().map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_is_read_back_and_a_bad_one_names_its_parameter() {
+        let all = Selection::default().during(5..9).of_countries([Some("EE"), None]).of_sectors(["energy"]);
+        let all = all.of_formats(["misp"]).with_indicators().withdrawn().of_term(Key(7));
+        let all = all.for_audience(Audience { ceiling: Tlp::AmberStrict, is_shared: true });
+        assert_eq!(Selection::parse(&all.query()).unwrap(), all);
+        assert_eq!(Selection::parse("from=-1").unwrap_err().message, "the parameter `from` is invalid");
+    }
+}

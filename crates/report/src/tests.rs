@@ -1,0 +1,239 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_alerts::Alerts;
+use cresset_analysis::exploited::Exploited;
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_hub::access::Principal;
+use cresset_hub::benign::Terms;
+use cresset_hub::error::ErrorKind;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use serde_json::{Value, json};
+
+use crate::activity::DAY_S;
+use crate::{Figure, Report, ReportRequest, Reports, Selection};
+
+const WAIT: Duration = Duration::from_secs(600);
+const ENERGY: &str = "misp-galaxy:sector=\"Energy\"";
+const ACTOR: &str = "misp-galaxy:threat-actor=\"Grey Heron\"";
+
+struct Bench {
+    hub: TestGateway,
+    reports: Arc<Reports>,
+    reader: Principal,
+    key: String,
+}
+
+impl Bench {
+    async fn start() -> Self {
+        let mut hub = TestGateway::start().await;
+        let key = hub.account(AccountKind::Person, &[Right::Cleared]);
+        let reader = hub.context.accounts.snapshot().all().next().unwrap().principal();
+        let reports = reports(&hub.context);
+        hub.mount(reports.clone());
+        Self { hub, reports, reader, key }
+    }
+
+    async fn publish(&self, number: u8, title: &str, tags: &[&str], attributes: Vec<Value>) {
+        publish(&self.hub.context, event(&self.hub.context, number, title, tags, attributes), to_luxembourg()).await;
+    }
+
+    async fn report(&self, request: ReportRequest) -> Report {
+        self.reports.report(self.reader.clone(), &request, WAIT).await.unwrap()
+    }
+
+    /// Every way in which it is written.
+    async fn bytes(&self, request: ReportRequest) -> String {
+        let report = self.report(request).await;
+        let event = String::from_utf8(report.event(1).unwrap_or_default()).unwrap();
+        format!("{}\n{}\n{event}", json!(report), report.html().unwrap())
+    }
+
+    async fn listed(&self, figure: &Figure) -> Vec<String> {
+        let listing = self.hub.get(&self.key, &format!("/report/objects?{}", figure.query)).await.json();
+        listing["objects"].as_array().unwrap().iter().map(|it| it["title"].as_str().unwrap().to_owned()).collect()
+    }
+
+    fn withdraw(&self, number: u8, class: Class) {
+        let order = Order { uuid: uuid(number), class, reason: "wrong".into(), by: "test".into() };
+        tokio::task::block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
+    }
+}
+
+fn reports(context: &GatewayContext) -> Arc<Reports> {
+    Arc::new(Reports::new(context, Arc::new(Alerts::new(context))))
+}
+
+fn uuid(number: u8) -> ObjectUuid {
+    ObjectUuid([1, 2, 3, 4, 0, 0, 0x40, 0, 0x80, 0, 0, 0, 0, 0, 0, number])
+}
+
+fn domain(name: &str, tags: &[&str]) -> Value {
+    json!({ "type": "domain", "value": format!("{name}.ferry-login.net"), "to_ids": true, "Tag": named(tags) })
+}
+
+fn named(tags: &[&str]) -> Vec<Value> {
+    tags.iter().map(|name| json!({ "name": name })).collect()
+}
+
+fn event(context: &GatewayContext, number: u8, title: &str, tags: &[&str], attributes: Vec<Value>) -> Vec<u8> {
+    let event = json!({ "Event": {
+        "uuid": uuid(number).hyphenated(), "info": title, "distribution": "3", "Attribute": attributes,
+        "timestamp": context.hub.now().0.to_string(), "Tag": named(tags),
+    }});
+    event.to_string().into_bytes()
+}
+
+fn to_luxembourg() -> PublishQuery {
+    PublishQuery { to: Some("LU".to_owned()), hold_s: Some(0), ..PublishQuery::default() }
+}
+
+async fn publish(context: &GatewayContext, document: Vec<u8>, query: PublishQuery) {
+    context.publisher.publish(Some(1_001), document, query).await.unwrap();
+}
+
+fn shared() -> ReportRequest {
+    ReportRequest { shared: true, ..ReportRequest::default() }
+}
+
+fn up_to(tlp: &str) -> ReportRequest {
+    ReportRequest { max_tlp: Some(tlp.to_owned()), ..ReportRequest::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_figure_leads_to_its_objects_and_titles_stay_text() {
+    let bench = Bench::start().await;
+    bench.publish(1, "Last week", &["tlp:clear", ENERGY], vec![domain("a", &[])]).await;
+    bench.hub.hub.pass(7 * DAY_S);
+    bench.publish(2, "Grid", &["tlp:green", ENERGY], vec![domain("b", &[]), domain("c", &[])]).await;
+    bench.publish(3, "Advice", &["tlp:amber"], vec![]).await;
+    bench.publish(4, "<b>Wrong</b>", &["tlp:green"], vec![domain("d", &[])]).await;
+    bench.withdraw(4, Class::Error);
+
+    let report = bench.report(ReportRequest { assessment: "Calm.\n\n<script>".into(), ..Default::default() }).await;
+    assert_eq!((report.tlp, report.objects.figure.count, report.objects.before), (Tlp::Amber, 2, Some(1)));
+    assert_eq!(bench.listed(&report.objects.figure).await, ["Advice", "Grid"]);
+    assert_eq!(report.indicators.figure.count, 2);
+    assert_eq!(bench.listed(&report.indicators.figure).await, ["Grid"]);
+    assert_eq!(bench.listed(&report.sectors[0].figure).await, ["Grid"]);
+    assert_eq!(bench.listed(&report.sources[0].figure).await.len(), 2);
+    assert_eq!(bench.listed(&report.daily[6].figure).await.len(), 2);
+    assert_eq!(bench.listed(&report.withdrawn).await, ["<b>Wrong</b>"]);
+    let html = report.html().unwrap();
+    assert!(html.contains("&#60;b&#62;Wrong") && !html.contains("<script"), "{html}");
+    assert!(html.contains("too little history") && html.contains("has no catalogue"), "{html}");
+
+    let green = bench.hub.get(&bench.key, "/report?max_tlp=green").await.json();
+    assert_eq!((&green["tlp"], &green["objects"]["figure"]["count"]), (&json!("TLP:GREEN"), &json!(1)));
+    assert!(bench.hub.get(&bench.key, "/report.html").await.text().starts_with("<!doctype html>"));
+    for bad in ["days=0", "days=91", "until=tomorrow", "until=2001-01-01", "max_tlp=red", "max_tlp=green&label=amber"] {
+        assert_eq!(bench.hub.get(&bench.key, &format!("/report?{bad}")).await.status, 400, "{bad}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_an_audience_may_not_have_changes_no_byte() {
+    let bench = Bench::start().await;
+    let cve = json!({ "type": "vulnerability", "value": "CVE-2024-3094" });
+    bench.publish(1, "Grid", &["tlp:green", ENERGY], vec![domain("a", &[]), cve.clone()]).await;
+    let kev = json!({ "catalogVersion": "2024.04.01", "dateReleased": "2024-04-01T00:00:00.000Z", "count": 1,
+        "vulnerabilities": [{ "cveID": "CVE-2024-3094", "vendorProject": "XZ", "product": "Utils", "dateAdded": "2024-04-01" }] });
+    let import = || Exploited::new(&bench.hub.context).import(kev.to_string().as_bytes(), false).map(drop);
+    tokio::task::block_in_place(import).unwrap();
+    let exploited = bench.report(shared()).await.vulnerabilities.unwrap().entries;
+    assert_eq!(exploited[0].remark, "XZ Utils, listed since 2024-04-01");
+    assert_eq!(bench.listed(&exploited[0].spread.objects).await, ["Grid"]);
+    let (own, green) = (bench.bytes(ReportRequest::default()).await, bench.bytes(up_to("green")).await);
+    let for_hubs = bench.bytes(shared()).await;
+    let hidden = || vec![domain("a", &[]), cve.clone()];
+
+    bench.publish(2, "Secret", &["tlp:red", ENERGY], hidden()).await;
+    bench.publish(3, "Drill", &["tlp:green", "exercise:generic=\"comcheck\""], hidden()).await;
+    assert_eq!(bench.bytes(ReportRequest::default()).await, own);
+
+    bench.publish(4, "Narrow", &["tlp:amber", ENERGY], hidden()).await;
+    bench.publish(5, "Soon", &["tlp:green", "cresset:not-before=\"2099-01-01\""], hidden()).await;
+    bench.publish(6, "National", &["tlp:green", "cresset:releasable-to=\"LU\""], hidden()).await;
+    bench.publish(7, "Gone", &["tlp:amber"], vec![domain("g", &[])]).await;
+    bench.withdraw(7, Class::Error);
+    assert_eq!(bench.bytes(up_to("green")).await, green);
+    assert_eq!(bench.report(ReportRequest::default()).await.tlp, Tlp::AmberStrict);
+
+    let only = event(&bench.hub.context, 8, "Only", &["tlp:green", ENERGY], hidden());
+    publish(&bench.hub.context, only, PublishQuery { only: true, ..to_luxembourg() }).await;
+    bench.publish(9, "Nameless", &["tlp:green", "tlp:ex:chr"], hidden()).await;
+    assert_eq!(bench.bytes(shared()).await, for_hubs);
+
+    bench.hub.hub.pass(60);
+    let stricter = [domain("b", &["tlp:amber", ACTOR]), domain("c", &["cresset:identifier=\"victim\""])];
+    bench.publish(1, "Grid", &["tlp:green", ENERGY], [hidden(), stricter.to_vec()].concat()).await;
+    let report = bench.report(shared()).await;
+    assert_eq!((report.tlp, report.objects.figure.count, report.indicators.figure.count), (Tlp::Green, 1, 1));
+    assert!(bench.hub.context.access.records(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_from_them() {
+    let bench = Bench::start().await;
+    let values = || ["a", "b", "benign"].map(|name| domain(name, &[])).to_vec();
+    bench.publish(1, "Here", &["tlp:green", ACTOR, "malware:Lonely"], values()).await;
+    bench.publish(2, "Here again", &["tlp:green", "malware:Lonely"], vec![domain("c", &[])]).await;
+    let peer = bench.hub.peer("LU").await;
+    let everybody = || PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
+    let there =
+        event(&peer, 3, "There [x](y)", &["tlp:green", "actor:grey-heron", "cresset:purpose=\"defence\""], values());
+    publish(&peer, there, everybody()).await;
+    let terms = Terms { by: "test".into(), reason: "ours".into(), lifetime_s: None };
+    let add = || peer.publisher.benign.add(&["benign.ferry-login.net".to_owned()], false, &terms);
+    tokio::task::block_in_place(add).unwrap();
+
+    let (reports, request) = (reports(&peer), ReportRequest { assessment: "Watch the grid.".into(), ..shared() });
+    let report = reports.report(bench.reader.clone(), &request, WAIT).await.unwrap();
+    assert_eq!((report.campaigns.total, report.overlaps.total), (1, 1), "{report:?}");
+    assert_eq!(report.campaigns.entries[0].spread.countries, ["AT", "LU"]);
+    let overlap = &report.overlaps.entries[0];
+    assert_eq!(overlap.values.entries, ["a.ferry-login.net", "b.ferry-login.net"]);
+    let selection = Selection::parse(&overlap.spread.objects.query).unwrap();
+    assert_eq!(reports.objects(bench.reader.clone(), selection, 1, WAIT).await.unwrap().total, 2);
+    assert_eq!(report.inputs.0.iter().map(|input| input.uuid).collect::<Vec<_>>(), [uuid(1), uuid(3)]);
+
+    let document = report.event(peer.hub.now().0).unwrap();
+    assert!(String::from_utf8_lossy(&document).contains(r"There \\[x\\](y)"));
+    let query = PublishQuery { derived_from: Some(report.inputs.clone()), ..everybody() };
+    let answer = peer.publisher.publish(Some(1_001), document, query).await.unwrap();
+    let hubs = &answer.objects[0].hubs;
+    assert!(hubs.len() == 2 && hubs.iter().all(|hub| !hub.released.is_empty() && hub.held.is_empty()), "{hubs:?}");
+    let again = reports.report(bench.reader.clone(), &request, WAIT).await.unwrap();
+    assert_eq!((again.campaigns.entries[0].spread.objects.count, again.inputs), (2, report.inputs));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_is_found_after_eight_weeks() {
+    let bench = Bench::start().await;
+    for week in 0..8 {
+        bench.publish(week, "Routine", &["tlp:green"], vec![]).await;
+        assert_eq!(bench.report(ReportRequest::default()).await.bursts.judged_weeks, 0);
+        bench.hub.hub.pass(7 * DAY_S);
+    }
+    for number in 10..15 {
+        bench.publish(number, "Wave", &["tlp:green", ENERGY], vec![]).await;
+    }
+    let bursts = bench.report(ReportRequest::default()).await.bursts;
+    let energy = bursts.found.iter().find(|burst| burst.name == "Energy").unwrap();
+    assert_eq!((bursts.judged_weeks, energy.objects.count, energy.usual), (1, 5, 0.0));
+    assert_eq!(bench.listed(&energy.objects).await, ["Wave"; 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_count_under_way_is_no_empty_report() {
+    let bench = Bench::start().await;
+    let _counting = bench.reports.activity.pause(bench.reader.clone()).await;
+    let error =
+        bench.reports.report(bench.reader.clone(), &ReportRequest::default(), Duration::ZERO).await.unwrap_err();
+    assert_eq!(error.kind, ErrorKind::Busy);
+}

@@ -1,0 +1,23 @@
+//! The open warnings, as the report and the situation page count them.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+
+use cresset_alerts::{AlertEntry, Alerts, Filter};
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+
+/// Open alerts that are counted.
+const COUNTED_MAX: usize = 2_000;
+
+/// The open alerts that a reader sees, without TLP:RED: the most severe first, exercises last. It blocks.
+pub fn open_warnings(alerts: &Alerts, reader: &Reader<'_>) -> Result<Vec<AlertEntry>, ServiceError> {
+    let mut open = alerts.list(&reader.without_red(), &Filter { open: true, since: None, limit: COUNTED_MAX })?;
+    // An early warning repeats its alert.
+    let ids: HashSet<String> = open.iter().map(|entry| entry.id.clone()).collect();
+    open.retain(|entry| {
+        !entry.alert.as_ref().and_then(|alert| alert.warns_of.as_ref()).is_some_and(|id| ids.contains(id))
+    });
+    open.sort_by_key(|entry| (entry.exercise, Reverse(entry.alert.as_ref().map(|alert| alert.severity))));
+    Ok(open)
+}
