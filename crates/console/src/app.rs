@@ -12,7 +12,7 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
 use cresset_notify::Notifier;
-use cresset_report::activity::Activity;
+use cresset_report::Reports;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
@@ -31,7 +31,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Console {
     site: Arc<Site>,
     sign_in: Arc<SignIn>,
-    activity: Arc<Activity>,
+    reports: Arc<Reports>,
     alerts: Arc<Alerts>,
     /// `None` in a process that has only a [`GatewayContext`].
     operations: Option<Operations>,
@@ -50,7 +50,7 @@ impl Console {
         Ok(Self {
             sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
-            activity: Arc::new(Activity::new(context)),
+            reports: Arc::new(Reports::new(context, alerts.clone())),
             alerts,
             operations: None,
             notifier: None,
@@ -67,6 +67,14 @@ impl Console {
     /// With the hub's notification channels.
     pub fn with_notifier(self, notifier: Option<Arc<Notifier>>) -> Self {
         Self { notifier, ..self }
+    }
+
+    /// With the node's reports, which keep the counts up to date and then link to this console.
+    pub fn with_reports(self, reports: Arc<Reports>) -> Self {
+        if !self.sign_in.url.is_empty() {
+            reports.link_to(&self.sign_in.url);
+        }
+        Self { reports, ..self }
     }
 
     /// With the listener that it serves when it runs.
@@ -105,7 +113,7 @@ impl Console {
         tokio::select! {
             () = server::serve(listener, self.router(), self.closing.clone()) => {}
             () = background => {}
-            () = self.activity.run() => {}
+            () = self.reports.activity.prepare_for_people() => {}
         }
     }
 
@@ -114,7 +122,8 @@ impl Console {
         let pages = Router::new();
         // The situation, the inbox and alerts.
         let queue = self.operations.as_ref().map(|operations| operations.queue.clone());
-        let pages = pages.merge(situation::routes(self.alerts.clone(), self.activity.clone()));
+        let pages = pages.merge(situation::routes(self.alerts.clone(), self.reports.activity.clone()));
+        let pages = pages.merge(crate::report::routes(self.reports.clone(), self.operations.clone()));
         let pages = pages.merge(inbox::routes(self.alerts.clone(), queue));
         let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
@@ -132,7 +141,7 @@ impl Console {
 
         let pages = pages.merge(crate::constituents::routes(&self.site.context));
 
-        pages.merge(participation::routes(self.activity.clone()))
+        pages.merge(participation::routes(self.reports.activity.clone()))
     }
 
     async fn sweep_sessions(&self) {

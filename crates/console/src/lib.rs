@@ -28,6 +28,7 @@ mod participation;
 mod pivot;
 mod refusals;
 mod release;
+mod report;
 mod search;
 pub mod server;
 mod signin;

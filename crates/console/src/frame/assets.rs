@@ -12,6 +12,7 @@ const STYLES: &str = concat!(
     include_str!("../../assets/console.css"),
     include_str!("../../assets/pages.css"),
     include_str!("../../assets/pivot.css"),
+    include_str!("../../../report/assets/report.css"),
     include_str!("../../assets/search.css")
 );
 const ASSETS: [(&str, &str, &str); 3] = [

@@ -7,6 +7,7 @@ pub enum Nav {
     Situation,
     Inbox,
     Alerts,
+    Report,
     /// Also for `/objects/{uuid}`.
     Search,
     Release,
@@ -23,7 +24,7 @@ pub enum Nav {
 
 /// The entries under their headings.
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
-    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts]),
+    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Report]),
     ("Share", &[Nav::Search, Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
     ("Operate", &[Nav::Health, Nav::Connections, Nav::Accounts, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
@@ -49,6 +50,7 @@ impl Nav {
             Self::Situation => ("Situation", "/", "map"),
             Self::Inbox => ("Inbox", "/inbox", "inbox"),
             Self::Alerts => ("Alerts", "/alerts", "siren"),
+            Self::Report => ("Report", "/report", "file-text"),
             Self::Search => ("Search", "/search", "search"),
             Self::Release => ("Release", "/release", "send"),
             Self::Withdrawals => ("Withdrawals", "/withdrawals", "undo-2"),

@@ -144,6 +144,11 @@ impl Planner {
                     block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
                 Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes, layout })
             }
+            Source::Derived { document, inputs } => {
+                let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };
+                let origin = Origin::Upload(user(reader));
+                Ok(Input { origin, document, query, may_widen: false, notes: Vec::new(), layout: None })
+            }
             Source::Review { id, role, signs } => self.review_input(reader, id, role, signs),
             Source::Contribution(id) => {
                 self.queues.summary(reader, WaitingKind::Contribution, id)?.ok_or_else(absent)?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_hub::access::AuthorisedView;
+use cresset_hub::inputs::Inputs;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
 
@@ -23,6 +24,13 @@ pub(crate) enum Source {
         not_inspected: bool,
         /// What columns of a list mean: `NAME=MEANING`, separated by `;`.
         columns: Option<String>,
+    },
+    /// A MISP event that the hub has made from other objects.
+    Derived {
+        /// Its text.
+        document: Vec<u8>,
+        /// Those objects, all of which the reader has seen.
+        inputs: Inputs,
     },
     /// A review case of this hub.
     Review {

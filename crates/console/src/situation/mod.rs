@@ -1,9 +1,12 @@
 //! The situation: open warnings, and what was shared in a period. It prints on one page, and holds nothing that is TLP:RED.
 
+mod lists;
+#[cfg(test)]
+mod tests;
 mod trends;
+mod visits;
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
@@ -13,7 +16,9 @@ use axum::routing::get;
 use cresset_alerts::{AlertEntry, Alerts, Filter};
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::Activity;
+use cresset_report::{OBJECTS_PATH, open_warnings};
 
+use self::lists::{NEW_PATH, Services, WARNINGS_PATH, affected, note_visit, url};
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
 use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render};
@@ -22,8 +27,8 @@ use crate::ui::{Map, Shade, Tone, text};
 /// The periods on offer, in days.
 const PERIODS: [u64; 3] = [7, 30, 90];
 const DEFAULT_PERIOD: u64 = 7;
-/// Open alerts that are counted, that are drawn on the map, and that are listed.
-const COUNTED_MAX: usize = 2_000;
+/// Open alerts that are searched for TLP:RED ones, that are drawn on the map, and that are listed.
+const SEARCHED_MAX: usize = 2_000;
 const DRAWN_MAX: usize = 100;
 const LISTED_MAX: usize = 6;
 
@@ -44,38 +49,38 @@ struct SituationPage {
 }
 
 pub(crate) fn routes(alerts: Arc<Alerts>, activity: Arc<Activity>) -> Router {
-    Router::new().route("/", get(show)).with_state((alerts, activity))
+    Router::new()
+        .route("/", get(show))
+        .route(OBJECTS_PATH, get(lists::objects))
+        .route(WARNINGS_PATH, get(lists::warnings))
+        .route(NEW_PATH, get(lists::new))
+        .with_state((alerts, activity))
 }
 
-async fn show(
-    State((alerts, activity)): State<(Arc<Alerts>, Arc<Activity>)>,
-    viewer: Viewer,
-    query: Fields,
-) -> PageResult {
+async fn show(State((alerts, activity)): Services, viewer: Viewer, query: Fields) -> PageResult {
     let (page, hub) = (viewer.page(Nav::Situation, "Situation"), &viewer.context().hub);
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
-    let filter = Filter { open: true, since: None, limit: COUNTED_MAX };
-    let reading = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?));
-    let (open, counted) = tokio::join!(reading, activity.counted(viewer.account.principal()));
-    let (closed, mut warnings): (Vec<_>, Vec<_>) = open?.into_iter().partition(|entry| entry.tlp == Tlp::Red);
-    // An early warning repeats its alert.
-    let ids: HashSet<String> = warnings.iter().map(|entry| entry.id.clone()).collect();
-    warnings.retain(|entry| {
-        !entry.alert.as_ref().and_then(|alert| alert.warns_of.as_ref()).is_some_and(|id| ids.contains(id))
+    let reading = viewer.read(move |reader| {
+        let filter = Filter { open: true, since: None, limit: SEARCHED_MAX };
+        let all = if reader.principal().client.cleared { alerts.list(reader, &filter)? } else { Vec::new() };
+        Ok((open_warnings(&alerts, reader)?, all.iter().filter(|entry| entry.tlp == Tlp::Red).count()))
     });
-    warnings.sort_by_key(|entry| (entry.exercise, Reverse(entry.severity())));
+    let (open, counted, visit) =
+        tokio::join!(reading, activity.counted(viewer.account.principal()), note_visit(&viewer));
+    let ((warnings, closed), _) = (open?, visit?);
     let trends = counted?.map(|counted| Trends::of(&counted.days, hub, page.now, days));
     let labels = warnings.iter().map(|entry| entry.tlp).chain(trends.as_ref().map(|trends| trends.marking));
     let (marking, map) = (labels.max().unwrap_or(Tlp::Clear), map(&warnings, trends.as_ref()));
-    render(&SituationPage { page, days, marking, warnings, closed: closed.len(), map, trends })
+    render(&SituationPage { page, days, marking, warnings, closed, map, trends })
 }
 
 fn map(warnings: &[AlertEntry], trends: Option<&Trends>) -> Map {
     let mut map =
         Map::new("Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports");
     let shared = trends.map(|trends| &trends.by_country).into_iter().flatten();
-    let highest = shared.clone().map(|(_, objects)| *objects).max().unwrap_or(0);
-    for (code, objects) in shared {
+    let highest = shared.clone().map(|(_, (objects, _))| *objects).max().unwrap_or(0);
+    for (code, (objects, selection)) in shared {
+        map.link(code, url(selection));
         let title = format!("{}: {} shared", text::country(code), text::counted(objects, "object"));
         map.shade(code, Shade::of(*objects, highest), title);
     }
@@ -86,16 +91,16 @@ fn map(warnings: &[AlertEntry], trends: Option<&Trends>) -> Map {
             map.legend(Shade::Level(level), format!("≤ {}{unit}", text::number(up_to)));
         }
     }
-    let mut affected = BTreeMap::<&str, (usize, Tone)>::new();
+    let mut badges = BTreeMap::<&str, (usize, Tone)>::new();
     for entry in warnings.iter().filter(|entry| !entry.exercise) {
-        let named = entry.alert.as_ref().map_or(&[][..], |alert| &alert.countries);
-        for code in if named.is_empty() { std::slice::from_ref(&entry.from.country) } else { named } {
-            let (count, tone) = affected.entry(code).or_insert((0, Tone::Idle));
+        for code in affected(entry) {
+            let (count, tone) = badges.entry(code).or_insert((0, Tone::Idle));
             (*count, *tone) = (*count + 1, entry.tone().max(*tone));
         }
     }
-    for (code, (count, tone)) in affected {
-        map.badge(code, count, tone, format!("{}: {}", text::country(code), text::counted(count, "open warning")));
+    for (code, (count, tone)) in badges {
+        let title = format!("{}: {}", text::country(code), text::counted(count, "open warning"));
+        map.badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
     }
     for entry in warnings.iter().take(DRAWN_MAX).rev() {
         present::draw_sensor(&mut map, entry);
@@ -104,8 +109,8 @@ fn map(warnings: &[AlertEntry], trends: Option<&Trends>) -> Map {
 }
 
 impl SituationPage {
-    fn listed(&self) -> impl Iterator<Item = &AlertEntry> {
-        self.warnings.iter().take(LISTED_MAX)
+    fn listed(&self) -> &[AlertEntry] {
+        self.warnings.get(..LISTED_MAX).unwrap_or(&self.warnings)
     }
 
     fn real(&self) -> impl Iterator<Item = &AlertEntry> {

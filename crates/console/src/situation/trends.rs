@@ -5,16 +5,18 @@ use std::collections::BTreeMap;
 
 use cresset_gateway::HubInfo;
 use cresset_protocol::object::marking::Tlp;
-use cresset_report::activity::DailyCount;
-use cresset_report::text::format_title;
+use cresset_report::activity::{Countries, DAY_S, DailyCount};
+use cresset_report::text::{format_title, sector_name, source};
+use cresset_report::{Burst, Bursts, Selection};
 
-use crate::alerts::present::sector_name;
+use super::lists::url;
 use crate::ui::{Bars, Columns, Sparkline, text};
 
-const DAY_S: u64 = 86_400;
 /// Rows of a ranking, and series of the chart; the rest is summed.
 const ROWS_MAX: usize = 7;
 const SERIES_MAX: usize = 6;
+/// Bursts that fit on the printed page.
+const BURSTS_MAX: usize = 4;
 
 pub(super) struct Trends {
     /// The strictest label of what was counted.
@@ -22,15 +24,18 @@ pub(super) struct Trends {
     pub(super) objects: Total,
     pub(super) indicators: Total,
     pub(super) by_day: Columns,
-    pub(super) by_country: BTreeMap<String, u64>,
+    pub(super) by_country: BTreeMap<String, (u64, Selection)>,
     pub(super) hubs: Bars,
     pub(super) sectors: Bars,
+    /// Of the last seven days.
+    pub(super) bursts: Bursts,
 }
 
 pub(super) struct Total {
     pub(super) now: u64,
     before: u64,
     pub(super) trend: Sparkline,
+    pub(super) link: String,
 }
 
 /// In the period, and in the one before.
@@ -39,33 +44,36 @@ struct Sums(u64, u64);
 
 impl Trends {
     /// Of the last `days` days, today included.
-    pub(super) fn of(counts: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
-        let first = (now / DAY_S + 1).saturating_sub(days);
+    pub(super) fn of(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
+        let (first, hubs) = ((now / DAY_S + 1).saturating_sub(days), Countries::of(hub));
         let counts: Vec<_> =
-            counts.iter().filter(|count| (first.saturating_sub(days)..first + days).contains(&count.day)).collect();
-        let membership = hub.membership();
-        let (mut countries, mut sectors, mut formats) =
-            (BTreeMap::<_, Sums>::new(), BTreeMap::<_, Sums>::new(), BTreeMap::new());
-        for count in &counts {
-            let add = |sums: &mut Sums| *(if count.day >= first { &mut sums.0 } else { &mut sums.1 }) += count.objects;
-            let country = count.hub.and_then(|id| membership.roster.hub(&id)).map(|hub| hub.country.to_string());
-            add(countries.entry(country).or_default());
-            count.sectors.iter().for_each(|sector| add(sectors.entry(sector).or_default()));
-            add(formats.entry(count.format).or_default());
-        }
-        let by_country =
-            countries.iter().filter(|(_, sums)| sums.0 > 0).filter_map(|(code, sums)| Some((code.clone()?, sums.0)));
-        let hub_name = |code: &Option<String>| code.as_ref().map_or_else(|| "Not named".to_owned(), text::country);
-        let period = Period { counts: &counts, first, days };
+            history.iter().filter(|count| (first.saturating_sub(days)..first + days).contains(&count.day)).collect();
+        let all = Selection::default().during(first * DAY_S..(first + days) * DAY_S);
+        let period = Period { counts: &counts, first, days, all: &all };
+        let countries = period.sums(|count| [hubs.get(count.hub)]);
+        let named = countries.iter().filter_map(|(code, sums)| Some(((*code)?, sums.0)));
+        let by_country = named.map(|(code, objects)| (code.to_owned(), (objects, all.of_countries([Some(code)]))));
+        let bursts = Bursts::find(history, &hubs, now / DAY_S, 1, &all);
+        // A burst also shows what is usual in all earlier weeks.
+        let earlier = history.iter().filter(|_| !bursts.found.is_empty());
         Self {
-            marking: counts.iter().map(|count| count.tlp).max().unwrap_or(Tlp::Clear),
-            objects: period.total(|count| count.objects),
-            indicators: period.total(|count| count.indicators),
-            by_day: period.by_format(formats),
+            marking: counts.iter().copied().chain(earlier).map(|count| count.tlp).max().unwrap_or(Tlp::Clear),
+            objects: period.total(|count| count.objects, &all),
+            indicators: period.total(|count| count.indicators, &all.with_indicators()),
+            by_day: period.by_format(),
             by_country: by_country.collect(),
-            hubs: ranking("Hub", countries.iter().map(|(code, sums)| (hub_name(code), *sums))),
-            sectors: ranking("Sector", sectors.into_iter().map(|(name, sums)| (sector_name(name), sums))),
+            hubs: period.ranking("Hub", |count| [hubs.get(count.hub)], source, |codes| all.of_countries(codes)),
+            sectors: period.ranking("Sector", |count| count.sectors.iter(), sector_name, |names| all.of_sectors(names)),
+            bursts,
         }
+    }
+
+    pub(super) fn listed_bursts(&self) -> impl Iterator<Item = &Burst> {
+        self.bursts.found.iter().take(BURSTS_MAX)
+    }
+
+    pub(super) fn further_bursts(&self) -> usize {
+        self.bursts.found.len().saturating_sub(BURSTS_MAX)
     }
 }
 
@@ -82,6 +90,8 @@ struct Period<'a> {
     counts: &'a [&'a DailyCount],
     first: u64,
     days: u64,
+    /// Its objects.
+    all: &'a Selection,
 }
 
 impl Period<'_> {
@@ -95,36 +105,61 @@ impl Period<'_> {
         daily
     }
 
-    fn total(&self, value: fn(&DailyCount) -> u64) -> Total {
+    fn total(&self, value: fn(&DailyCount) -> u64, selection: &Selection) -> Total {
         let (daily, before) = (self.daily(value), self.counts.iter().filter(|count| count.day < self.first));
-        Total { now: daily.iter().sum(), before: before.map(|count| value(count)).sum(), trend: Sparkline::new(&daily) }
+        let before = before.map(|count| value(count)).sum();
+        Total { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: url(selection) }
     }
 
-    fn by_format(&self, formats: BTreeMap<&'static str, Sums>) -> Columns {
-        let mut formats: Vec<_> = formats.into_iter().filter(|(_, sums)| sums.0 > 0).collect();
-        formats.sort_by_key(|(_, sums)| Reverse(sums.0));
-        let has_rest = formats.len() > SERIES_MAX;
-        let named: Vec<_> =
-            formats.into_iter().map(|(name, _)| name).take(SERIES_MAX - usize::from(has_rest)).collect();
-        let labels = (self.first..self.first + self.days).map(|day| text::formatted(day * DAY_S, "%-d %b"));
-        let mut chart = Columns::new("Objects shared each day, by format", labels);
-        for name in &named {
-            chart = chart
-                .series(format_title(name), self.daily(|count| if count.format == *name { count.objects } else { 0 }));
+    /// The objects under each key that has any in the period, the most first.
+    fn sums<K: Ord, I: IntoIterator<Item = K>>(&self, keys: impl Fn(&DailyCount) -> I) -> Vec<(K, Sums)> {
+        let mut all = BTreeMap::<K, Sums>::new();
+        for count in self.counts {
+            for key in keys(count) {
+                let sums = all.entry(key).or_default();
+                *(if count.day >= self.first { &mut sums.0 } else { &mut sums.1 }) += count.objects;
+            }
         }
-        let rest = self.daily(|count| if named.contains(&count.format) { 0 } else { count.objects });
-        if has_rest { chart.series("Other", rest) } else { chart }
+        let mut rows: Vec<_> = all.into_iter().filter(|(_, sums)| sums.0 > 0).collect();
+        rows.sort_by_key(|(_, sums)| Reverse(sums.0));
+        rows
     }
-}
 
-fn ranking(name: &str, rows: impl Iterator<Item = (String, Sums)>) -> Bars {
-    let (mut bars, mut rows) = (Bars::new(name, "Objects"), rows.filter(|(_, sums)| sums.0 > 0).collect::<Vec<_>>());
-    rows.sort_by_key(|(_, sums)| Reverse(sums.0));
-    let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
-    rows.into_iter().for_each(|(label, Sums(now, before))| bars.push(label, now, Some(before)));
-    if !rest.is_empty() {
-        let Sums(now, before) = rest.iter().fold(Sums::default(), |all, (_, one)| Sums(all.0 + one.0, all.1 + one.1));
-        bars.push(format!("{} others", rest.len()), now, Some(before));
+    fn by_format(&self) -> Columns {
+        let mut named: Vec<&str> = self.sums(|count| [count.format]).into_iter().map(|(name, _)| name).collect();
+        let rest = named.split_off(if named.len() > SERIES_MAX { SERIES_MAX - 1 } else { named.len() });
+        let days = self.first..self.first + self.days;
+        let labels = days.clone().map(|day| text::formatted(day * DAY_S, "%-d %b"));
+        let links = days.map(|day| url(&self.all.during(day * DAY_S..(day + 1) * DAY_S)));
+        let series = named.into_iter().map(|name| (format_title(name), vec![name]));
+        let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));
+        series.fold(
+            Columns::new("Objects shared each day, by format", labels).linked(links),
+            |chart, (title, names)| {
+                let values = self.daily(|count| if names.contains(&count.format) { count.objects } else { 0 });
+                chart.series(title, values).narrowed(format!("&format={}", names.join(",")))
+            },
+        )
     }
-    bars
+
+    fn ranking<K: Ord + Copy, I: IntoIterator<Item = K>>(
+        &self,
+        heading: &str,
+        keys: impl Fn(&DailyCount) -> I,
+        name: impl Fn(K) -> String,
+        select: impl Fn(Vec<K>) -> Selection,
+    ) -> Bars {
+        let (mut bars, mut rows) = (Bars::new(heading, "Objects"), self.sums(&keys));
+        let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
+        let rest: Vec<K> = rest.into_iter().map(|(key, _)| key).collect();
+        for (key, Sums(now, before)) in rows {
+            bars.push_linked(name(key), now, Some(before), url(&select(vec![key])));
+        }
+        // An object that names several of the others counts once, as in the list.
+        let others = self.sums(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
+        if let Some(((), Sums(now, before))) = others.first() {
+            bars.push_linked(format!("{} others", rest.len()), *now, Some(*before), url(&select(rest)));
+        }
+        bars
+    }
 }

@@ -15,6 +15,8 @@ const AXIS_LABELS_MAX: usize = 5;
 pub struct Columns {
     title: String,
     labels: Vec<String>,
+    /// Where each column leads; empty if none does.
+    links: Vec<String>,
     series: Vec<Series>,
 }
 
@@ -23,6 +25,7 @@ struct Series {
     name: String,
     class: String,
     values: Vec<u64>,
+    suffix: String,
 }
 
 struct Segment<'a> {
@@ -31,12 +34,29 @@ struct Segment<'a> {
     height: String,
     class: &'a str,
     title: String,
+    link: Option<String>,
 }
+
+/// A figure of the table, and where it leads.
+type Cell = (u64, Option<String>);
 
 impl Columns {
     /// A chart with one column for each label.
     pub fn new(title: impl Into<String>, labels: impl IntoIterator<Item = String>) -> Self {
-        Self { title: title.into(), labels: labels.into_iter().collect(), series: Vec::new() }
+        Self { title: title.into(), labels: labels.into_iter().collect(), links: Vec::new(), series: Vec::new() }
+    }
+
+    /// Makes each column a link.
+    pub fn linked(self, links: impl IntoIterator<Item = String>) -> Self {
+        Self { links: links.into_iter().collect(), ..self }
+    }
+
+    /// Lets the last series narrow the link of a column by appending to it.
+    pub fn narrowed(mut self, suffix: impl Into<String>) -> Self {
+        if let Some(series) = self.series.last_mut() {
+            series.suffix = suffix.into();
+        }
+        self
     }
 
     /// Adds a series in the next of six colours.
@@ -53,7 +73,7 @@ impl Columns {
         values: impl IntoIterator<Item = u64>,
     ) -> Self {
         let values = values.into_iter().chain(std::iter::repeat(0)).take(self.labels.len()).collect();
-        self.series.push(Series { name: name.into(), class: class.into(), values });
+        self.series.push(Series { name: name.into(), class: class.into(), values, suffix: String::new() });
         self
     }
 
@@ -97,6 +117,7 @@ impl Columns {
                     height: format!("{height:.1}"),
                     class: &series.class,
                     title: format!("{label}, {}: {}", series.name, super::text::number(value)),
+                    link: self.link(column, series),
                 });
             }
         }
@@ -110,8 +131,17 @@ impl Columns {
         shown.map(|(column, label)| (centre(self.slot(column)), label.as_str())).collect()
     }
 
-    fn rows(&self) -> Vec<(&str, Vec<u64>)> {
-        self.labels.iter().enumerate().map(|(column, label)| (label.as_str(), self.values(column))).collect()
+    fn link(&self, column: usize, series: &Series) -> Option<String> {
+        self.links.get(column).map(|link| format!("{link}{}", series.suffix))
+    }
+
+    fn rows(&self) -> Vec<(&str, Option<&String>, Vec<Cell>)> {
+        let cells = |column: usize| {
+            let values = self.series.iter().zip(self.values(column));
+            values.map(|(series, value)| (value, self.link(column, series).filter(|_| value > 0))).collect()
+        };
+        let labels = self.labels.iter().enumerate();
+        labels.map(|(column, label)| (label.as_str(), self.links.get(column), cells(column))).collect()
     }
 }
 
@@ -129,6 +159,7 @@ struct Bar {
     label: String,
     value: u64,
     before: Option<u64>,
+    link: Option<String>,
 }
 
 impl Bars {
@@ -139,7 +170,12 @@ impl Bars {
 
     /// Adds a row; with the value of the previous period, it also shows the change.
     pub fn push(&mut self, label: impl Into<String>, value: u64, before: Option<u64>) {
-        self.rows.push(Bar { label: label.into(), value, before });
+        self.rows.push(Bar { label: label.into(), value, before, link: None });
+    }
+
+    /// Adds a row that leads to what it counts.
+    pub fn push_linked(&mut self, label: impl Into<String>, value: u64, before: Option<u64>, link: String) {
+        self.rows.push(Bar { label: label.into(), value, before, link: Some(link) });
     }
 
     /// Whether it has no rows.

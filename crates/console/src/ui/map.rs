@@ -65,9 +65,11 @@ pub struct Map {
     focus: (f64, f64),
     is_zoomed: bool,
     shades: BTreeMap<String, (Shade, String)>,
+    /// Where countries lead, by their code.
+    links: BTreeMap<String, String>,
     areas: Vec<Mark>,
     points: Vec<Mark>,
-    badges: Vec<(Mark, usize)>,
+    badges: Vec<(Mark, usize, String)>,
     legend: Vec<(String, String)>,
 }
 
@@ -86,6 +88,7 @@ struct Country<'a> {
     outline: &'static str,
     class: String,
     title: Option<&'a str>,
+    link: Option<&'a str>,
 }
 
 impl Map {
@@ -97,6 +100,7 @@ impl Map {
             focus: (0.0, 0.0),
             is_zoomed: false,
             shades: BTreeMap::new(),
+            links: BTreeMap::new(),
             areas,
             points,
             badges,
@@ -109,17 +113,22 @@ impl Map {
         self.shades.insert(code.to_owned(), (shade, title.into()));
     }
 
+    /// Makes a shaded country a link.
+    pub fn link(&mut self, code: &str, link: String) {
+        self.links.insert(code.to_owned(), link);
+    }
+
     /// Explains a colour.
     pub fn legend(&mut self, shade: Shade, meaning: impl Into<String>) {
         self.legend.push((class(shade), meaning.into()));
     }
 
-    /// Puts a number on a country, beside its label: shade it first.
-    pub fn badge(&mut self, code: &str, count: usize, tone: Tone, title: impl Into<String>) {
+    /// Puts a number that is a link on a country, beside its label: shade it first.
+    pub fn badge(&mut self, code: &str, count: usize, tone: Tone, title: impl Into<String>, link: String) {
         let centre = self.countries().iter().find(|country| country.code == code).map(|country| country.centre);
         let offset = if self.shades.contains_key(code) { " translate(29,-9)" } else { "" };
         let mark = |centre| Mark { geometry: format!("translate({centre}){offset}"), tone, title: title.into() };
-        self.badges.extend(centre.map(|centre| (mark(centre), count)));
+        self.badges.extend(centre.map(|centre| (mark(centre), count, link)));
     }
 
     /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
@@ -164,7 +173,8 @@ impl Map {
             let plain = if cresset_cli::country::is_member_state(code) { "member" } else { "" };
             let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| class(*shade));
             let title = shade.map(|(_, title)| title.as_str());
-            Some(Country { code, centre, is_small: size == "small", outline, class, title })
+            let link = self.links.get(code).map(String::as_str);
+            Some(Country { code, centre, is_small: size == "small", outline, class, title, link })
         };
         COUNTRIES.lines().filter(|line| !line.starts_with('#')).filter_map(country).collect()
     }

@@ -1,0 +1,212 @@
+//! The lists behind the figures of the situation, and what is new since a visit.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{RawQuery, State};
+use cresset_alerts::{AlertEntry, Alerts, Filter, LIMIT_MAX};
+use cresset_protocol::object::marking::Tlp;
+use cresset_report::activity::{Activity, DAY_S, HISTORY_DAYS};
+use cresset_report::text::{format_title, source};
+use cresset_report::{ListedObject, Listing, OBJECTS_PATH, PAGE_SIZE, Selection, open_warnings};
+
+use super::visits;
+use crate::alerts::present::ShowAlert;
+use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
+use crate::ui::text;
+
+pub(super) const WARNINGS_PATH: &str = "/situation/warnings";
+pub(super) const NEW_PATH: &str = "/situation/new";
+
+pub(super) type Services = State<(Arc<Alerts>, Arc<Activity>)>;
+
+/// Where a list stands among its pages.
+struct Paging {
+    /// The address of the list, to which the number of a page is appended.
+    prefix: String,
+    page: usize,
+    total: usize,
+}
+
+/// A page of objects.
+struct Objects {
+    listing: Listing,
+    paging: Paging,
+    is_withdrawn: bool,
+}
+
+/// A page of alerts.
+struct Warnings {
+    entries: Vec<AlertEntry>,
+    paging: Paging,
+}
+
+#[derive(Template)]
+#[template(path = "situation/objects.html")]
+struct ObjectsPage {
+    page: Page,
+    /// What the objects have in common.
+    conditions: String,
+    /// `None` while the first count is under way.
+    objects: Option<Objects>,
+}
+
+#[derive(Template)]
+#[template(path = "situation/warnings.html")]
+struct WarningsPage {
+    page: Page,
+    warnings: Warnings,
+}
+
+#[derive(Template)]
+#[template(path = "situation/new.html")]
+struct NewPage {
+    page: Page,
+    since: u64,
+    /// Whether the last 24 hours were asked for.
+    is_day: bool,
+    is_first_visit: bool,
+    /// Whether the last visit lies before what is counted.
+    is_cut: bool,
+    warnings: Warnings,
+    /// New and withdrawn ones; `None` while the first count is under way.
+    objects: Option<(Objects, Objects)>,
+}
+
+/// The address of the list of some objects.
+pub(super) fn url(selection: &Selection) -> String {
+    format!("{OBJECTS_PATH}?{}", selection.query())
+}
+
+/// The countries that a warning is drawn on.
+pub(super) fn affected(entry: &AlertEntry) -> &[String] {
+    let named = entry.alert.as_ref().map_or(&[][..], |alert| &alert.countries);
+    if named.is_empty() { std::slice::from_ref(&entry.from.country) } else { named }
+}
+
+pub(super) async fn objects(State((_, activity)): Services, viewer: Viewer, RawQuery(query): RawQuery) -> PageResult {
+    let query = query.unwrap_or_default();
+    let (selection, number) = (Selection::parse(&query)?, page_number(&Fields::decode(query.as_bytes()), "page"));
+    let (first, last) = (selection.span.start / DAY_S, selection.span.end.saturating_sub(1) / DAY_S);
+    let date = cresset_report::text::date;
+    let days = match selection.span.end {
+        u64::MAX => format!("Since {}", date(first)),
+        _ if first == last => date(first),
+        _ => format!("{} to {}", date(first), date(last)),
+    };
+    let conditions = [vec![days], selection.conditions()].concat().join(" · ");
+    let page = viewer.page(Nav::Situation, if selection.is_withdrawn { "Withdrawn objects" } else { "Objects shared" });
+    let prefix = format!("{}&page=", url(&selection));
+    let objects = list(&activity, &viewer, [(selection, prefix, number)]).await?.pop();
+    render(&ObjectsPage { page, conditions, objects })
+}
+
+pub(super) async fn warnings(State((alerts, _)): Services, viewer: Viewer, query: Fields) -> PageResult {
+    let mut entries = viewer.read(move |reader| Ok(open_warnings(&alerts, reader)?)).await?;
+    let is_code = |code: &String| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
+    let (title, condition) = match query.optional("country") {
+        Some(code) if is_code(&code) => {
+            entries.retain(|entry| affected(entry).contains(&code));
+            (format!("Open warnings for {}", text::country(&code)), format!("country={code}&"))
+        }
+        Some(_) => return Err(PageError::bad_request("A country is two capital letters, such as EE.")),
+        None if query.has("state", "unacknowledged") => {
+            entries.retain(ShowAlert::awaits_acknowledgement);
+            ("Warnings to acknowledge".to_owned(), "state=unacknowledged&".to_owned())
+        }
+        None => ("Open warnings".to_owned(), String::new()),
+    };
+    entries.retain(|entry| !entry.exercise);
+    let warnings = Warnings::page(entries, format!("{WARNINGS_PATH}?{condition}page="), page_number(&query, "page"));
+    render(&WarningsPage { page: viewer.page(Nav::Situation, title), warnings })
+}
+
+pub(super) async fn new(State((alerts, activity)): Services, viewer: Viewer, query: Fields) -> PageResult {
+    let (is_day, last_visit) = (query.has("hours", 24), note_visit(&viewer).await?);
+    let page = viewer.page(Nav::Situation, if is_day { "The last 24 hours" } else { "Since your last visit" });
+    let wanted = last_visit.filter(|_| !is_day).unwrap_or(page.now.saturating_sub(DAY_S));
+    let since = wanted.max((page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S);
+    let prefix = |name: &str| format!("{NEW_PATH}?{}{name}=", if is_day { "hours=24&" } else { "" });
+    let filter = Filter { open: false, since: Some(since), limit: LIMIT_MAX };
+    let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;
+    entries.sort_by_key(|entry| {
+        (entry.exercise, entry.cleared, entry.tlp != Tlp::Red, std::cmp::Reverse(entry.severity()))
+    });
+    let warnings = Warnings::page(entries, prefix("warnings"), page_number(&query, "warnings"));
+    let arrived = Selection::default().during(since..u64::MAX);
+    let selections = [(arrived.withdrawn(), "withdrawn"), (arrived, "page")];
+    let selections = selections.map(|(selection, name)| (selection, prefix(name), page_number(&query, name)));
+    let mut lists = list(&activity, &viewer, selections).await?;
+    let objects = lists.pop().zip(lists.pop());
+    let (is_first_visit, is_cut) = (last_visit.is_none(), since > wanted);
+    render(&NewPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
+}
+
+/// The end of the viewer's previous visit.
+pub(super) async fn note_visit(viewer: &Viewer) -> Result<Option<u64>, PageError> {
+    let (context, account) = (viewer.context().clone(), viewer.account.id);
+    viewer.blocking(move || Ok(visits::note(&context, &account)?)).await
+}
+
+/// One page of each selection; none while the first count is under way.
+async fn list<const N: usize>(
+    activity: &Activity,
+    viewer: &Viewer,
+    wanted: [(Selection, String, usize); N],
+) -> Result<Vec<Objects>, PageError> {
+    let Some(counted) = activity.counted(viewer.account.principal()).await? else { return Ok(Vec::new()) };
+    let context = viewer.context().clone();
+    let reading = viewer.read(move |reader| {
+        let mut lists = Vec::new();
+        for (selection, prefix, page) in wanted {
+            let listing = Listing::of(&context, reader, &counted, &selection, page)?;
+            let paging = Paging { prefix, page, total: listing.total };
+            lists.push(Objects { listing, paging, is_withdrawn: selection.is_withdrawn });
+        }
+        Ok(lists)
+    });
+    reading.await
+}
+
+fn page_number(query: &Fields, name: &str) -> usize {
+    query.text(name).parse().unwrap_or(1usize).max(1)
+}
+
+impl Paging {
+    fn pages(&self) -> usize {
+        self.total.div_ceil(PAGE_SIZE).max(1)
+    }
+
+    fn previous(&self) -> Option<String> {
+        (self.page > 1).then(|| format!("{}{}", self.prefix, (self.page - 1).min(self.pages())))
+    }
+
+    fn next(&self) -> Option<String> {
+        (self.page < self.pages()).then(|| format!("{}{}", self.prefix, self.page + 1))
+    }
+}
+
+impl Warnings {
+    fn page(all: Vec<AlertEntry>, prefix: String, page: usize) -> Self {
+        let paging = Paging { prefix, page, total: all.len() };
+        Self { entries: all.into_iter().skip((page - 1).saturating_mul(PAGE_SIZE)).take(PAGE_SIZE).collect(), paging }
+    }
+}
+
+/// For templates.
+trait ShowListed {
+    fn path(&self) -> String;
+    /// Source and format.
+    fn summary(&self) -> String;
+}
+
+impl ShowListed for ListedObject {
+    fn path(&self) -> String {
+        format!("/{}/{}", if self.format == "alert" { "alerts" } else { "objects" }, self.uuid)
+    }
+
+    fn summary(&self) -> String {
+        let parts = [source(self.country.as_deref()), format_title(&self.format)];
+        parts.into_iter().chain(self.withdrawal.iter().map(text::label)).collect::<Vec<_>>().join(" · ")
+    }
+}

@@ -1,0 +1,34 @@
+//! When each person last looked at the situation.
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::AccountId;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+/// Requests that are closer together than this are one visit, so that going back and forth does not empty the list of what is new.
+const VISIT_GAP_S: u64 = 30 * 60;
+/// The end of a visit is stored no more often.
+const RESOLUTION_S: u64 = 60;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Visits {
+    /// The end of the visit before the latest one.
+    previous: Option<u64>,
+    latest: Option<u64>,
+}
+
+/// Notes a request, and returns the end of the visit before the one that it belongs to. It blocks.
+pub(super) fn note(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
+    let (rows, name, now) = (context.storage.key_values("console-visits/"), account.to_string(), context.hub.now().0);
+    let known: Visits = rows.get(&name)?.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
+    let pause = known.latest.map_or(u64::MAX, |latest| now.abs_diff(latest));
+    let previous = if pause > VISIT_GAP_S { known.latest } else { known.previous };
+    if pause >= RESOLUTION_S
+        && let Ok(row) = serde_json::to_vec(&Visits { previous, latest: Some(now) })
+        && let Err(error) = rows.set(&name, &row)
+    {
+        // A full disk must not take the first page away.
+        tracing::debug!(%error, "cannot store the time of a visit; the next list of what is new begins earlier");
+    }
+    Ok(previous)
+}
