@@ -16,7 +16,7 @@ use cresset_control::subject::{self, SubjectRequests};
 use cresset_control::{
     accounts, alerts, benign, blocklist, connectors, consent, contacts, contributions, convert, disk, explain,
     exploited, export, holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders,
-    pivot, plans, policy, publish, recovery, renewal, review, roster, search, siem, status, taxii, withdrawals,
+    pivot, plans, policy, publish, recovery, renewal, report, review, roster, search, siem, status, taxii, withdrawals,
 };
 use cresset_gateway::accounts::AccountAdmin;
 use cresset_hub::error::ServiceError;
@@ -113,6 +113,9 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route(cresset_api::pivot::RELATED_ROUTE, post(pivot::related))
         .route(cresset_api::pivot::PROFILE_ROUTE, post(pivot::profile))
         .with_state(context.clone())
+        .route(cresset_api::report::REPORT_ROUTE, post(report::report))
+        .route(cresset_api::report::OBJECTS_ROUTE, post(report::objects))
+        .with_state((context.clone(), gateways.reports.clone()))
         .route("/v1/benign", get(benign::list).post(benign::change))
         .route("/v1/benign/lists", post(benign::import))
         .with_state(control.benign.clone())

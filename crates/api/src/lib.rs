@@ -39,6 +39,7 @@ pub mod policy;
 pub mod reading;
 pub mod recovery;
 pub mod renewal;
+pub mod report;
 pub mod review;
 pub mod roster;
 pub mod search;

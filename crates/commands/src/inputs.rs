@@ -47,7 +47,8 @@ pub(crate) fn union(lists: impl IntoIterator<Item = Inputs>) -> Option<Inputs> {
     })
 }
 
-fn list_of(file: &Path) -> PathBuf {
+/// The path of the list beside a file.
+pub(crate) fn list_of(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(LIST_SUFFIX);
     name.into()

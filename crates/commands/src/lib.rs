@@ -41,6 +41,7 @@ pub mod publish;
 pub mod query;
 pub mod related;
 pub mod renew;
+pub mod report;
 pub mod review;
 pub mod roster;
 pub mod search;

@@ -42,6 +42,7 @@ pub mod publish;
 pub mod reading;
 pub mod recovery;
 pub mod renewal;
+pub mod report;
 pub mod review;
 pub mod roster;
 pub mod search;

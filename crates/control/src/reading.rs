@@ -19,15 +19,7 @@ pub async fn read_as_account<T: Send + 'static>(
     surface: Surface,
     work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let principal = match account {
-        Some(name) => account_named(context, name)?,
-        None => Principal {
-            account: AccountId::of_connector("the operator"),
-            organisation: ObjectUuid([0; 16]),
-            client: Client::new(ClientKind::Person),
-            assets: None,
-        },
-    };
+    let principal = principal_of(context, account)?;
     let (permit, request) = (context.access.permit().await.map_err(ServiceError::internal)?, Arc::new(()));
     let (context, waiting) = (context.clone(), Arc::downgrade(&request));
     blocking(move || {
@@ -36,6 +28,19 @@ pub async fn read_as_account<T: Send + 'static>(
         work(&context, &reader)
     })
     .await
+}
+
+/// The account with a name or id; without one, a person of the own organisation.
+pub fn principal_of(context: &GatewayContext, account: Option<&str>) -> Result<Principal, ServiceError> {
+    Ok(match account {
+        Some(name) => account_named(context, name)?,
+        None => Principal {
+            account: AccountId::of_connector("the operator"),
+            organisation: ObjectUuid([0; 16]),
+            client: Client::new(ClientKind::Person),
+            assets: None,
+        },
+    })
 }
 
 /// The account with a name or id.

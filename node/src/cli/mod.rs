@@ -31,7 +31,7 @@ use cresset_commands::roster::{self, RosterCommand};
 use cresset_commands::{
     account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, exploited, export,
     generation, impact, lake, leaving, legal_hold, list, lookup, marking, misp, notify, orders, plan, policy, publish,
-    related, review, search, siem, static_log, subject, taxii, withdraw,
+    related, report, review, search, siem, static_log, subject, taxii, withdraw,
 };
 
 use self::config::ConfigCommand;
@@ -134,6 +134,8 @@ pub(crate) enum Command {
     Related(related::RelatedArguments),
     /// List the constituents that an object concerns, or what concerns one of them.
     Concerns(cresset_commands::concerns::ConcernsArguments),
+    /// Write the situation report, or share it with other hubs.
+    Report(report::ReportArguments),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::BenignCommand),
@@ -258,6 +260,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
         Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
+        Command::Report(arguments) => report::run(&client(config)?, arguments, output),
         Command::Benign(command) => benign::run(&client(config)?, command, output),
         Command::Exploited(command) => exploited::run(&client(config)?, command, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),

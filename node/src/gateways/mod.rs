@@ -26,6 +26,7 @@ use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::{MispGateway, OpenError};
 use cresset_notify::{ChannelConfig, Conditions, Notifier};
 use cresset_provenance::StoreError;
+use cresset_report::Reports;
 use cresset_siem::SiemGateway;
 use cresset_taxii::TaxiiGateway;
 use utoipa::openapi::OpenApi;
@@ -40,6 +41,7 @@ pub(crate) struct Gateways {
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) taxii: Arc<TaxiiGateway>,
     pub(crate) alerts: Arc<Alerts>,
+    pub(crate) reports: Arc<Reports>,
     pub(crate) notify: Option<Arc<Notifier>>,
     pub(crate) csaf: Arc<CsafGateway>,
     pub(crate) lakes: Arc<Lakes>,
@@ -70,6 +72,7 @@ impl Gateways {
         let intelmq = Arc::new(IntelMqGateway::new(&context));
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
         let alerts = Arc::new(Alerts::new(&context));
+        let reports = Arc::new(Reports::new(&context, alerts.clone()));
         let siem = Arc::new(SiemGateway::new(&context, &[]));
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
         let mcp = Arc::new(McpGateway::new(&context, config));
@@ -83,6 +86,7 @@ impl Gateways {
             misp,
             taxii,
             alerts,
+            reports,
             notify: None,
             lakes,
             siem,
@@ -131,6 +135,7 @@ impl Gateways {
             self.mcp.clone(),
             self.alerts.clone(),
             self.exploited.clone(),
+            self.reports.clone(),
             self.feeds.clone(),
             self.constituents.clone(),
             Arc::new(AnalysisGateway::new(&self.context)),
@@ -159,6 +164,7 @@ impl Gateways {
             McpGateway::describe(),
             Alerts::describe(),
             ExploitedGateway::describe(),
+            Reports::describe(),
             FeedsGateway::describe(),
             ConstituentsGateway::describe(),
             AnalysisGateway::describe(),

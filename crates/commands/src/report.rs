@@ -1,0 +1,174 @@
+//! `cresset report`.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use clap::{ArgGroup, Args};
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::error::ErrorCode;
+use cresset_api::report::{OBJECTS_ROUTE, ObjectsOrder, REPORT_ROUTE, ReportOrder};
+use cresset_hub::duration;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::text::time;
+use cresset_report::{ASSESSMENT_BYTES_MAX, DAYS_MAX, Listing, Report, ReportRequest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::documents::decode;
+use crate::{CommandError, Outcome, Output, Table, files, inputs, output, publish};
+
+/// Between requests to a hub that is counting. The hub itself waits longer before it answers so.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("sharing").args(["publish", "event_out"])))]
+pub struct ReportArguments {
+    /// The length of the period in days, today included.
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u64).range(1..=DAYS_MAX))]
+    days: u64,
+    /// The last day of the period in UTC, such as 2027-03-07 [default: today].
+    #[arg(long, value_name = "DATE")]
+    until: Option<String>,
+    /// Report on what this account may see [default: what a person of your organisation may].
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+    /// Leave out what is marked more strictly: clear, green, amber, amber+strict. TLP:RED is always left out.
+    #[arg(long, value_name = "TLP")]
+    max_tlp: Option<String>,
+    /// A text file with your assessment; `-` for standard input.
+    #[arg(long, value_name = "FILE")]
+    assessment: Option<PathBuf>,
+    /// The TLP of the assessment [default: green].
+    #[arg(long, value_name = "TLP")]
+    label: Option<String>,
+    /// Write the report as one printable HTML file.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Share the report with other hubs, as a MISP event. It then draws only on what every hub was given.
+    #[arg(long)]
+    publish: bool,
+    /// Write that event and its list of inputs to FILE and FILE.inputs, for `cresset publish` with a plan.
+    #[arg(long, value_name = "FILE")]
+    event_out: Option<PathBuf>,
+    /// Sharing groups by name or id, comma-separated.
+    #[arg(long, value_name = "GROUP,..", requires = "publish", conflicts_with = "event_out")]
+    group: Option<String>,
+    /// Hubs by country, domain or id, comma-separated.
+    #[arg(long, value_name = "HUB,..", requires = "publish", conflicts_with = "event_out")]
+    to: Option<String>,
+    /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
+    #[arg(long, requires = "publish", conflicts_with = "event_out")]
+    only: bool,
+    /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds, requires = "publish", conflicts_with = "event_out")]
+    hold: Option<u64>,
+    /// Show who would receive it, and send nothing.
+    #[arg(long, requires = "publish", conflicts_with_all = ["hold", "event_out"])]
+    dry_run: bool,
+    /// List the objects behind a figure, given its `query` in the JSON.
+    #[arg(long, value_name = "QUERY", conflicts_with_all = ["sharing", "days", "until", "max_tlp", "assessment", "label", "out"])]
+    objects: Option<String>,
+    /// The page of that list.
+    #[arg(long, value_name = "NUMBER", requires = "objects")]
+    page: Option<usize>,
+}
+
+/// What the command prints.
+#[derive(Serialize)]
+struct Printed {
+    #[serde(flatten)]
+    report: Report,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    published: Option<PublishAnswer>,
+}
+
+pub fn run(client: &Client, arguments: &ReportArguments, output: Output) -> Outcome {
+    let account = arguments.account.clone();
+    if let Some(query) = arguments.objects.clone() {
+        let order = ObjectsOrder { account, query, page: arguments.page.unwrap_or(1) };
+        return output.finish(&once_counted(client, OBJECTS_ROUTE, &order)?, listing);
+    }
+    let request = ReportRequest {
+        days: arguments.days,
+        until: arguments.until.clone(),
+        max_tlp: arguments.max_tlp.clone(),
+        shared: arguments.publish || arguments.event_out.is_some(),
+        assessment: arguments.assessment.as_deref().map(assessment).transpose()?.unwrap_or_default(),
+        label: arguments.label.clone(),
+    };
+    let report: Report = once_counted(client, REPORT_ROUTE, &ReportOrder { account, report: request })?;
+    if let Some(path) = &arguments.out {
+        files::write_private(path, report.html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
+    }
+    if let Some(path) = &arguments.event_out {
+        // The list first: the event must never stand there without it.
+        files::write_private(&inputs::list_of(path), report.inputs.to_string().as_bytes())?;
+        files::write_private(path, &event(&report)?)?;
+    }
+    let published = arguments.publish.then(|| share(client, arguments, &report)).transpose()?;
+    let printed = Printed { report, published };
+    let done = output.finish(&printed, |printed| text(printed, arguments))?;
+    Ok(printed.published.as_ref().map_or(done, publish::exit_code))
+}
+
+/// Asks until the hub has counted, which takes minutes the first time on a large one.
+fn once_counted<T: DeserializeOwned>(client: &Client, route: &str, order: &impl Serialize) -> Result<T, CommandError> {
+    let mut is_first = true;
+    loop {
+        match client.post(route, order) {
+            Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Busy => {
+                if std::mem::take(&mut is_first) {
+                    eprintln!("{}; waiting", refusal.error);
+                }
+                std::thread::sleep(RETRY_PAUSE);
+            }
+            answer => return Ok(answer?),
+        }
+    }
+}
+
+fn assessment(path: &Path) -> Result<String, CommandError> {
+    let text = String::from_utf8(decode(path, files::read(path, ASSESSMENT_BYTES_MAX)?)?).ok();
+    let invalid = || CommandError::input(path, "it is not plain text", "save the assessment as a text file in UTF-8");
+    text.filter(|text| !text.contains('\0')).ok_or_else(invalid)
+}
+
+fn event(report: &Report) -> Result<Vec<u8>, CommandError> {
+    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_secs());
+    report.event(now).ok_or(CommandError::BadAnswer)
+}
+
+fn share(client: &Client, arguments: &ReportArguments, report: &Report) -> Result<PublishAnswer, CommandError> {
+    let inputs = report.inputs.to_string();
+    let query = Query::default()
+        .with("derived_from_bytes", Some(inputs.len()))
+        .with("group", arguments.group.as_ref())
+        .with("to", arguments.to.as_ref())
+        .with("only", Some(arguments.only))
+        .with("hold_s", arguments.hold)
+        .with("dry_run", Some(arguments.dry_run));
+    Ok(client.upload("/v1/publish", query, [inputs.into_bytes(), event(report)?].concat())?)
+}
+
+fn text(Printed { report, published }: &Printed, arguments: &ReportArguments) -> String {
+    let mut lines = vec![format!("{}  {}", report.title(), report.tlp)];
+    let absence = report.bursts.found.is_empty().then(|| report.bursts.absence());
+    let sentences = report.summary().into_iter().chain(absence).chain(report.notes.iter().cloned());
+    lines.extend(sentences.map(|sentence| format!("  {sentence}")));
+    let written = [&arguments.out, &arguments.event_out].into_iter().flatten();
+    lines.extend(written.map(|path| format!("wrote {}", path.display())));
+    if arguments.out.is_none() && !report.shared {
+        lines.push("for the whole report, add --out week.html or --json".to_owned());
+    }
+    format!("{}\n{}", lines.join("\n"), published.as_ref().map(output::publish::text).unwrap_or_default())
+}
+
+fn listing(listing: &Listing) -> String {
+    let mut table = Table::headed(0, &["uuid", "time", "from", "label", "title"]);
+    for object in &listing.objects {
+        let (country, title) = (object.country.as_deref().unwrap_or("-"), object.title.as_deref().unwrap_or("-"));
+        table.row([&object.uuid, &time(object.time), country, object.tlp.label(), title]);
+    }
+    let total = output::counted(listing.total, "object");
+    format!("{}{total}, page {} of {}\n", table.render(), listing.page, listing.pages)
+}
