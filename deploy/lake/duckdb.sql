@@ -6,3 +6,4 @@ CREATE OR REPLACE VIEW sightings AS SELECT * FROM read_parquet('LAKE/sightings/*
 CREATE OR REPLACE VIEW intelmq_events AS SELECT * FROM read_parquet('LAKE/intelmq_events/*.parquet');
 CREATE OR REPLACE VIEW alerts AS SELECT * FROM read_parquet('LAKE/alerts/*.parquet');
 CREATE OR REPLACE VIEW provenance AS SELECT * FROM read_parquet('LAKE/provenance/*.parquet');
+CREATE OR REPLACE VIEW topics AS SELECT * FROM read_parquet('LAKE/topics/*.parquet');

@@ -16,7 +16,7 @@ TLP = ["tlp:clear", "tlp:green", "tlp:amber", "tlp:amber+strict"]
 PAP = ["PAP:CLEAR", "PAP:GREEN", "PAP:AMBER", "PAP:RED"]
 
 # Left out: earlier results, exercises, anonymous sources, and limits that no tag can pass on.
-# A lake has no column for techniques. They are tags of an object, or values that are an id, a galaxy's name or a link to ATT&CK.
+# Techniques are topics. Tags and values add bare ids and links to ATT&CK, and serve a lake from before there was a table of topics.
 VIEWS = rf"""
 CREATE MACRO is_usable(hub, marking) AS
   hub IS NOT NULL AND NOT regexp_matches(marking, '"(exercise:cresset|cresset:(sharing-groups|classification|identifier)=)');
@@ -28,9 +28,12 @@ CREATE VIEW observables AS FROM all_observables ANTI JOIN derived USING (object_
 CREATE VIEW techniques AS
 SELECT object_uuid, technique_in(text) AS technique, marking FROM (
   SELECT object_uuid, unnest(from_json(tags, '["varchar"]')) AS text, marking FROM objects
+  UNION ALL SELECT object_uuid, split_part(topic, ':', 2), marking FROM all_topics ANTI JOIN derived USING (object_uuid)
+    WHERE kind = 'technique' AND is_usable(hub, marking)
   UNION ALL SELECT object_uuid, value, marking FROM observables WHERE type IN ('text', 'comment', 'other', 'link')
 ) WHERE technique <> '';
 """
+NO_TOPICS = "CREATE VIEW all_topics AS SELECT object_uuid, hub, marking, '' AS kind, '' AS topic FROM all_objects LIMIT 0"
 VERSIONS = """
 SELECT object_uuid, min(object_version) FROM (
   SELECT object_uuid, object_version FROM all_objects UNION SELECT object_uuid, object_version FROM all_observables
@@ -65,6 +68,11 @@ def opened(lake: str) -> Iterator[duckdb.DuckDBPyConnection]:
             database.execute("SET enable_progress_bar = false")
             for table in ("objects", "observables"):
                 database.read_parquet(f"{lake}/{table}/*.parquet").create_view(f"all_{table}")
+            topics = f"{lake}/topics/*.parquet"
+            if database.execute("FROM glob(?)", [topics]).fetchall():
+                database.read_parquet(topics).create_view("all_topics")
+            else:
+                database.execute(NO_TOPICS)
             database.execute(VIEWS)
             yield database
         except duckdb.OutOfMemoryException:

@@ -51,3 +51,12 @@ CREATE TABLE IF NOT EXISTS provenance (
   shared_at timestamp, tlp varchar, pap varchar, marking varchar,
   is_current boolean, stored_at timestamp, leaf_hash varchar
 ) WITH (format = 'PARQUET', external_location = 'LAKE/provenance');
+
+-- One row for each topic that an object names, and each marking under which it does. kind is actor, malware, campaign, technique,
+-- vulnerability or product. topic is the same in every format and spelling, such as technique:T1059.001; name is as it was written.
+-- shared_at is that of the object's first version.
+CREATE TABLE IF NOT EXISTS topics (
+  object_uuid varchar, object_version bigint, hub varchar, country varchar, log varchar, leaf bigint,
+  shared_at timestamp, tlp varchar, pap varchar, marking varchar,
+  kind varchar, topic varchar, name varchar
+) WITH (format = 'PARQUET', external_location = 'LAKE/topics');

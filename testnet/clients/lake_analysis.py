@@ -95,6 +95,20 @@ class Campaigns(Case):
             found = sorted(row[0] for row in database.execute("SELECT technique FROM techniques").fetchall())
         self.assertEqual(found, ["T1003.001", "T1059.001", "T1486", "T1566"])
 
+    def test_techniques_among_the_topics(self) -> None:
+        name = self.lake.add(tags=["T1566"])
+        self.lake.topic(name, "technique:T1059.001")
+        self.lake.topic(name, "technique:T1486", "exercise:cresset")
+        self.lake.topic(name, "malware:t1003")
+        self.lake.topic(self.lake.add(tags=["derived:campaign"]), "technique:T1485")
+        lake = self.written()
+        query = "SELECT technique FROM techniques ORDER BY 1"
+        with opened(lake) as database:
+            self.assertEqual(database.execute(query).fetchall(), [("T1059.001",), ("T1566",)])
+        (Path(lake) / "topics" / "part.parquet").unlink()
+        with opened(lake) as database:
+            self.assertEqual(database.execute(query).fetchall(), [("T1566",)])
+
     def test_all_that_was_compared_marks_the_event(self) -> None:
         first, second = self.lake.add("ab"), self.lake.add("ab")
         self.lake.rows["objects"][0] |= {"tags": '["T1566"]', "marking": marked("tlp:amber")}

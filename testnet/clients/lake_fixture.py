@@ -13,6 +13,7 @@ COMMON = {"object_uuid": "varchar", "object_version": "bigint", "hub": "varchar"
 COLUMNS = {
     "objects": COMMON | {"title": "varchar", "tags": "varchar"},
     "observables": COMMON | {"type": "varchar", "value": "varchar", "observable": "varchar", "to_detect": "boolean"},
+    "topics": COMMON | {"kind": "varchar", "topic": "varchar"},
 }
 
 
@@ -35,6 +36,9 @@ class Fixture:
     def attribute(self, name: str, kind: str, value: str, *tags: str, to_detect: bool = False) -> None:
         common = {"object_uuid": name, "hub": "hub.example", "marking": marked(*tags)}
         self.rows["observables"].append(common | {"type": kind, "value": value, "observable": value if to_detect else None, "to_detect": to_detect})
+
+    def topic(self, name: str, key: str, *tags: str) -> None:
+        self.rows["topics"].append({"object_uuid": name, "hub": "hub.example", "marking": marked(*tags), "kind": key.split(":")[0], "topic": key})
 
     def write(self, folder: Path) -> str:
         for table, columns in COLUMNS.items():

@@ -11,7 +11,7 @@ use crate::tables::Table;
 /// Its path. Engines skip names that begin with `_`.
 pub(super) const MANIFEST: &str = "_manifest.json";
 /// Raise this whenever the same objects get other rows.
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 2;
 /// The number of each table's file without rows.
 pub(super) const EMPTY: u64 = 0;
 

@@ -1,6 +1,6 @@
 //! The rows of one object, from the view that policy allows.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_hub::sightings::VisibleSighting;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert};
@@ -9,6 +9,7 @@ use cresset_interop::indicator::indicators;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::json::{Member, each_member};
 use cresset_interop::sightings::SightingKind;
+use cresset_interop::topic::topics;
 use cresset_interop::{Formats, short_name};
 use cresset_protocol::ids::{ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{PathStep, UnitKind};
@@ -83,6 +84,7 @@ impl<'a> Object<'a> {
         self.add_summary(batch)?;
         self.add_provenance(batch)?;
         self.add_observables(batch)?;
+        self.add_topics(batch)?;
         match self.view.share().media_type.as_str() {
             INTELMQ_MEDIA_TYPE => self.add_events(batch),
             ALERT_MEDIA_TYPE => self.add_alert(batch),
@@ -173,6 +175,20 @@ impl<'a> Object<'a> {
                 ];
                 self.push(batch, Table::Observables, (self.current, shared_at), &indicator.marking, &cells)?;
             }
+        }
+        Ok(())
+    }
+
+    /// One row for each topic and each marking under which the object names it.
+    fn add_topics(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+        let (schema, mut named) = (self.formats.schema(&self.view.share().media_type), BTreeSet::new());
+        for unit in self.view.units().iter() {
+            named.extend(topics(schema, &unit).into_iter().map(|topic| (topic, unit.marking.merge(&self.outer))));
+        }
+        let shared_at = self.earlier.first().unwrap_or(self.current).shared_at();
+        for (topic, marking) in &named {
+            let cells = [text(topic.kind.name()), text(topic.key()), text(&topic.name)];
+            self.push(batch, Table::Topics, (self.current, shared_at), marking, &cells)?;
         }
         Ok(())
     }

@@ -14,6 +14,7 @@ pub(crate) enum Table {
     IntelmqEvents,
     Alerts,
     Provenance,
+    Topics,
 }
 
 /// The type of a column. Every column may be null.
@@ -49,8 +50,15 @@ const COMMON: [Column; 10] = [
 ];
 
 impl Table {
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Objects, Self::Observables, Self::Sightings, Self::IntelmqEvents, Self::Alerts, Self::Provenance];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Objects,
+        Self::Observables,
+        Self::Sightings,
+        Self::IntelmqEvents,
+        Self::Alerts,
+        Self::Provenance,
+        Self::Topics,
+    ];
 
     /// Its name, which is that of its folder.
     pub(crate) const fn name(self) -> &'static str {
@@ -61,6 +69,7 @@ impl Table {
             Self::IntelmqEvents => "intelmq_events",
             Self::Alerts => "alerts",
             Self::Provenance => "provenance",
+            Self::Topics => "topics",
         }
     }
 
@@ -108,6 +117,7 @@ impl Table {
                 ("document", Text),
             ],
             Self::Provenance => &[("is_current", Flag), ("stored_at", Time), ("leaf_hash", Text)],
+            Self::Topics => &[("kind", Word), ("topic", Word), ("name", Word)],
         };
         COMMON.iter().chain(own).copied()
     }

@@ -2,6 +2,7 @@
 
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::sightings::{Sighting, SightingKind};
+use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::*;
@@ -119,4 +120,34 @@ async fn a_new_version_does_not_make_its_old_values_new() {
     for row in fixture.rows("observables") {
         assert_eq!(row["shared_at"], shared[usize::from(row["value"] == "new.example")]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn topics_of_attributes_and_attack_patterns_have_their_markings_and_go_with_their_object() {
+    let fixture = Fixture::start(AccountKind::Person, &[Right::Cleared]).await;
+    let attribute = |label: &str, id: &str| {
+        let tags = json!([{ "name": label }, { "name": format!("attack.{id}") }]);
+        json!({ "type": "domain", "value": format!("{id}.example"), "Tag": tags })
+    };
+    let attributes = json!([attribute("tlp:amber", "t1486"), attribute("tlp:red", "t1485")]);
+    fixture.publish_event(1, 0, &["tlp:green"], attributes).await;
+    let pattern = json!({
+        "type": "attack-pattern", "spec_version": "2.1", "id": format!("attack-pattern--{}", uuid(3).hyphenated()),
+        "created": "2026-03-01T12:00:00.000Z", "modified": "2026-03-01T12:00:00.000Z", "name": "PowerShell",
+        "external_references": [{ "source_name": "mitre-attack", "external_id": "T1059.001" }],
+        "object_marking_refs": ["marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da"],
+    });
+    let bundle = json!({ "type": "bundle", "id": format!("bundle--{}", uuid(2).hyphenated()), "objects": [pattern] });
+    fixture.hub.publish(STIX_MEDIA_TYPE, bundle.to_string()).await;
+    let job = fixture.job();
+    let topics = || {
+        update(&job);
+        let rows = fixture.rows("topics");
+        let mut rows = Vec::from_iter(rows.iter().map(|row| format!("{} {}", row["topic"], row["tlp"])));
+        rows.sort();
+        rows
+    };
+    assert_eq!(topics(), ["technique:T1059.001 TLP:GREEN", "technique:T1486 TLP:AMBER"]);
+    fixture.withdraw(1);
+    assert_eq!(topics(), ["technique:T1059.001 TLP:GREEN"]);
 }
