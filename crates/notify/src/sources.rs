@@ -6,9 +6,10 @@ use std::sync::Arc;
 use cresset_alerts::{AlertEntry, Alerts, Filter, MessageEntry};
 use cresset_constituents::Concerns;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, AccountId, AuthorisedView, Principal, Reader};
+use cresset_hub::access::{Access, AccountId, AuthorisedView, Matcher, Principal, Reader, Term};
 use cresset_hub::error::ServiceError;
-use cresset_interop::observable::{Sought, mentioned_in, of_unit_in};
+use cresset_interop::observable::Sought;
+use cresset_interop::topic::Topic;
 use cresset_policy::{Client, ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
 
@@ -22,8 +23,10 @@ pub(crate) struct Sources {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) concerns: Concerns,
     pub(crate) conditions: Arc<dyn Conditions>,
-    /// Each value as it is configured, and as it is searched.
-    pub(crate) watched: Vec<(String, Sought)>,
+    /// Each watched value as it is configured.
+    watched: Vec<String>,
+    /// What each of them may mean.
+    pub(crate) terms: Vec<Vec<Term>>,
     principal: Principal,
     /// Keeps the readers' scans going.
     alive: Arc<()>,
@@ -47,7 +50,8 @@ impl Sources {
             alerts,
             concerns: Concerns::new(context),
             conditions,
-            watched: config.watch.iter().map(|value| (value.clone(), Sought::read(value))).collect(),
+            watched: config.watch.clone(),
+            terms: config.watch.iter().map(|value| terms(value)).collect(),
             principal: Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None },
             alive: Arc::default(),
         }
@@ -89,13 +93,17 @@ impl Sources {
     /// The watched values that the visible part of an object has.
     pub(crate) fn watched_in(&self, object: &AuthorisedView) -> BTreeSet<&str> {
         let schema = self.access.formats().schema(&object.view().share().media_type);
-        let mut found = BTreeSet::new();
-        for unit in object.view().units().iter() {
-            for held in of_unit_in(schema, &unit).into_iter().chain(mentioned_in(schema, &unit)) {
-                let matching = self.watched.iter().filter(|(_, sought)| sought.accepts(&held));
-                found.extend(matching.map(|(value, _)| value.as_str()));
-            }
-        }
-        found
+        let matcher = Matcher::new(&self.terms);
+        let numbers = object.view().units().iter().flat_map(|unit| matcher.values_in(schema, &unit));
+        numbers.filter_map(|number| self.watched.get(number)).map(String::as_str).collect()
     }
+}
+
+/// Any text is a value. `tag:NAME` is also a tag, and `KIND:NAME`, such as `actor:Sandworm`, also a topic.
+fn terms(text: &str) -> Vec<Term> {
+    let named = match text.strip_prefix("tag:") {
+        Some(name) => Some(Term::Tag(name.to_owned())),
+        None => Topic::parse(text).map(Term::Topic),
+    };
+    std::iter::once(Term::Value(Sought::read(text))).chain(named).collect()
 }

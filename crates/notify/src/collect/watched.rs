@@ -1,6 +1,6 @@
 //! Objects in the change feed that have a watched value.
 
-use cresset_hub::access::{ObjectHandle, Reader, Term};
+use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 
 use super::feed::{FeedPage, forget};
@@ -27,7 +27,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let mut objects = Vec::new();
     if !page.stored.is_empty() {
         // The index spares opening the objects that cannot match.
-        let terms: Vec<Term> = sources.watched.iter().map(|(_, sought)| Term::Value(sought.clone())).collect();
+        let terms = sources.terms.concat();
         let (mut candidates, reader) = (sources.access.candidates_each(&terms)?, sources.reader());
         candidates.retain(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()));
         for handle in &page.stored {

@@ -2,6 +2,8 @@
 
 use cresset_alerts::Severity;
 use cresset_hub::access::AccountId;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use serde_json::json;
 
 use super::*;
 use crate::Subscription;
@@ -65,5 +67,26 @@ async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
 
     let running = Running::start(&hub.context, &outside("chat"));
     assert_eq!(running.notifier.subscription("chat").unwrap(), of(&[Topic::EarlyWarning]));
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tags_and_topics_can_be_watched_and_are_stored_encrypted() {
+    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let running = Running::start(&hub.context, &receiver.channel("chat", ""));
+    let watch =
+        ["actor:sand worm", "tag:Ransomware", "technique:T1486", "malware:Unreported"].map(str::to_owned).into();
+    let wanted = Subscription { watch, ..of(&[Topic::Watch]) };
+    running.notifier.subscribe("chat", wanted, &AccountId::of_connector("anna")).unwrap();
+    let tags =
+        ["tlp:green", "ransomware", r#"misp-galaxy:threat-actor="Sandworm""#].map(|name| json!({ "name": name }));
+    let event = json!({ "Event": {
+        "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d01", "info": "Files encrypted (T1486)", "date": "2026-01-01",
+        "timestamp": "1700000000", "distribution": "3", "published": true, "Tag": tags,
+    }});
+    hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    let watched = receiver.accepted(1).await[0]["cresset"]["content"]["objects"][0]["watched"].clone();
+    assert_eq!(watched, json!(["actor:sand worm", "tag:Ransomware", "technique:T1486"]));
+    assert!(hub.files_containing("malware:Unreported").is_empty());
     running.stop().await;
 }
