@@ -199,3 +199,6 @@ impl ChannelRow {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
