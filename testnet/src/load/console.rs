@@ -1,36 +1,49 @@
-//! Every page of the console, at a hub that holds many events.
+//! Every page of the console, and the analysis behind it, at a hub that holds many events.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use reqwest::header::{COOKIE, ORIGIN, SET_COOKIE};
-use reqwest::{Client, redirect};
-use serde::{Deserialize, Serialize};
+use anyhow::{Result, ensure};
+use serde::Serialize;
+use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
+use super::browser::{Browser, Request, get};
 use super::{events, percentile};
-use crate::accounts::{self, DUTY_OFFICER};
-use crate::founding;
 use crate::hub::Hub;
+use crate::misp::client::Client;
 use crate::network::Network;
 use crate::process::{Lifetime, Programs};
 use crate::story::Story;
 use crate::topology::Topology;
+use crate::{accounts, figures, founding};
 
 const HUB: usize = 0;
 const PEER: usize = 1;
-/// Each page is asked for this often, or until [`PAGE_TIME_MAX`] is over.
+/// Each request is repeated this often, or until [`REPEAT_TIME_MAX`] is over.
 const ROUNDS: usize = 21;
-const PAGE_TIME_MAX: Duration = Duration::from_secs(3);
+const REPEAT_TIME_MAX: Duration = Duration::from_secs(3);
+const COUNT_DEADLINE: Duration = Duration::from_secs(1_800);
 const VALUES: usize = 100;
 /// Events that are withdrawn first, so that the list of withdrawals is not empty.
 const WITHDRAWN: usize = 10;
+
+/// What each may take, in milliseconds.
+pub(super) const PAGE_MS_MAX: f64 = 300.0;
+const WORD_MS_MAX: f64 = 50.0;
+const RELATED_MS_MAX: f64 = 200.0;
+const REPORT_MS_MAX: f64 = 10_000.0;
 
 /// The figures at one size.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Pages {
     pub(crate) events: usize,
     pub(crate) pages: Vec<Timing>,
+    /// Requests to the HTTPS API.
+    pub(crate) analysis: Vec<Timing>,
+    /// From adding the first person until the situation page has figures.
+    pub(crate) first_count_s: f64,
+    /// Resident memory at the end.
+    pub(crate) resident_mib: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -39,21 +52,23 @@ pub(crate) struct Timing {
     pub(crate) median_ms: f64,
     /// Mostly the first request, whose caches are cold.
     pub(crate) slowest_ms: f64,
+    pub(crate) limit_ms: f64,
 }
 
-/// A path, and the form that is posted to it, if any.
-type Request = (String, Vec<(&'static str, String)>);
 /// A name, the request from the round and the number of events held, and a text that the page must have.
 type Page = (&'static str, fn(usize, usize) -> Request, &'static str);
 
-const PAGES: [Page; 18] = [
-    ("situation", |_, _| get("/"), "<h1>"),
+const PAGES: &[Page] = &[
+    ("situation", |_, _| get("/"), COUNTED),
+    ("last 24 hours", |_, _| get("/situation/new?hours=24"), "Phishing campaign"),
+    ("report", |_, _| get("/report"), "Prepare"),
+    ("search, a word", |round, held| find(events::actor(any(round, held))), "Everything about this actor"),
     ("inbox", |_, _| get("/inbox"), "<h1>"),
     ("alerts", |_, _| get("/alerts"), "<h1>"),
     ("recent objects", |_, _| get("/search"), "Phishing campaign"),
     ("search, one value", |round, held| search(round, held, 1), "1 of 1 value"),
     ("search, 100 values", |round, held| search(round, held, VALUES), "100 of 100 values"),
-    ("object", |round, held| get(&format!("/objects/{}", events::uuid(spread(round, held, 0, 1)))), "Provenance"),
+    ("object", |round, held| get(&format!("/objects/{}", events::uuid(any(round, held)))), "Related objects"),
     ("release", |_, _| get("/release"), "Release a file"),
     ("dry run and its plan", dry_run, "Rules that decided"),
     ("withdrawals", |_, _| get("/withdrawals"), "benchmark"),
@@ -64,21 +79,30 @@ const PAGES: [Page; 18] = [
     ("connections", |_, _| get("/connections"), "Systems"),
     ("accounts", |_, _| get("/accounts"), "Kind and rights"),
     ("policy", |_, _| get("/policy"), "Rules in force"),
-    ("log, one leaf", |round, held| get(&format!("/log?leaf={}", spread(round, held, 0, 1))), "Proof file"),
+    ("log, one leaf", |round, held| get(&format!("/log?leaf={}", any(round, held))), "Proof file"),
 ];
 
-/// A signed-in browser without scripts.
-struct Browser {
-    http: Client,
-    origin: String,
-    cookie: String,
-    token: String,
-}
+/// Pages that are reached by the link with a text on another page.
+const LINKED: [(Page, &str); 4] = [
+    (("objects behind a figure", |_, _| get("/"), "Phishing campaign"), COUNTED),
+    (("value", |round, held| find(events::sample(any(round, held))), "Who reported it"), "Who saw it"),
+    (("actor", |round, held| find(events::actor(any(round, held))), "Seen with"), "Everything about this actor"),
+    (("technique", |round, _| find(format!("T15{}6", round % 10)), "Seen with"), "Everything about this technique"),
+];
 
-#[derive(Deserialize)]
-struct Link {
-    url: String,
-}
+/// The situation page has this once it has figures.
+const COUNTED: &str = "Objects shared";
+
+/// A name, and the text of a search from the number of an event that has it.
+type Search = (&'static str, fn(usize) -> String);
+
+const SEARCHES: [Search; 5] = [
+    ("a word in 10 events", events::campaign),
+    ("a word in 1 % of the events", events::actor),
+    ("a word in every event", |_| "phishing".to_owned()),
+    ("a prefix in 1 % of the events", |number| format!("{}*", &events::actor(number)[..6])),
+    ("a rare and a common word", |number| format!("phishing {}", events::campaign(number))),
+];
 
 /// Fills a hub while its only peer is stopped, and asks for each page.
 pub(super) fn measure(
@@ -94,71 +118,88 @@ pub(super) fn measure(
     let mut network = Network::start(programs, topology, Lifetime::Story)?;
     network.wait_until_connected()?;
     network.stop(PEER)?;
+    let hub = network.hub(HUB);
     story.step(&format!("Publish {held} events"), || {
-        runtime.block_on(events::publish(network.hub(HUB).site, 0..held, |n| events::event(n, attributes, None)))
+        runtime.block_on(events::publish(hub.site, 0..held, |n| events::reported(n, attributes)))
     })?;
-    accounts::add_staff(network.hub(HUB))?;
-    let pages = story.step("Sign in and ask for every page", || runtime.block_on(visit(network.hub(HUB), held)))?;
+    let began = Instant::now();
+    accounts::add_staff(hub)?;
+    let browser = story.step("Sign in, and wait until the hub has counted", || runtime.block_on(sign_in(hub)))?;
+    let first_count_s = began.elapsed().as_secs_f64();
+    let client = Client::with(&hub, "analyst", "--kind person")?;
+    let analysis = story.step("Search, relate and report", || runtime.block_on(analyse(&client, held)))?;
+    let pages = story.step("Ask for every page", || runtime.block_on(visit(&browser, held)))?;
+    let resident_mib = network.pid(HUB).and_then(figures::resident_mib);
     network.stop_all()?;
-    Ok(Pages { events: held, pages })
+    Ok(Pages { events: held, pages, analysis, first_count_s, resident_mib })
 }
 
-async fn visit(hub: Hub<'_>, held: usize) -> Result<Vec<Timing>> {
-    let browser = Browser::sign_in(hub).await?;
+async fn sign_in(hub: Hub<'_>) -> Result<Browser> {
+    let (browser, began) = (Browser::sign_in(hub).await?, Instant::now());
     for number in 0..WITHDRAWN {
         let form = vec![("object", events::uuid(number)), ("class", "error".into()), ("reason", "benchmark".into())];
         browser.open(("/withdrawals".to_owned(), form)).await?;
     }
+    while !browser.open(get("/")).await?.contains(COUNTED) {
+        ensure!(began.elapsed() < COUNT_DEADLINE, "the situation page gets no figures");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Ok(browser)
+}
+
+async fn analyse(client: &Client, held: usize) -> Result<Vec<Timing>> {
     let mut timings = Vec::new();
-    for (name, request, expected) in PAGES {
-        let mut samples: Vec<Duration> = Vec::new();
-        while samples.len() < ROUNDS && samples.iter().sum::<Duration>() < PAGE_TIME_MAX {
-            let (request, began) = (request(samples.len(), held), Instant::now());
-            let html = browser.open(request).await?;
-            samples.push(began.elapsed());
-            ensure!(html.contains(expected), "{name}: the page lacks `{expected}`");
+    let listed = |answer: Vec<u8>, list: &str| -> Result<()> {
+        let count = serde_json::from_slice::<Value>(&answer)?[list].as_array().map_or(0, Vec::len);
+        ensure!(count > 0, "the answer has nothing in `{list}`");
+        Ok(())
+    };
+    for (name, text) in SEARCHES {
+        let search = async |round| {
+            listed(client.post("search/objects", json!({ "text": text(any(round, held)) }).to_string()).await?, "hits")
+        };
+        timings.push(time(name, WORD_MS_MAX, search).await?);
+    }
+    let related = async |round| {
+        listed(client.get(&format!("search/related/{}", events::uuid(any(round, held)))).await?, "related")
+    };
+    timings.push(time("related objects", RELATED_MS_MAX, related).await?);
+    timings.push(time("report", REPORT_MS_MAX, async |_| listed(client.get("report").await?, "sources")).await?);
+    Ok(timings)
+}
+
+async fn visit(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
+    let mut timings = Vec::new();
+    let direct = PAGES.iter().map(|page| (*page, None));
+    for ((name, request, expected), link) in direct.chain(LINKED.map(|(page, link)| (page, Some(link)))) {
+        let mut requests = Vec::new();
+        for request in (0..ROUNDS).map(|round| request(round, held)) {
+            requests.push(if let Some(link) = link { browser.link(request, link).await? } else { request });
         }
-        let slowest_ms = samples.iter().max().map_or(0.0, |slowest| slowest.as_secs_f64() * 1e3);
-        timings.push(Timing { name, median_ms: percentile(&mut samples, 50)?, slowest_ms });
+        let open = async |round: usize| {
+            let html = browser.open(requests[round].clone()).await?;
+            ensure!(html.contains(expected), "{name}: the page lacks `{expected}`");
+            Ok(())
+        };
+        timings.push(time(name, PAGE_MS_MAX, open).await?);
     }
     Ok(timings)
 }
 
-impl Browser {
-    async fn sign_in(hub: Hub<'_>) -> Result<Self> {
-        let link: Link = serde_json::from_slice(&hub.run(&["--json", "console", "link", DUTY_OFFICER], &[0])?.stdout)?;
-        let (origin, code) = link.url.split_once("/signin/link?code=").context("unexpected sign-in link")?;
-        let provider = rustls::crypto::aws_lc_rs::default_provider();
-        let tls = rustls::ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
-        // The console is plain HTTP on loopback; the client cannot be built without TLS settings.
-        let tls = tls.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-        let client = || Client::builder().use_preconfigured_tls(tls.clone()).no_proxy();
-        let door = client().redirect(redirect::Policy::none()).build()?.post(format!("{origin}/signin/link"));
-        let response = door.header(ORIGIN, origin).form(&[("code", code)]).send().await?;
-        let cookie = response.headers().get(SET_COOKIE).context("the link signs nobody in")?.to_str()?;
-        let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
-        let mut browser = Self { http: client().build()?, origin: origin.to_owned(), cookie, token: String::new() };
-        let html = browser.open(get("/health")).await?;
-        let token = html.split_once(r#"name="token" value=""#).and_then(|(_, rest)| rest.split_once('"'));
-        browser.token = token.context("the page has no form token")?.0.to_owned();
-        Ok(browser)
+/// Repeats a request, which gets the number of the round.
+async fn time(name: &'static str, limit_ms: f64, request: impl AsyncFn(usize) -> Result<()>) -> Result<Timing> {
+    let mut samples: Vec<Duration> = Vec::new();
+    while samples.len() < ROUNDS && samples.iter().sum::<Duration>() < REPEAT_TIME_MAX {
+        let began = Instant::now();
+        request(samples.len()).await?;
+        samples.push(began.elapsed());
     }
-
-    /// Follows redirects.
-    async fn open(&self, (path, mut form): Request) -> Result<String> {
-        let url = format!("{}{path}", self.origin);
-        let request = if form.is_empty() {
-            self.http.get(url)
-        } else {
-            form.push(("token", self.token.clone()));
-            self.http.post(url).header(ORIGIN, &self.origin).form(&form)
-        };
-        Ok(request.header(COOKIE, &self.cookie).send().await?.error_for_status()?.text().await?)
-    }
+    let slowest_ms = samples.iter().max().map_or(0.0, |slowest| slowest.as_secs_f64() * 1e3);
+    Ok(Timing { name, median_ms: percentile(&mut samples, 50)?, slowest_ms, limit_ms })
 }
 
-fn get(path: &str) -> Request {
-    (path.to_owned(), Vec::new())
+fn find(text: String) -> Request {
+    ("/search".to_owned(), vec![("text", text)])
 }
 
 fn search(round: usize, held: usize, count: usize) -> Request {
@@ -168,6 +209,11 @@ fn search(round: usize, held: usize, count: usize) -> Request {
 
 fn dry_run(round: usize, held: usize) -> Request {
     ("/release".to_owned(), vec![("text", events::event(held + round, VALUES, None))])
+}
+
+/// Another event in each round.
+fn any(round: usize, held: usize) -> usize {
+    spread(round, held, 0, 1)
 }
 
 /// The `n`th of `count` events that are spread over all that are not withdrawn, and differ in each round.

@@ -1,7 +1,6 @@
 //! Synthetic events for the benchmarks, and publishing them as a feed would.
 
 use std::fmt::Write;
-use std::net::Ipv4Addr;
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
@@ -29,15 +28,15 @@ pub(super) fn event(number: usize, attributes: usize, tag: Option<&str>) -> Stri
     described(number, attributes, &title, "landing page", tag.as_slice())
 }
 
-/// An event that has something in common with others: an address with [`CLUSTER`] events, an actor and a word with one in a hundred,
+/// An event that has something in common with others: a sample with [`CLUSTER`] events, an actor and a word with one in a hundred,
 /// a technique with one in ten, and further words with all.
 pub(super) fn reported(number: usize, attributes: usize) -> String {
     let actor = format!(r#"misp-galaxy:threat-actor=\"{}\""#, actor(number));
     let technique = format!(r#"misp-galaxy:mitre-attack-pattern=\"Technique - T15{}6\""#, number % 10);
     let event = described(number, attributes, &title(number), "landing page", &[&actor, &technique]);
-    let address =
-        format!(r#"{{"type":"ip-dst","category":"Network activity","to_ids":true,"value":"{}"}},"#, address(number));
-    event.replacen(r#""Attribute":["#, &format!(r#""Attribute":[{address}"#), 1)
+    let sample =
+        format!(r#"{{"type":"sha256","category":"Payload delivery","to_ids":true,"value":"{}"}},"#, sample(number));
+    event.replacen(r#""Attribute":["#, &format!(r#""Attribute":[{sample}"#), 1)
 }
 
 /// The title of a [`reported`] event.
@@ -55,9 +54,9 @@ pub(super) fn actor(number: usize) -> String {
     name(number / CLUSTER % 100, 2)
 }
 
-/// An address that [`CLUSTER`] events have, from the range for benchmarks (RFC 2544).
-pub(super) fn address(number: usize) -> Ipv4Addr {
-    Ipv4Addr::from_bits(0xc612_0000 + (number / CLUSTER % (1 << 17)) as u32)
+/// The hash of a sample that [`CLUSTER`] events have.
+pub(super) fn sample(number: usize) -> String {
+    HEXLOWER.encode(&Sha256::digest(campaign(number)))
 }
 
 /// Nine letters.

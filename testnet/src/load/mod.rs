@@ -4,6 +4,7 @@
 
 mod alerts;
 mod blocklist;
+mod browser;
 mod console;
 mod constituents;
 mod events;
@@ -117,7 +118,7 @@ enum Part {
     Alerts,
     /// Searches and bulk publishing on PostgreSQL, beside the embedded store. Needs --postgres.
     Postgres,
-    /// Every page of the console, at `--events`.
+    /// Searches by words, related objects, the report and every page of the console, at `--events`.
     Console,
     /// A block list of `--listed` values: first, unchanged, changed and with scores; memory.
     Blocklist,

@@ -3,7 +3,7 @@
 use super::Figures;
 use super::alerts::{self, Alerts, Phase};
 use super::blocklist::BlockList;
-use super::console::Pages;
+use super::console::{PAGE_MS_MAX, Pages};
 use super::constituents::Constituents;
 use super::intelmq::IntelMq;
 use super::lake::Lake;
@@ -19,8 +19,6 @@ use super::withdrawal::{self, Withdrawal};
 
 type Row = Vec<String>;
 
-/// What a page of the console may take.
-const PAGE_MS_MAX: f64 = 300.0;
 /// What an alert may take during an import, at p99.
 const ALERT_MS_MAX: f64 = 500.0;
 /// What matching 100,000 events against 50,000 constituents may take.
@@ -128,13 +126,22 @@ fn postgres(Comparison { embedded, postgres }: &Comparison) -> Vec<Row> {
 }
 
 fn console(measured: &Pages) -> Vec<Row> {
-    let heading =
-        vec![format!("console, holding {} events:", measured.events), String::new(), String::new(), String::new()];
-    let pages = measured.pages.iter().map(|page| {
-        let note = format!("limit; slowest {}", amount(page.slowest_ms, " ms"));
-        beside(&format!("  {}", page.name), page.median_ms, " ms", PAGE_MS_MAX, &note)
-    });
-    std::iter::once(heading).chain(pages).collect()
+    let mut rows = Vec::new();
+    for (what, timings) in [("analysis", &measured.analysis), ("console", &measured.pages)] {
+        rows.push(vec![
+            format!("{what}, holding {} events:", measured.events),
+            String::new(),
+            String::new(),
+            String::new(),
+        ]);
+        rows.extend(timings.iter().map(|timing| {
+            let note = format!("limit; slowest {}", amount(timing.slowest_ms, " ms"));
+            beside(&format!("  {}", timing.name), timing.median_ms, " ms", timing.limit_ms, &note)
+        }));
+    }
+    rows.push(alone("  first count", measured.first_count_s, " s", "after a start or a change of policy"));
+    rows.extend(measured.resident_mib.map(|mib| alone("  memory", mib as f64, " MiB", "resident at the end")));
+    rows
 }
 
 fn transfer(measured: &Transfer) -> Vec<Row> {
