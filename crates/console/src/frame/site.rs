@@ -1,6 +1,7 @@
 //! What all requests to one console share.
 
 use axum::http::{HeaderMap, header};
+use cresset_analysis::exploited::Exploited;
 use cresset_gateway::GatewayContext;
 use data_encoding::HEXLOWER;
 
@@ -12,13 +13,20 @@ pub(crate) struct Site {
     pub(crate) context: GatewayContext,
     pub(crate) sessions: Sessions,
     pub(crate) pivots: Pivots,
+    pub(crate) exploited: Exploited,
     /// The origin that people open, if a proxy may change the `Host` header.
     origin: Option<String>,
 }
 
 impl Site {
     pub(crate) fn new(context: &GatewayContext, origin: Option<String>) -> Self {
-        Self { context: context.clone(), sessions: Sessions::new(context), pivots: Pivots::open(context), origin }
+        Self {
+            context: context.clone(),
+            sessions: Sessions::new(context),
+            pivots: Pivots::open(context),
+            exploited: Exploited::new(context),
+            origin,
+        }
     }
 
     /// Browsers share cookies between the ports of a host, so the name tells hubs apart.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_analysis::exploited::Catalogue;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, Reader};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -9,7 +10,9 @@ use cresset_interop::files::FileKind;
 use cresset_interop::indicator::indicators;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::observable::CveId;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::{Unit, UnitKind};
 
 use super::advisory::{Advisory, Vulnerability};
@@ -18,7 +21,7 @@ use super::outline::{Outline, Prose};
 use super::pager::Pager;
 use super::rules::Rule;
 use super::units::{self, UnitRow};
-use crate::frame::{Fields, PageError};
+use crate::frame::{Fields, PageError, Viewer};
 
 /// Items on a page.
 const INDICATORS_PER_PAGE: usize = 50;
@@ -51,10 +54,15 @@ pub(super) struct Content {
     pub(super) overview: Arc<Overview>,
     pub(super) pager: Pager,
     pub(super) indicators: Vec<IndicatorRow>,
-    /// Each with who knows it to be exploited.
-    pub(super) vulnerabilities: Vec<(Vulnerability, Vec<String>)>,
+    pub(super) vulnerabilities: Vec<(Vulnerability, Exploitation)>,
     pub(super) rules: Vec<Rule>,
     pub(super) parts: Vec<UnitRow>,
+}
+
+/// Whether a vulnerability is known to be exploited, and on whose word.
+pub(super) struct Exploitation {
+    pub(super) is_known: bool,
+    pub(super) words: String,
 }
 
 impl Memo for Overview {
@@ -117,13 +125,14 @@ impl Overview {
 impl Content {
     /// The page that a request names: of the object as what it is, or of all its parts.
     pub(super) fn new(
-        context: &GatewayContext,
+        viewer: &Viewer,
         reader: &Reader<'_>,
         shown: &AuthorisedView,
         request: &Fields,
         as_parts: bool,
         is_opened: bool,
     ) -> Result<Self, PageError> {
+        let context = viewer.context();
         let ((kind, _), all) = (Kind::of(&shown.view().share().media_type), shown.view().units());
         let overview = reader.memoise(shown.grant(), || Overview::new(context, shown, kind));
         let is_unreadable = kind == Kind::Advisory && overview.advisory.is_none();
@@ -155,9 +164,13 @@ impl Content {
                 rows::add_events(context, shown, &mut content.indicators);
             }
             Kind::Advisory => {
-                for vulnerability in vulnerabilities.get(range).unwrap_or_default() {
-                    content.vulnerabilities.push((vulnerability.clone(), exploited(reader, vulnerability)?));
-                }
+                let (catalogue, now) = (viewer.site.exploited.catalogue()?, context.hub.now());
+                let mut rated =
+                    Vec::from_iter(vulnerabilities.iter().map(|it| (it, Exploitation::new(&catalogue, it, now))));
+                // What is exploited comes before what is only severe.
+                rated.sort_by_key(|(_, exploitation)| !exploitation.is_known);
+                let on_page = rated.into_iter().skip(range.start).take(range.len());
+                content.vulnerabilities = on_page.map(|(it, exploitation)| (it.clone(), exploitation)).collect();
             }
             Kind::Rules => content.rules = all.at(positions.iter().copied()).map(|unit| Rule::new(&unit)).collect(),
             Kind::File => {}
@@ -175,8 +188,21 @@ impl Content {
     }
 }
 
-/// Who knows a vulnerability to be exploited.
-fn exploited(reader: &Reader<'_>, vulnerability: &Vulnerability) -> Result<Vec<String>, PageError> {
-    let _ = reader;
-    Ok(Vec::from_iter(vulnerability.is_stated_exploited.then(|| "this advisory".to_owned())))
+impl Exploitation {
+    fn new(catalogue: &Catalogue, vulnerability: &Vulnerability, now: UnixSeconds) -> Self {
+        let cve = vulnerability.cve.as_deref().and_then(CveId::read);
+        let listed = cve.as_ref().and_then(|cve| catalogue.lookup(cve).known());
+        let words = match (listed, catalogue.warning(now)) {
+            (Some(listed), _) => {
+                let lists = Vec::from_iter(listed.sources.iter().map(|source| source.label())).join(" and ");
+                let ransomware = if listed.known_ransomware_use { " Ransomware uses it." } else { "" };
+                format!("Yes: listed in {lists} since {}.{ransomware}", listed.added)
+            }
+            _ if vulnerability.is_stated_exploited => "Yes, according to this advisory.".to_owned(),
+            _ if cve.is_none() => "Unknown: it has no CVE ID to look up.".to_owned(),
+            (None, Some(warning)) => format!("Unknown. {warning}"),
+            (None, None) => "Not in the lists of exploited vulnerabilities.".to_owned(),
+        };
+        Self { is_known: listed.is_some() || vulnerability.is_stated_exploited, words }
+    }
 }

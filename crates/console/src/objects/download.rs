@@ -12,7 +12,7 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
 use tokio::time::Instant;
 
-use super::row::object_id;
+use super::naming::object_id;
 use crate::frame::{Fields, Form, PageError, PageResult, Viewer};
 
 /// The formats that objects convert to: media type, name in requests, and name for people.

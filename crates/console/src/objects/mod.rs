@@ -4,10 +4,10 @@ mod advisory;
 mod content;
 mod download;
 mod indicators;
+mod naming;
 mod object;
 mod outline;
 pub(crate) mod pager;
-mod row;
 mod rules;
 mod sightings;
 #[cfg(test)]

@@ -3,9 +3,8 @@
 use askama::Template;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
-use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_latency;
-use cresset_hub::access::{AnchoringSummary, AuthorisedView, Listed, ObjectHandle, Reader};
+use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
 use cresset_hub::log::anchoring::Level;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
@@ -17,8 +16,8 @@ use tokio::time::Instant;
 
 use super::content::{Content, Kind};
 use super::download::conversions;
+use super::naming::{CLOSED, Named, object_id, origin};
 use super::outline::{Names, shortened};
-use super::row::{CLOSED, ObjectRow, object_id, origin};
 use super::sightings::{Sightings, Tally};
 use super::units::{self, UnitRow};
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render};
@@ -65,7 +64,7 @@ struct Details {
     versions: Vec<ObjectHandle>,
     sightings: Sightings,
     /// The objects that it was derived from.
-    inputs: Vec<ObjectRow>,
+    inputs: Vec<Named>,
 }
 
 /// What a request asks for.
@@ -106,7 +105,7 @@ async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
         let reader = if request.opens_red { reader } else { &quiet };
         let related = shown.as_ref().filter(|_| !request.as_parts).map(|shown| Related::new(&person, reader, shown));
         let related = related.transpose()?;
-        let details = shown.map(|shown| Details::new(person.context(), reader, &shown, &request)).transpose()?;
+        let details = shown.map(|shown| Details::new(&person, reader, &shown, &request)).transpose()?;
         let has_closed_red = has_red && !request.opens_red;
         if !has_closed_red && details.is_none() {
             return Ok(None);
@@ -137,12 +136,8 @@ impl ObjectPage {
 }
 
 impl Details {
-    fn new(
-        context: &GatewayContext,
-        reader: &Reader<'_>,
-        shown: &AuthorisedView,
-        request: &Request,
-    ) -> Result<Self, PageError> {
+    fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView, request: &Request) -> Result<Self, PageError> {
+        let context = viewer.context();
         let (handle, grant, snapshot) = (shown.handle(), shown.grant(), context.hub.membership());
         let logs = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous()).map(|hub| &hub.logs);
         let log = logs.and_then(|logs| logs.iter().find(|log| log.id == handle.object.log));
@@ -153,14 +148,13 @@ impl Details {
             }
         }
         let mut inputs = Vec::new();
-        for handle in reader.inputs(handle)? {
-            let Some(grant) = reader.visibility(&handle)?.grant() else { continue };
-            inputs.push(ObjectRow::new(reader, &context.hub, &Listed { handle, grant })?);
+        for input in reader.inputs(handle)? {
+            inputs.extend(Named::new(reader, &input.object.uuid)?);
         }
         let (schema, all) = (units::schema(context, shown), shown.view().units());
         let media_type = shown.view().share().media_type.as_str();
         let (kind, what) = Kind::of(media_type);
-        let content = Content::new(context, reader, shown, &request.fields, request.as_parts, request.opens_red)?;
+        let content = Content::new(viewer, reader, shown, &request.fields, request.as_parts, request.opens_red)?;
         Ok(Self {
             title: units::heading(context, shown),
             what,

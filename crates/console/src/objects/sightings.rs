@@ -10,7 +10,7 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 
-use super::row::object_id;
+use super::naming::object_id;
 use crate::frame::{Form, PageError, PageResult, Viewer};
 use crate::ui::text::country;
 

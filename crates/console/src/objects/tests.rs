@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use cresset_alerts::Alerts;
+use cresset_analysis::exploited::Exploited;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_hub::publish::request::PublishQuery;
@@ -143,12 +144,13 @@ async fn real_files_give_readable_pages_and_downloads() {
         (
             advisories.join("cisco-sa-20180328-smi2.json"),
             None,
-            &[">CVE-2018-0171</a>", "CVSS 9.8 Critical", "Affected"],
+            &[">CVE-2018-0171</a>", "CVSS 9.8 Critical", "Affected", "No list of exploited"],
         ),
         (advisories.join("rhsa-2022_0011.json"), None, &["Fixed", "<b>Vendor fix.</b>", "telnet"]),
         (corpus.join("stix21/examples/examples/threat-reports/poisonivy.json"), Some("green"), &["<dt>Malware</dt>"]),
         (sigma, Some("green"), &["<dt>Level</dt>", "<dt>Techniques</dt>", "logsource:"]),
     ];
+    let mut paths = Vec::new();
     for (file, label, expected) in files {
         let document = std::fs::read(&file).unwrap();
         let path = publish(&hub, document, label).await;
@@ -156,5 +158,12 @@ async fn real_files_give_readable_pages_and_downloads() {
         assert_has(&page, expected);
         assert!(page.len() < 200_000, "{}", file.display());
         assert_eq!(analyst.get(&format!("{path}/download")).await.status, StatusCode::OK, "{}", file.display());
+        paths.push(path);
     }
+
+    let entry =
+        json!({ "cveID": "CVE-2018-0171", "vendorProject": "Cisco", "product": "IOS", "dateAdded": "2021-11-03" });
+    let kev = json!({ "catalogVersion": "1", "dateReleased": "2024-04-01T00:00:00Z", "count": 1, "vulnerabilities": [entry] });
+    tokio::task::block_in_place(|| Exploited::new(&hub.context).import(kev.to_string().as_bytes(), false)).unwrap();
+    assert_has(&analyst.get(&paths[0]).await.text(), &["listed in CISA KEV since 2021-11-03"]);
 }

@@ -13,9 +13,9 @@ use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
 
+use super::naming::{Named, object_id};
 use super::pager::Pager;
-use super::row::object_id;
-use super::withdrawn::Named;
+use super::withdrawn::to_unblock;
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
 use crate::operations::{Operations, WithdrawalList, WithdrawalRegister};
 use crate::ui::Tone;
@@ -131,7 +131,7 @@ async fn show(State(register): Register, viewer: Viewer, Path(object): Path<Stri
             return render_with(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
         }
         let withdrawal = register.received(reader, &object)?.ok_or_else(PageError::not_found)?;
-        let all = named.as_ref().map_or(Ok(Vec::new()), |named| named.to_unblock(person.context(), reader))?;
+        let all = named.as_ref().map_or(Ok(Vec::new()), |named| to_unblock(person.context(), reader, &named.handle))?;
         let pager = Pager::new(&form, all.len(), false);
         let values = all.get(pager.range()).unwrap_or_default().to_vec();
         render_with(form.status(), &ReceivedPage { page, form, withdrawal, named, values, pager })

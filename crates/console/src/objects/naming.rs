@@ -1,0 +1,49 @@
+//! What names an object: its UUID in a path, its title and its origin.
+
+use cresset_gateway::HubInfo;
+use cresset_hub::access::{Grant, ObjectHandle, Reader};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+
+use super::units::UNTITLED;
+use crate::frame::PageError;
+use crate::ui::text::country;
+
+/// The title of an object that is TLP:RED as a whole.
+pub(super) const CLOSED: &str = "Opens on request";
+
+/// The newest version of an object, withdrawn or not.
+pub(super) struct Named {
+    pub(super) handle: ObjectHandle,
+    pub(super) title: String,
+    pub(super) tlp: Tlp,
+}
+
+impl Named {
+    /// `None` if it is absent, hidden or destroyed. It reads no TLP:RED.
+    pub(super) fn new(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+        let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
+        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
+        let (tlp, quiet) = (grant.strictest_tlp(), reader.without_red());
+        let open = if tlp == Tlp::Red { quiet.superseded_grant(&handle)? } else { Some(grant) };
+        let title = match &open {
+            Some(open) => quiet.describe(&handle, open)?.title.filter(|it| !it.is_empty()).unwrap_or(UNTITLED),
+            None if handle.is_withdrawn => "TLP:RED object",
+            None => CLOSED,
+        };
+        Ok(Some(Self { title: title.to_owned(), handle, tlp }))
+    }
+}
+
+/// The UUID in a path. One that is invalid names nothing.
+pub(super) fn object_id(text: &str) -> Result<ObjectUuid, PageError> {
+    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
+}
+
+/// The country of the hub that published an object, unless policy withholds it.
+pub(super) fn origin(hub: &HubInfo, handle: &ObjectHandle, grant: &Grant) -> String {
+    let snapshot = hub.membership();
+    let origin = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous());
+    origin.map_or_else(|| "Not named".to_owned(), |origin| country(origin.country))
+}
