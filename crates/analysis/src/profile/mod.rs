@@ -16,6 +16,8 @@ use cresset_hub::access::{Matcher, Query, Reader, Timeline};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{Assessment, Exclusion, RECOMMENDED_MIN_SCORE};
 use cresset_interop::benign::{Category, Reason};
+use cresset_interop::observable::CveId;
+use cresset_provenance::StoreError;
 
 pub use self::answer::{DayTally, Profile, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally};
 use self::evidence::Evidence;
@@ -23,6 +25,7 @@ use self::seen_with::SeenWith;
 pub use self::subject::ProfileRequest;
 use self::subject::Subject;
 use crate::error::{AnalysisError, QueryError};
+use crate::exploited::Exploited;
 use crate::row::ObjectRow;
 
 /// Objects that a profile covers.
@@ -71,7 +74,7 @@ pub fn profile(
     let benign = value.and_then(|value| guard.check(&value)).filter(|reason| is_told(reason) || !objects.is_empty());
     let benign = benign.map(|reason| if is_told(&reason) { reason.to_string() } else { "known as benign".to_owned() });
     let assessment = evidence.assessment(context, reader, more)?;
-    let exploited: Vec<String> = Vec::new(); // EXPLOITED
+    let (exploited, exploitation) = exploitation(context, &subject)?;
     let coverage = ProfileCoverage {
         objects: objects.len(),
         more,
@@ -79,15 +82,13 @@ pub fn profile(
         incomplete: context.access.is_incomplete(),
     };
     let reporters = reporters(&objects);
-    let reported = reported(coverage, &reporters);
+    let reported = exploitation + &reported(coverage, &reporters);
     let (verdict, explanation) = match (benign, assessment) {
         (Some(reason), _) => {
             (ProfileVerdict::Benign, format!("It is {reason}, so it is never used for detection. {reported}"))
         }
         (None, Some(assessment)) => judged(&assessment, &reported),
-        _ if !exploited.is_empty() => {
-            (ProfileVerdict::Exploited, format!("Listed by {}. {reported}", exploited.join(" and ")))
-        }
+        _ if !exploited.is_empty() => (ProfileVerdict::Exploited, reported),
         _ if objects.is_empty() => (ProfileVerdict::Unknown, reported),
         _ if matches!(subject, Subject::Value { .. }) => {
             (ProfileVerdict::Reported, format!("{reported} The value itself is not marked for detection."))
@@ -112,6 +113,20 @@ pub fn profile(
         objects,
         sighting_target: evidence.sighting_target,
     })
+}
+
+/// The catalogues that list a vulnerability as exploited, and what they say, as sentences for others to follow.
+fn exploitation(context: &GatewayContext, subject: &Subject) -> Result<(Vec<String>, String), StoreError> {
+    let Some(cve) = subject.cve().and_then(CveId::read) else { return Ok((Vec::new(), String::new())) };
+    let catalogue = Exploited::new(context).catalogue()?;
+    let Some(known) = catalogue.lookup(&cve).known() else {
+        let doubt = catalogue.warning(context.hub.now());
+        return Ok((Vec::new(), doubt.unwrap_or_else(|| "It is not listed as exploited.".to_owned()) + " "));
+    };
+    let sources = Vec::from_iter(known.sources.iter().map(|source| source.label().to_owned()));
+    let ransomware = if known.known_ransomware_use { " Ransomware uses it." } else { "" };
+    let sentences = format!("Listed by {} since {}.{ransomware} ", sources.join(" and "), known.added);
+    Ok((sources, sentences))
 }
 
 fn judged(assessment: &Assessment, reported: &str) -> (ProfileVerdict, String) {

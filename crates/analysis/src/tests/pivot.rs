@@ -152,6 +152,20 @@ async fn a_profile_tells_who_reported_a_value_how_it_scores_and_what_it_is_seen_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_vulnerability_is_exploited_once_a_list_has_it() {
+    let (hub, key) = start().await;
+    fill(&hub).await;
+    let request = json!({ "value": "cve-2024-3094" });
+    let answer = profile(&hub, &key, request.clone()).await;
+    assert_eq!((&answer["verdict"], column(&answer["objects"], "/title")), (&json!("reported"), vec!["Cable cut"]));
+    assert!(answer["explanation"].as_str().unwrap().starts_with("No list"), "{answer}");
+    let list = json!([{ "cveId": "CVE-2024-3094", "euvdId": "EUVD-2024-1", "dateAdded": "2025-03-01", "sources": ["eukev_kev"] }]);
+    crate::exploited::Exploited::new(&hub.context).import(list.to_string().as_bytes(), false).unwrap();
+    let answer = profile(&hub, &key, request).await;
+    assert_eq!((&answer["verdict"], &answer["exploited"]), (&json!("exploited"), &json!(["EUVD"])));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn in_a_batch_a_value_is_seen_with_its_own_event_only() {
     let (hub, key) = start().await;
     let event = |name: &str, malware: &str| {
