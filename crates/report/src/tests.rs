@@ -9,6 +9,8 @@ use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_hub::access::Principal;
 use cresset_hub::benign::Terms;
 use cresset_hub::error::ErrorKind;
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_protocol::ids::ObjectUuid;
@@ -236,4 +238,23 @@ async fn a_count_under_way_is_no_empty_report() {
     let error =
         bench.reports.report(bench.reader.clone(), &ReportRequest::default(), Duration::ZERO).await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Busy);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_policy_kept_from_other_hubs_is_not_in_a_shared_report() {
+    let bench = Bench::start().await;
+    let rule = r#"@id("licence-hubs") @words("our licence covers our own organisation only")
+        forbid (principal, action == Action::"release", resource) when { resource.licences.contains("internal-use") };"#;
+    let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+    let at = bench.hub.context.hub.now();
+    let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the licence".into(), at };
+    tokio::task::block_in_place(|| national::adopt(&bench.hub.hub.services.policy, &proposal, &by)).unwrap();
+    bench.publish(1, "Open", &["tlp:green"], vec![domain("a", &[])]).await;
+    let licensed = domain("c", &["cresset:licence=\"internal-use\"", ENERGY]);
+    bench.publish(2, "Partly licensed", &["tlp:green"], vec![domain("b", &[]), licensed]).await;
+
+    assert_eq!(bench.report(ReportRequest::default()).await.indicators.figure.count, 3);
+    let report = bench.report(shared()).await;
+    assert_eq!((report.indicators.figure.count, report.sectors.len()), (1, 0));
+    assert_eq!(bench.listed(&report.objects.figure).await, ["Open"]);
 }

@@ -2,25 +2,31 @@
 
 use std::collections::BTreeSet;
 
+use cresset_policy::{MarkingClass, ReleaseAudit};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
+use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::ObjectKind;
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_provenance::StoreError;
 
 use super::decision::Grant;
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use crate::catalog::lineage;
+use crate::catalog::ownership::release_table;
 
 impl Reader<'_> {
     /// Whether a version is intelligence that was given to every hub that may receive anything now. `None` while this hub's mirror of
     /// the origin's log lacks its entry. An audience whose members an earlier release did not record counts as all hubs.
+    ///
+    /// A hub does not count if policy kept from it, or changed for it, a unit that its marking allows to every hub.
     pub fn went_to_all(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<bool>, StoreError> {
         let local = &self.access.log;
         let Some(record) = handle.record.as_deref().filter(|_| grant.profile.kind == ObjectKind::Intelligence) else {
             return Ok(Some(false));
         };
         let hubs: BTreeSet<_> = if handle.origin == local.me {
-            self.access.catalog.views_of(record)?.into_iter().flat_map(|view| view.hubs).collect()
+            release_table(&self.access.catalog, record)?.as_ref().map(given_all_that_is_open).unwrap_or_default()
         } else {
             let log = record.object.log;
             let entry = match local.store.logs.entry(&log, record.object.index) {
@@ -40,4 +46,23 @@ impl Reader<'_> {
         let mut others = snapshot.roster.active_hubs().map(|hub| hub.id).filter(|hub| snapshot.may_receive(hub));
         Ok(Some(others.all(|hub| hub == handle.origin || hub == local.me || hubs.contains(&hub))))
     }
+}
+
+/// The recipients that got every open class unchanged.
+fn given_all_that_is_open(table: &ReleaseAudit) -> BTreeSet<HubId> {
+    let open = Vec::from_iter((0_u32..).zip(&table.classes).filter(|(_, class)| is_open(class)).map(|(at, _)| at));
+    let mut groups = table.groups_of_recipients();
+    groups.retain(|released, _| open.iter().all(|class| released.get(class).is_some_and(BTreeSet::is_empty)));
+    groups.into_values().flatten().collect()
+}
+
+/// Whether a reader would conclude from the marking alone that every hub may have a unit, at the latest after its embargo.
+fn is_open(class: &MarkingClass) -> bool {
+    let is_limited = class.groups.is_some()
+        || class.releasable_to.is_some()
+        || class.releasable_to_hubs.is_some()
+        || !class.not_releasable_to.is_empty()
+        || !class.not_releasable_to_hubs.is_empty();
+    let is_apart = class.exercise || class.strip_attribution || class.held.is_some();
+    class.tlp <= Tlp::Green && class.identifier_role == IdentifierRole::Attacker && !is_limited && !is_apart
 }
