@@ -14,6 +14,7 @@ use cresset_constituents::{
 };
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
+use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
@@ -78,7 +79,7 @@ async fn of_object(
     Path(id): Path<String>,
     query: Fields,
 ) -> PageResult {
-    let audience = audience(concerns, &viewer, &id).await?;
+    let audience = audience(concerns, &viewer, &id, Surface::Misp).await?;
     let (total, excluded) = (audience.count(), audience.excluded());
     let pages = total.div_ceil(ACCOUNTS_PER_PAGE).max(1);
     let number = query.text("page").parse().unwrap_or(1_usize).clamp(1, pages);
@@ -92,7 +93,7 @@ async fn of_object(
 }
 
 async fn of_object_as_csv(State(concerns): State<Arc<Concerns>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let audience = audience(concerns, &viewer, &id).await?;
+    let audience = audience(concerns, &viewer, &id, Surface::Csv).await?;
     viewer.blocking(move || Ok(download("constituents", &audience.object.uuid, audience_csv(&audience)))).await
 }
 
@@ -102,7 +103,7 @@ async fn of_account(
     Path(id): Path<String>,
     query: Fields,
 ) -> PageResult {
-    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE).await?;
+    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, Surface::Misp).await?;
     let rows =
         found.items.into_iter().map(|it| (it.object, Cell::new(it.reasons, it.readable.unwrap_or(Readable::All))));
     render(&AccountPage {
@@ -120,16 +121,20 @@ async fn of_account_as_csv(
     Path(id): Path<String>,
     query: Fields,
 ) -> PageResult {
-    let (account, found) = newest(concerns, &viewer, &id, &query, ITEMS_MAX).await?;
+    let (account, found) = newest(concerns, &viewer, &id, &query, ITEMS_MAX, Surface::Csv).await?;
     // The name says when there are older objects than the file has.
     let name = if found.more { "newest-concerns" } else { "concerns" };
     Ok(download(name, &account.id.to_string(), format!("\u{feff}{}", items_csv(&found.items, true))))
 }
 
-async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str) -> Result<Audience, PageError> {
+async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str, surface: Surface) -> Result<Audience, PageError> {
     let id = ObjectUuid::parse_hyphenated(id).map_err(|_| PageError::not_found())?;
     let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
-    viewer.read(move |reader| concerns.audience(reader, &id)?.ok_or_else(|| PageError::not_found().hint(hint))).await
+    viewer
+        .read_for(surface, move |reader| {
+            concerns.audience(reader, &id)?.ok_or_else(|| PageError::not_found().hint(hint))
+        })
+        .await
 }
 
 async fn newest(
@@ -138,10 +143,11 @@ async fn newest(
     id: &str,
     query: &Fields,
     limit: usize,
+    surface: Surface,
 ) -> Result<(Arc<Account>, Items), PageError> {
     let account = concerns.account(id).filter(|account| account.is_constituent()).ok_or_else(PageError::not_found)?;
     let selection = Selection { since: 0, cursor: query.optional("before"), limit };
-    let read = viewer.read(move |reader| {
+    let read = viewer.read_for(surface, move |reader| {
         let found = concerns.newest(reader, &account, &selection)?;
         Ok((account, found))
     });
@@ -186,6 +192,8 @@ mod tests {
     use cresset_alerts::Alerts;
     use cresset_gateway::accounts::AccountKind;
     use cresset_gateway::fixture::TestGateway;
+    use cresset_hub::log::two_person::OperatorApproval;
+    use cresset_hub::policy::national;
     use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 
     use super::*;
@@ -221,5 +229,28 @@ mod tests {
             assert_eq!(browser.get(path).await.text(), *before);
         }
         assert_eq!(browser.get(&format!("/constituents/{analyst}")).await.status, StatusCode::NOT_FOUND);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_rule_against_csv_files_holds_for_these_too() {
+        let hub = TestGateway::start().await;
+        hub.account_of("Water", AccountKind::Constituent, &[]);
+        hub.set_assets("Water", &["Pump Controller 4.1"]);
+        let own = format!("/constituents/{}", hub.context.accounts.snapshot().all().next().unwrap().id);
+        hub.publish(CSAF_MEDIA_TYPE, include_str!("../../../testnet/samples/advisory.json")).await;
+        let rule = r#"@id("no-csv") @words("nothing goes into a spreadsheet")
+            forbid (principal, action == Action::"export", resource) when { context.surface == "csv" };"#;
+        let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+        let at = hub.context.hub.now();
+        let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at };
+        tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+        let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context)));
+        let analyst = account(&hub, AccountKind::Person, &[]);
+        let browser = Browser::signed_in(console.unwrap().router(), &hub.context, &analyst);
+        let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
+        for (page, file) in [(object, format!("{object}.csv")), (own.as_str(), format!("{own}/concerns.csv"))] {
+            assert!(browser.get(page).await.text().contains("CVE-2026-990042"), "{page}");
+            assert!(!browser.get(&file).await.text().contains("CVE-2026-990042"), "{file}");
+        }
     }
 }
