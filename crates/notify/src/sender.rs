@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::channel::{Channel, DEFERRAL_S};
 use crate::compose::compose;
 use crate::notice::Notice;
-use crate::outbox::{Entry, delivery_id};
+use crate::outbox::{Entry, Item, delivery_id};
 use crate::slot::Slot;
 use crate::transport::{Failure, Transport};
 
@@ -100,6 +100,10 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut Entry) ->
     if channel.config.is_outside() {
         let releases = channel.sources.alerts.check_releases();
         releases.map_err(|reason| Failure::Unavailable(format!("the hub releases nothing now: {reason}")))?;
+    }
+    // A digest cannot be withdrawn, and a wrong marking is the usual reason for an emergency stop.
+    if matches!(entry.item, Item::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
+        return Err(Failure::Unavailable("releases are stopped; `cresset orders` says by whom".to_owned()));
     }
     let mut outcome = Ok(());
     for recipient in notice.to.clone().map_or_else(|| transport.recipients(), |own| vec![own]) {

@@ -2,6 +2,7 @@
 
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::Right;
+use cresset_hub::state::orders::Order;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_test_support::smtp::{NEEDS, SmtpServer};
 use serde_json::json;
@@ -97,4 +98,33 @@ async fn a_webhook_gets_the_digests_of_one_account() {
         let error = parse(&channel(&keys)).unwrap_err();
         assert!(error.contains(reason), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn digests_wait_during_an_emergency_stop() {
+    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let grid = constituent(&hub, "grid", &[]);
+    let settings = receiver.channel("grid", &format!("subscribe = ['concerns']\naccount = '{grid}'"));
+    let (membership, at) = (&hub.hub.services.log.membership, hub.context.hub.now());
+    let set_stop = |order: Option<Order>| {
+        tokio::task::block_in_place(|| membership.order(at, |brake| brake.releases = order)).unwrap();
+    };
+    receiver.respond(503);
+    let running = Running::start(&hub.context, &settings);
+    publish(&hub, (1, 0), "green", &["vpn.grid.example"]).await;
+    running.until(|target| target.backlog == 1 && target.error.is_some()).await;
+    running.stop().await;
+
+    set_stop(Some(Order { uid: 1_000, at, reason: "wrong marking".into() }));
+    receiver.respond(200);
+    let running = Running::start(&hub.context, &settings);
+    let is_stopped = |target: &TargetStatus| target.error.as_ref().is_some_and(|it| it.to_string().contains("stopped"));
+    assert_eq!(running.until(is_stopped).await.backlog, 1);
+    running.stop().await;
+    assert!(receiver.accepted(0).await.is_empty());
+
+    set_stop(None);
+    let running = Running::start(&hub.context, &settings);
+    assert!(receiver.accepted(1).await[0].to_string().contains("vpn.grid.example"));
+    running.stop().await;
 }
