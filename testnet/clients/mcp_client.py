@@ -40,6 +40,9 @@ def status(hub: Hub, path: str, **headers: str) -> int | None:
 
 
 def publish(hub: Hub, folder: Path) -> None:
+    entry = {"cveID": CVE, "vendorProject": "Example Works", "product": "Pump Controller", "dateAdded": "2026-01-05"}
+    (folder / "kev.json").write_text(json.dumps({"catalogVersion": "example", "count": 1, "vulnerabilities": [entry]}))
+    hub.run("exploited", "import", folder / "kev.json")
     for name in FILES:
         hub.run("publish", SAMPLES / name, "--label", "green", "--hold", "0")
     for number, (title, label) in enumerate([("Héron", "green"), ("Grey bird", "amber"), (CANARY, "amber+strict")]):
@@ -80,7 +83,7 @@ async def use(client: Client) -> None:
     check([row["objects"] for row in rows] == [2, 1, 0], rows)
     for subject, count in [({"value": DOMAIN}, 2), ({"topic": "actor:Heron Group"}, 2), ({"value": CVE}, 1)]:
         profile = await call("profile", **subject)
-        check(len(profile["objects"]) == count and profile["exploited"] == [], profile)
+        check(len(profile["objects"]) == count and profile["exploited"] == (["CISA KEV"] if CVE in subject.values() else []), profile)
     check(called == set(tools), f"not called: {set(tools) - called}")
 
     refused = await client.call_tool("search", {"text": 'heron "wave'})
