@@ -304,7 +304,7 @@ impl Decider<'_> {
         if self.hides_embargoed && class.not_before.is_some_and(|end| end > situation.now) {
             return None;
         }
-        if self.is_assistant && class.tlp > ASSISTANT_TLP_MAX {
+        if self.is_assistant && is_kept_from_assistants(class) {
             return None;
         }
         let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
@@ -339,4 +339,10 @@ fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool
 /// Whether its units may identify somebody other than an attacker.
 fn is_personal(class: &MarkingClass) -> bool {
     class.identifier_role > IdentifierRole::Attacker
+}
+
+/// What is limited to the own organisation is as narrow as TLP:AMBER+STRICT under any label. It includes what a MISP server adds for
+/// its own users, such as the titles of related events, whose labels it does not state.
+fn is_kept_from_assistants(class: &MarkingClass) -> bool {
+    class.tlp > ASSISTANT_TLP_MAX || class.groups.as_ref().is_some_and(BTreeSet::is_empty)
 }

@@ -105,7 +105,8 @@ impl Reader<'_> {
         self
     }
 
-    /// Reads only what policy also lets an assistant have, and never TLP:RED or TLP:AMBER+STRICT, whatever policy says.
+    /// Reads only what policy also lets an assistant have, and never TLP:RED, TLP:AMBER+STRICT or what is limited to the own
+    /// organisation, whatever policy says.
     pub fn for_assistant(mut self) -> Self {
         self.decider.is_assistant = true;
         self

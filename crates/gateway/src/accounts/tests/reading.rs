@@ -149,3 +149,27 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     assert!(assistant.refreshed().get(&OBJECT).unwrap().is_none());
     assert_eq!(addresses(&reader(Surface::Misp)), [ATTACKER, GRID, BANK]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_assistant_gets_nothing_that_is_for_the_own_organisation_only() {
+    let (hub, request) = (TestGateway::start().await, Arc::new(()));
+    hub.account_of("CERT", AccountKind::Organisation, &[]);
+    let attribute = |number: u8, address: &str, distribution: &str| {
+        let uuid = ObjectUuid([number; 16]).hyphenated();
+        json!({ "uuid": uuid, "type": "ip-dst", "category": "Network activity", "value": address, "distribution": distribution })
+    };
+    let event = json!({ "Event": {
+        "uuid": OBJECT.hyphenated(), "timestamp": "1790000000", "info": "Layers", "date": "2026-09-21", "distribution": "3",
+        "Tag": [{ "name": "tlp:green" }],
+        "Attribute": [attribute(2, ATTACKER, "5"), attribute(3, GRID, "0")],
+        "RelatedEvent": [{ "Event": { "uuid": ObjectUuid([4; 16]).hyphenated(), "info": "Insider case" } }],
+    }});
+    hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    let reader = hub.context.access.reader(account(&hub, "CERT").principal(), Surface::Misp, Arc::downgrade(&request));
+    let shown = |reader: &Reader<'_>| {
+        let text = values(reader.get(&OBJECT).unwrap().unwrap().view()).0;
+        [ATTACKER, GRID, "Insider case"].map(|part| text.contains(part))
+    };
+    assert_eq!(shown(&reader), [true; 3]);
+    assert_eq!(shown(&reader.for_assistant()), [true, false, false]);
+}
