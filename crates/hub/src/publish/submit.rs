@@ -345,6 +345,9 @@ fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Resu
         },
     };
     let (number, held) = hold::put(service, &request.native.bytes(), plan, window_s)?;
+    if order.derived_from.is_some() {
+        plans.iter().try_for_each(|planned| derived::record_on_hold(service, planned))?;
+    }
     Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
 }
 

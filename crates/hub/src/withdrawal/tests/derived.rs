@@ -217,6 +217,25 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_correction_that_overtakes_a_publish_on_hold_inherits_its_inputs() {
+    let hub = TestHub::start(|_| ()).await;
+    let at = &hub.services;
+    share_all(at, &[1, 2]).await;
+    send(at, labelled(10, 100, GREEN), json!({ "derived_from": list(&[1]), "hold_s": 6_000 })).await.unwrap();
+    send(at, labelled(10, 200, GREEN), json!({ "hold_s": 0 })).await.unwrap();
+    // Named inputs still replace the earlier ones when the hold ends.
+    share(at, 11, GREEN, None, &[1]).await;
+    send(at, labelled(11, 200, GREEN), json!({ "derived_from": list(&[2]), "hold_s": 600 })).await.unwrap();
+    hub.pass(600);
+    block_in_place(|| hold::pass(&at.publisher)).unwrap();
+    assert_eq!((inputs(at, 10), inputs(at, 11)), (vec![1], vec![2]));
+
+    withdraw(at, 1, Class::Error);
+    cascade(at);
+    assert_eq!((is_served(at, 10), is_served(at, 11)), (false, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_version_keeps_its_inputs_until_others_are_named() {
     let hub = TestHub::start(|_| ()).await;
     let at = &hub.services;
