@@ -6,12 +6,16 @@
 mod rule;
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 use crate::fields::text;
 use crate::json::keys;
+
+/// Longest id of a technique. `T1059.001` has nine bytes.
+const TECHNIQUE_ID_BYTES_MAX: usize = 16;
 
 /// A text of a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +58,14 @@ pub enum TopicKind {
     Product,
 }
 
+/// What other fields of a unit say about its texts. Each is looked up once: a unit can have a long list in the place of one text.
+#[derive(Default)]
+struct Siblings<'u> {
+    galaxy: OnceCell<Option<TopicKind>>,
+    has_category: OnceCell<bool>,
+    technique_id: OnceCell<Option<Cow<'u, str>>>,
+}
+
 impl Place {
     /// Its name in responses.
     pub const fn name(self) -> &'static str {
@@ -92,7 +104,7 @@ impl TopicKind {
 
 /// The passages of a unit, in the order of its fields. A deleted element has none.
 pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
-    let mut found = Vec::new();
+    let (mut found, siblings) = (Vec::new(), Siblings::default());
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
         // Most fields are these, and asking for their roles would be most of the work.
@@ -103,8 +115,8 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
         let roles = schema.roles(unit, field);
         if roles.has(FieldRoles::BODY) && !roles.has(FieldRoles::PROSE) {
             found.extend(text(field).map(|source| rule::passages(&unit.type_name, &source)).unwrap_or_default());
-        } else if let Some(place) = place_of(unit, field, key, roles) {
-            found.extend(text(field).map(|text| Passage { place, text: with_id(unit, place, text) }));
+        } else if let Some(place) = place_of(unit, &siblings, field, key, roles) {
+            found.extend(text(field).map(|text| Passage { place, text: with_id(unit, &siblings, place, text) }));
         }
     }
     if !found.is_empty() && !matches!(unit.kind, UnitKind::Container | UnitKind::Tag) && schema.is_deleted(unit) {
@@ -131,7 +143,7 @@ pub(crate) fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
     })
 }
 
-fn place_of(unit: &Unit, field: &Attribute, key: &str, roles: FieldRoles) -> Option<Place> {
+fn place_of(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, key: &str, roles: FieldRoles) -> Option<Place> {
     let has = |role| roles.has(role);
     if has(FieldRoles::TITLE) {
         return Some(Place::Title);
@@ -140,7 +152,7 @@ fn place_of(unit: &Unit, field: &Attribute, key: &str, roles: FieldRoles) -> Opt
         return Some(Place::Tag);
     }
     if has(FieldRoles::VALUE) {
-        return place_of_value(unit, field, roles);
+        return place_of_value(unit, siblings, field, roles);
     }
     // What has every role that an obligation drops could be anything, such as the raw fields of a feed.
     let is_prose = has(FieldRoles::PROSE) && has(FieldRoles::FREE_TEXT) && !has(FieldRoles::TIME);
@@ -153,7 +165,9 @@ fn place_of(unit: &Unit, field: &Attribute, key: &str, roles: FieldRoles) -> Opt
         "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
         "name" if unit.type_name == "EventReport" => Some(Place::Name),
         "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
-            Some(text_of(unit, "type").and_then(|galaxy| kind_of_galaxy(&galaxy)).map_or(Place::Name, Place::Topic))
+            let kind =
+                *siblings.galaxy.get_or_init(|| text_of(unit, "type").and_then(|galaxy| kind_of_galaxy(&galaxy)));
+            Some(kind.map_or(Place::Name, Place::Topic))
         }
         "malware.name" => Some(Place::Topic(TopicKind::Malware)),
         "classification.type" | "classification.identifier" | "extra.tags" => Some(Place::Tag),
@@ -163,10 +177,10 @@ fn place_of(unit: &Unit, field: &Attribute, key: &str, roles: FieldRoles) -> Opt
 }
 
 /// Addresses, hashes and the like are found as values. Words are for those that name something or are text.
-fn place_of_value(unit: &Unit, field: &Attribute, roles: FieldRoles) -> Option<Place> {
+fn place_of_value(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, roles: FieldRoles) -> Option<Place> {
     // An advisory repeats a product for each version and build.
-    let is_listed_product =
-        || text_of(unit, "category").is_some() || keys(field).any(|key| key == "full_product_names");
+    let has_category = || *siblings.has_category.get_or_init(|| text_of(unit, "category").is_some());
+    let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
     let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
     Some(match unit.type_name.as_str() {
         "threat-actor" => Place::Topic(TopicKind::Actor),
@@ -196,18 +210,46 @@ fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<Place> {
 }
 
 /// STIX has the id of a technique in another field than its name.
-fn with_id<'u>(unit: &Unit, place: Place, name: Cow<'u, str>) -> Cow<'u, str> {
+fn with_id<'u>(unit: &'u Unit, siblings: &Siblings<'u>, place: Place, name: Cow<'u, str>) -> Cow<'u, str> {
     if place != Place::Topic(TopicKind::Technique) {
         return name;
     }
-    let mut ids =
-        unit.attributes.iter().filter(|field| keys(field).next_back() == Some("external_id")).filter_map(text);
-    match ids.find(|id| id.starts_with('T')) {
-        Some(id) if !name.contains(&*id) => format!("{name} - {id}").into(),
+    let id = siblings.technique_id.get_or_init(|| {
+        let ids = unit.attributes.iter().filter(|field| keys(field).next_back() == Some("external_id"));
+        ids.filter_map(text).find(|id| id.starts_with('T') && id.len() <= TECHNIQUE_ID_BYTES_MAX)
+    });
+    match id.as_deref() {
+        Some(id) if !name.contains(id) => format!("{name} - {id}").into(),
         _ => name,
     }
 }
 
 fn text_of<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
     unit.attributes.iter().find(|field| keys(field).next_back() == Some(key)).and_then(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::cti::PathStep;
+    use cresset_protocol::object::marking::{Marking, Tlp};
+    use cresset_protocol::object::schema::MispSchema;
+    use cresset_test_support::growth::assert_linear;
+
+    use super::*;
+
+    #[test]
+    fn a_long_list_in_the_place_of_a_name_costs_linear_time() {
+        let field = |key: &str, ordinal: u32, value: &str| Attribute {
+            path: vec![PathStep::Key("GalaxyCluster".into()), PathStep::Key(key.into()), PathStep::Ordinal(ordinal)],
+            value: format!("\"{value}\""),
+        };
+        assert_linear("names of a cluster", 16_384, |size| {
+            let mut attributes = Vec::from_iter((0..).take(size).map(|ordinal| field("value", ordinal, "Phishing")));
+            attributes.extend([field("type", 0, "mitre-attack-pattern"), field("external_id", 0, "T1566")]);
+            let (type_name, marking) = ("GalaxyCluster".to_owned(), Marking::new(Tlp::Green));
+            let unit = Unit { kind: UnitKind::Other, type_name, uuid: None, marking, attributes };
+            let found = passages(&MispSchema, &unit);
+            assert_eq!(found.iter().filter(|passage| passage.text == "Phishing - T1566").count(), size);
+        });
+    }
 }
