@@ -11,13 +11,16 @@ use crate::related::{reporter, title};
 use crate::{ExitCode, Outcome, Output, Table};
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic"])))]
+#[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic", "name"])))]
 pub struct LookupArguments {
     /// An address, network, domain, URL, hash, CVE id or ATT&CK id, defanged or not.
     value: Option<String>,
     /// A whole tag instead.
     #[arg(long)]
     tag: Option<String>,
+    /// A name as titles and texts write it, such as that of a campaign.
+    #[arg(long, value_name = "WORDS")]
+    name: Option<String>,
     /// An actor, malware, campaign, technique, vulnerability or product instead, such as `actor:APT28`.
     #[arg(long, value_name = "KIND:NAME")]
     topic: Option<String>,
@@ -30,8 +33,14 @@ pub struct LookupArguments {
 }
 
 pub fn run(client: &Client, arguments: &LookupArguments, output: Output) -> Outcome {
-    let LookupArguments { value, tag, topic, limit, account } = arguments;
-    let request = ProfileRequest { value: value.clone(), tag: tag.clone(), topic: topic.clone(), limit: *limit };
+    let LookupArguments { value, tag, topic, name, limit, account } = arguments;
+    let request = ProfileRequest {
+        value: value.clone(),
+        tag: tag.clone(),
+        topic: topic.clone(),
+        name: name.clone(),
+        limit: *limit,
+    };
     let profile: Profile = client.post(PROFILE_ROUTE, &AsAccount { account: account.clone(), request })?;
     output.print(&profile, text);
     Ok(match (profile.verdict, profile.coverage.incomplete) {

@@ -101,7 +101,7 @@ pub(crate) static TOOLS: [Tool; 5] = [
         description: "Sums up what is known about one indicator, tag, actor, malware, campaign, ATT&CK technique, CVE or product: a \
             verdict with its reason, a score from 0 to 100 for indicators, who reported it when, sightings, what it is seen with, \
             and the newest objects. For a CVE, `exploited` names the catalogues at this hub that list it as exploited. Give exactly \
-            one of `value`, `topic` and `tag`.",
+            one of `value`, `topic`, `tag` and `name`.",
         parameters: &[
             Parameter::optional("value", Kind::Text, "An indicator, a CVE id or an ATT&CK id."),
             Parameter::optional(
@@ -110,6 +110,7 @@ pub(crate) static TOOLS: [Tool; 5] = [
                 "KIND:NAME, such as actor:APT28. The kinds are actor, malware, campaign, technique, vulnerability and product.",
             ),
             Parameter::optional("tag", Kind::Text, "A whole tag."),
+            Parameter::optional("name", Kind::Text, "A name as titles and texts write it, such as that of a campaign."),
             LIMIT,
         ],
         run: profile_subject,
@@ -181,8 +182,12 @@ fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arg
 }
 
 fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
-    let [value, tag, topic] = ["value", "tag", "topic"].map(|name| arguments.text(name));
-    Ok(Some(json!(profile(context, reader, &ProfileRequest { value, tag, topic, limit: Some(limit(arguments)) })?)))
+    let [value, tag, topic, name] = ["value", "tag", "topic", "name"].map(|name| arguments.text(name));
+    Ok(Some(json!(profile(
+        context,
+        reader,
+        &ProfileRequest { value, tag, topic, name, limit: Some(limit(arguments)) }
+    )?)))
 }
 
 fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {

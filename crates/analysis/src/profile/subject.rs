@@ -3,6 +3,7 @@
 use cresset_hub::access::Term;
 use cresset_interop::observable::{Observable, Sought};
 use cresset_interop::topic::{Topic, TopicKind};
+use cresset_interop::words::Phrase;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -11,7 +12,7 @@ use crate::error::QueryError;
 /// Longest value, tag or topic.
 const TEXT_BYTES_MAX: usize = 8 << 10;
 
-/// What to look up: exactly one of `value`, `tag` and `topic`.
+/// What to look up: exactly one of `value`, `tag`, `topic` and `name`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProfileRequest {
@@ -21,6 +22,8 @@ pub struct ProfileRequest {
     pub tag: Option<String>,
     /// `KIND:NAME`, such as `actor:APT28` or `technique:T1566`. Other kinds are `malware`, `campaign`, `vulnerability` and `product`.
     pub topic: Option<String>,
+    /// Words that follow each other in a title or text. Most reports name their campaign only there.
+    pub name: Option<String>,
     /// Objects that are listed: 20 by default, and 200 at most. It does not change what the profile covers.
     pub limit: Option<usize>,
 }
@@ -35,19 +38,27 @@ pub(super) enum Subject {
     },
     Tag(String),
     Topic(Topic),
+    Name(String, Phrase),
 }
 
 impl Subject {
     pub(super) fn of(request: &ProfileRequest) -> Result<Self, QueryError> {
-        match (&request.value, &request.tag, &request.topic) {
-            (Some(value), None, None) => Ok(Self::of_value(checked("value", value)?)),
-            (None, Some(tag), None) => Ok(Self::Tag(checked("tag", tag)?.to_owned())),
-            (None, None, Some(topic)) => Topic::parse(checked("topic", topic)?).map(Self::Topic).ok_or_else(|| {
-                let kinds = TopicKind::ALL.map(TopicKind::name).join(", ");
-                let ids = "a technique needs its ATT&CK id, and a vulnerability its CVE id";
-                QueryError::expected("topic", topic, format!("KIND:NAME (KIND is one of {kinds}; {ids})"))
-            }),
-            _ => Err(QueryError::new("value", "give exactly one of `value`, `tag` and `topic`")),
+        match (&request.value, &request.tag, &request.topic, &request.name) {
+            (Some(value), None, None, None) => Ok(Self::of_value(checked("value", value)?)),
+            (None, Some(tag), None, None) => Ok(Self::Tag(checked("tag", tag)?.to_owned())),
+            (None, None, Some(topic), None) => {
+                Topic::parse(checked("topic", topic)?).map(Self::Topic).ok_or_else(|| {
+                    let kinds = TopicKind::ALL.map(TopicKind::name).join(", ");
+                    let ids = "a technique needs its ATT&CK id, and a vulnerability its CVE id";
+                    QueryError::expected("topic", topic, format!("KIND:NAME (KIND is one of {kinds}; {ids})"))
+                })
+            }
+            (None, None, None, Some(name)) => {
+                let name = checked("name", name)?;
+                let phrase = Phrase::of(name).ok_or_else(|| QueryError::expected("name", name, "a word"))?;
+                Ok(Self::Name(name.to_owned(), phrase))
+            }
+            _ => Err(QueryError::new("value", "give exactly one of `value`, `tag`, `topic` and `name`")),
         }
     }
 
@@ -68,7 +79,7 @@ impl Subject {
 
     pub(super) fn name(&self) -> &str {
         match self {
-            Self::Value { name, .. } | Self::Tag(name) => name,
+            Self::Value { name, .. } | Self::Tag(name) | Self::Name(name, _) => name,
             Self::Topic(topic) => &topic.name,
         }
     }
@@ -77,6 +88,7 @@ impl Subject {
         match self {
             Self::Value { sought, .. } => sought.kind(),
             Self::Tag(_) => "tag",
+            Self::Name(..) => "name",
             Self::Topic(topic) => topic.kind.name(),
         }
     }
@@ -92,6 +104,7 @@ impl Subject {
             Self::Value { sought, .. } => Term::Value(sought.clone()),
             Self::Tag(name) => Term::Tag(name.clone()),
             Self::Topic(topic) => Term::Topic(topic.clone()),
+            Self::Name(_, phrase) => Term::Words(phrase.clone()),
         };
         self.cve().map(|id| Term::Value(Sought::read(id))).into_iter().chain([term]).collect()
     }

@@ -27,6 +27,8 @@ pub enum Pivot {
     Tag(String),
     /// A topic, as `KIND:NAME`.
     Topic(String),
+    /// Words in a title or text.
+    Name(String),
 }
 
 /// Makes and reads the links of one hub. It is cheap to clone.
@@ -67,6 +69,7 @@ impl Pivots {
             b'v' => Some(Pivot::Value(text)),
             b't' => Some(Pivot::Tag(text)),
             b'o' => Some(Pivot::Topic(text)),
+            b'n' => Some(Pivot::Name(text)),
             _ => None,
         }
     }
@@ -76,6 +79,7 @@ impl Pivots {
             Pivot::Value(text) => (b'v', text),
             Pivot::Tag(text) => (b't', text),
             Pivot::Topic(text) => (b'o', text),
+            Pivot::Name(text) => (b'n', text),
         };
         let mut bytes = vec![kind];
         bytes.extend_from_slice(Some(text.as_bytes()).filter(|text| text.len() <= TEXT_BYTES_MAX)?);
@@ -99,6 +103,11 @@ impl Page {
     /// The path of the page of a tag.
     pub fn tag_url(&self, tag: impl AsRef<str>) -> String {
         self.pivots.url(&Pivot::Tag(tag.as_ref().to_owned()))
+    }
+
+    /// The path of the page of a name that objects mention.
+    pub fn name_url(&self, name: impl AsRef<str>) -> String {
+        self.pivots.url(&Pivot::Name(name.as_ref().to_owned()))
     }
 
     /// The path of the page of a topic. `kind` is the name of its kind, such as `actor`.

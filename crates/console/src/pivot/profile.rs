@@ -40,7 +40,7 @@ pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: Field
     let profile = read(&viewer, &token, query.has("objects", "all").then_some(OBJECTS_MAX)).await?;
     // The index also finds hidden objects, and ruling one out takes a moment.
     pad_search(started).await;
-    let is_value = profile.kind != "tag" && TopicKind::named(&profile.kind).is_none();
+    let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();
     let page = viewer.page(Nav::Search, if is_value { defang(&profile.name) } else { profile.name.clone() });
     render(&ProfilePage {
         path: format!("/about/{token}"),
@@ -70,6 +70,7 @@ async fn read(viewer: &Viewer, token: &str, limit: Option<usize>) -> Result<Prof
         Pivot::Value(value) => request.value = Some(value),
         Pivot::Tag(tag) => request.tag = Some(tag),
         Pivot::Topic(topic) => request.topic = Some(topic),
+        Pivot::Name(name) => request.name = Some(name),
     }
     let context = viewer.context().clone();
     viewer.read(move |reader| Ok(profile(&context, reader, &request).map_err(ServiceError::from)?)).await

@@ -47,7 +47,11 @@ async fn words_give_pages_in_the_chosen_order_and_a_file_with_all_hits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_or_the_name_of_an_actor_leads_to_its_page() {
     let (_hub, browser) = start().await;
-    for (text, link) in [("host3.heron-mail[.]org", "Who saw it"), ("velvet heron", "Everything about this actor")] {
+    for (text, link) in [
+        ("host3.heron-mail[.]org", "Who saw it"),
+        ("velvet heron", "Everything about this actor"),
+        ("heron wave", "Everything about this name"),
+    ] {
         assert!(browser.post("/search", &[("text", text)]).await.text().contains(link), "{text}");
     }
     let unknown = browser.post("/search", &[("text", "other.heron-mail.org")]).await.text();

@@ -48,6 +48,8 @@ struct Answer {
     value: Option<LookupRow>,
     /// The topics that the text names and that some object has.
     topics: Vec<Topic>,
+    /// The text, if some object has its words in that order.
+    name: Option<String>,
 }
 
 pub(super) async fn newest(viewer: Viewer) -> PageResult {
@@ -84,7 +86,7 @@ pub(super) async fn find(viewer: Viewer, mut form: Fields) -> PageResult {
 
 impl Answer {
     fn to(context: &GatewayContext, reader: &Reader<'_>, request: &SearchRequest) -> Result<Self, AnalysisError> {
-        let mut answer = Self { found: search(context, reader, request)?, value: None, topics: Vec::new() };
+        let mut answer = Self { found: search(context, reader, request)?, value: None, topics: Vec::new(), name: None };
         if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
             return Ok(answer);
         }
@@ -93,10 +95,20 @@ impl Answer {
             answer.value = look_up(context, reader, &lookup)?.values.pop();
             return Ok(answer);
         }
-        for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, request.text.trim_matches('"'))) {
+        let finds = |request| {
+            search(context, reader, &SearchRequest { limit: Some(1), ..request }).map(|it| !it.hits.is_empty())
+        };
+        let name = request.text.trim_matches('"');
+        for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, name)) {
             let topics = vec![format!("{}:{}", topic.kind.name(), topic.name)];
-            let any = search(context, reader, &SearchRequest { topics, limit: Some(1), ..SearchRequest::default() })?;
-            answer.topics.extend((!any.hits.is_empty()).then_some(topic));
+            answer.topics.extend(finds(SearchRequest { topics, ..SearchRequest::default() })?.then_some(topic));
+        }
+        let is_plain = name.chars().all(|it| it.is_alphanumeric() || " -_.'".contains(it));
+        if is_plain
+            && !answer.found.hits.is_empty()
+            && finds(SearchRequest { text: format!("\"{name}\""), ..SearchRequest::default() })?
+        {
+            answer.name = Some(name.to_owned());
         }
         Ok(answer)
     }
