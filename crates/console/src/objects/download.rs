@@ -13,7 +13,7 @@ use cresset_interop::{Formats, short_name};
 use tokio::time::Instant;
 
 use super::naming::object_id;
-use crate::frame::{Fields, Form, PageError, PageResult, Viewer};
+use crate::frame::{Fields, PageError, PageResult, Viewer};
 
 /// The formats that objects convert to: media type, name in requests, and name for people.
 const CONVERSIONS: [(&str, &str, &str); 2] = [(MISP_MEDIA_TYPE, "misp", "MISP"), (STIX_MEDIA_TYPE, "stix", "STIX")];
@@ -26,19 +26,11 @@ pub(super) fn conversions(media_type: &str) -> Vec<(&'static str, &'static str)>
     CONVERSIONS.into_iter().filter(|(known, ..)| *known != media_type).map(|(_, name, label)| (name, label)).collect()
 }
 
-pub(super) async fn without_red(viewer: Viewer, Path(uuid): Path<String>, query: Fields) -> PageResult {
-    download(viewer, &uuid, query, false).await
-}
-
-/// Only a form opens TLP:RED.
-pub(super) async fn with_red(viewer: Viewer, Path(uuid): Path<String>, form: Form) -> PageResult {
-    download(viewer, &uuid, form.fields, true).await
-}
-
-async fn download(viewer: Viewer, uuid: &str, request: Fields, opens_red: bool) -> PageResult {
-    let (started, id, context) = (Instant::now(), object_id(uuid)?, viewer.context().clone());
+/// TLP:RED is never exported.
+pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: Fields) -> PageResult {
+    let (started, id, context) = (Instant::now(), object_id(&uuid)?, viewer.context().clone());
     let read = viewer.read(move |reader| {
-        let shown = if opens_red { reader.get(&id)? } else { reader.without_red().get(&id)? };
+        let shown = reader.without_red().get(&id)?;
         shown.map(|shown| file(context.access.formats(), shown, request.text("as"))).transpose()
     });
     let Some((name, content)) = read.await? else {

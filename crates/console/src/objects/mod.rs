@@ -23,6 +23,6 @@ pub(crate) fn routes() -> Router {
     Router::new()
         .route("/objects/{uuid}", get(object::show).post(object::open_red))
         .route("/objects/{uuid}/parts", get(object::parts).post(object::red_parts))
-        .route("/objects/{uuid}/download", get(download::without_red).post(download::with_red))
+        .route("/objects/{uuid}/download", get(download::download))
         .route("/objects/{uuid}/sightings", post(sightings::report))
 }

@@ -97,14 +97,14 @@ async fn an_operator_reports_sightings_and_takes_a_false_positive_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_download_is_marked_and_has_red_only_by_a_form() {
+async fn a_download_is_marked_and_never_has_red() {
     let hub = TestGateway::start().await;
     let (path, cleared) = (publish(&hub, event(1), None).await + "/download", browser(&hub, &[Right::Cleared]));
-    let (open, whole) = (cleared.get(&path).await, cleared.post(&path, &[]).await);
+    let open = cleared.get(&path).await;
     assert_eq!(open.header("content-disposition"), format!(r#"attachment; filename="TLP-GREEN_{EVENT}.misp.json""#));
     assert_eq!(open.json()["Event"]["Attribute"].as_array().unwrap().len(), 1);
-    assert!(whole.header("content-disposition").contains("TLP-RED_") && whole.text().contains("host1.bad.example"));
-    assert!(!browser(&hub, &[]).post(&path, &[]).await.text().contains("host1.bad.example"));
+    assert!(!open.text().contains("host1.bad.example"));
+    assert_eq!(cleared.post(&path, &[]).await.status, StatusCode::NOT_FOUND);
     assert_eq!(cleared.get(&format!("{path}?as=stix")).await.json()["type"], "bundle");
     assert!(cleared.get(&format!("{path}?as=pdf")).await.status.is_client_error());
 }
