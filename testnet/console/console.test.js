@@ -8,6 +8,7 @@ import { up } from "./network.js";
 import * as objects from "./objects.js";
 import * as pages from "./pages.js";
 import * as pivot from "./pivot.js";
+import * as search from "./search.js";
 import * as sharing from "./sharing.js";
 import * as signin from "./signin.js";
 import { populate } from "./traffic.js";
@@ -25,6 +26,8 @@ const TESTS = [
   duty.aWarningRingsAndIsAcknowledged,
   constituents.anAdvisoryNamesItsConstituentsInFiveClicks,
   sharing.searchFindsADefangedValue,
+  search.aCampaignIsFoundByItsNameInFourClicks,
+  search.aPastedListIsFiltered,
   pivot.anAddressTellsWhoSawItAndWithWhat,
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
   objects.aValueIsSightedDownloadedAndItsCopyDestroyed,

@@ -31,7 +31,7 @@ export async function anAdvisoryNamesItsConstituentsInFiveClicks({ browser, at }
   await page.goto("/");
   await press(page, /^Search$/, "link");
   await page.locator("main :is(textarea, input[type=search], input[type=text])").first().fill("CVE-2026-990042");
-  await press(page, /^Search$/);
+  await press(page, "Find objects");
   await press(page, TITLE, "link");
   await press(page, "Which constituents does this concern?", "link");
   const row = (name) => page.getByRole("row", { name }).innerText();

@@ -57,9 +57,12 @@ class Hub {
 }
 
 /** Starts the hubs of Austria, Luxembourg and Estonia with these accounts, each as `NAME OPTIONS`. */
-export async function up(...accounts) {
+export const up = (...accounts) => upWith(...accounts.map((account) => `--account=${account}`));
+
+/** The same with any options of `cresset-testnet up`. */
+export async function upWith(...options) {
   const directory = join(tmpdir(), `cresset-console-${process.pid}`);
-  const { hubs } = JSON.parse(await testnet("up", "--json", "--dir", directory, ...accounts.map((account) => `--account=${account}`)));
+  const { hubs } = JSON.parse(await testnet("up", "--json", "--dir", directory, ...options));
   const [at, lu, ee] = hubs.map((entry) => new Hub(directory, entry));
   return { at, lu, ee, down: () => testnet("down", "--dir", directory) };
 }

@@ -12,9 +12,10 @@ export async function searchFindsADefangedValue({ browser, at }) {
   await page.getByRole("button", { name: "Menu" }).press("Enter");
   await press(page, "Search", "link");
   await page.getByLabel("Values").fill("login.grid-portal[.]example\nunknown.example");
-  await press(page, "Search");
+  await press(page, "Search the list");
   assert.equal(new URL(page.url()).search, "", "sought values stay out of URLs");
   assert.match(await text(page), /1 of 2 values/);
+  await press(page, "login[.]grid-portal[.]example", "link");
   await press(page, "Phishing against grid operators", "link");
   assert.match(await text(page), /hxxps:\/\/grid-portal\[\.\]example/);
   assert.equal(await page.locator("a[href*=grid-portal]").count(), 0);

@@ -1,0 +1,40 @@
+// Searching by words.
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { close, press, signIn, text } from "./browser.js";
+import { inspect } from "./pages.js";
+import { event, publish } from "./traffic.js";
+
+export async function aCampaignIsFoundByItsNameInFourClicks({ browser, at, lu, ee }) {
+  const tags = ['misp-galaxy:threat-actor="Ember Vole"'];
+  const ids = [
+    await publish(ee, event("Nuitblanche: lures sent to rail operators", "green", [["domain", "rail.nuit-tickets.example"]], tags)),
+    await publish(lu, event("Opération NUÎTBLANCHE, new servers", "green", [["domain", "rail.nuit-tickets.example"]], tags)),
+  ];
+  await Promise.all(ids.map((id) => at.receive(id)));
+  const page = await signIn(browser, at, "analyst");
+  await page.getByLabel("Quick find").click();
+  await page.keyboard.type("nuitblanche");
+  await Promise.all([page.waitForEvent("load"), page.keyboard.press("Enter")]);
+  assert.equal(new URL(page.url()).search, "", "sought words stay out of URLs");
+  assert.match(await text(page), /2 objects/);
+  assert.deepEqual(await inspect(page, "search-words"), []);
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: "CSV" }).click()]);
+  assert.match(await readFile(await download.path(), "utf8"), /NUÎTBLANCHE/);
+  await press(page, "Everything about this", "link");
+  for (const fact of ["Estonia", "Luxembourg", "Ember Vole", "rail[.]nuit-tickets[.]example"]) assert.ok((await text(page)).includes(fact), fact);
+  await close(page);
+}
+
+export async function aPastedListIsFiltered({ browser, at }) {
+  const page = await signIn(browser, at, "analyst");
+  await page.goto("/search");
+  const unknown = Array.from({ length: 198 }, (_, n) => `192.0.2.${n + 2}:8443`);
+  await page.getByLabel("Values").fill([...unknown, "rail.nuit-tickets.example"].join("\n"));
+  await press(page, "Search the list");
+  assert.deepEqual(await inspect(page, "search-list"), []);
+  await press(page, /^Known/);
+  assert.match(await text(page), /rail\[\.\]nuit-tickets\[\.\]example\s+In 2 objects\s+EE, LU/);
+  assert.ok((await page.locator("main tbody tr").count()) < 10);
+  await close(page);
+}
