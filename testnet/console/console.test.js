@@ -9,6 +9,7 @@ import * as objects from "./objects.js";
 import * as pages from "./pages.js";
 import * as pivot from "./pivot.js";
 import * as search from "./search.js";
+import * as report from "./report.js";
 import * as sharing from "./sharing.js";
 import * as signin from "./signin.js";
 import { populate } from "./traffic.js";
@@ -20,6 +21,10 @@ const TESTS = [
   pages.hostileTextStaysText,
   pages.theSituationPrintsOnOnePage,
   pages.hiddenObjectsChangeNoPage,
+  report.everyFigureLeadsToItsObjects,
+  report.theReportIsOneMarkedFile,
+  report.whatHappenedOvernightIsOneClickAway,
+  report.theWeeklyReportIsSentInFiveClicks,
   pages.theMapShowsRecognisedBorders,
   duty.redOpensOnRequest,
   duty.aRequestIsAnswered,

@@ -11,6 +11,10 @@ async function allPages(page, ids) {
   const links = await page.locator("#menu a").evaluateAll((links) => links.map((link) => [link.textContent.toLowerCase(), link.pathname]));
   return {
     ...Object.fromEntries(links),
+    "situation-objects": "/situation/objects",
+    "situation-warnings": "/situation/warnings",
+    "situation-new": "/situation/new?hours=24",
+    "report-for-hubs": "/report?audience=hubs",
     alert: `/alerts/${ids.warning}`,
     "alert-sensor": `/alerts/${ids.sensor}`,
     "alert-overdue": `/alerts/${ids.overdue}`,
@@ -84,6 +88,8 @@ export async function hostileTextStaysText({ browser, at, ids }) {
     ["/", [HOSTILE[1]]],
     ["/inbox", [HOSTILE[1], HOSTILE[2]]],
     ["/alerts", [HOSTILE[1]]],
+    ["/situation/new?hours=24", [HOSTILE[0], HOSTILE[1]]],
+    ["/report", [HOSTILE[1]]],
     [`/alerts/${ids.hostileAlert}`, [...HOSTILE, "invoice\\u{202e}fdp.exe"]],
     [`/alerts/${ids.hostileAlert}/early-warning`, []],
     [`/alerts/requests/${ids.hostileRequest}`, [HOSTILE[2]]],
