@@ -29,9 +29,8 @@ export async function addConstituents({ at, ee }) {
 export async function anAdvisoryNamesItsConstituentsInFiveClicks({ browser, at }) {
   const page = await signIn(browser, at, "analyst");
   await page.goto("/");
-  await press(page, /^Search$/, "link");
-  await page.locator("main :is(textarea, input[type=search], input[type=text])").first().fill("CVE-2026-990042");
-  await press(page, "Find objects");
+  await page.getByLabel("Quick find").fill("CVE-2026-990042");
+  await Promise.all([page.waitForEvent("load"), page.getByLabel("Quick find").press("Enter")]);
   await press(page, TITLE, "link");
   await press(page, "Which constituents does this concern?", "link");
   const row = (name) => page.getByRole("row", { name }).innerText();
