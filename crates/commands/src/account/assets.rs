@@ -16,7 +16,7 @@ const ROUTE: &str = "/v1/accounts/assets";
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("entries").multiple(true).args(["network", "domain", "product", "from"])))]
 pub struct AssetsArguments {
-    /// Id of any account of the constituent, from `cresset account list`.
+    /// Name or id of any account of the constituent.
     account: String,
     /// A network, an address, a range such as 198.51.100.10-198.51.100.20, or an autonomous system such as AS64500.
     #[arg(long, value_name = "NETWORK,..", value_delimiter = ',')]

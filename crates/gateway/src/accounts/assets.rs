@@ -4,14 +4,12 @@
 //! a constituent's administrator adds has them from the start.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use cresset_interop::assets::{Asset, AssetKind, Assets};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::admin::account_id;
 use super::{Account, AccountAdmin, AccountError, AccountIndex};
 
 /// Assets as texts, one entry each.
@@ -153,8 +151,8 @@ fn changed(old: Option<&Assets>, order: AssetChange, given: BTreeSet<Asset>) -> 
     Ok(assets)
 }
 
-fn constituent<'i>(index: &'i AccountIndex, id: &str) -> Result<&'i Account, AccountError> {
-    let account = index.get(&account_id(id)?).map(Arc::as_ref).ok_or(AccountError::NotFound)?;
+fn constituent<'i>(index: &'i AccountIndex, name_or_id: &str) -> Result<&'i Account, AccountError> {
+    let account = index.named(name_or_id)?;
     if !account.is_constituent() {
         return Err(AccountError::invalid("only constituents have assets: give the id of a constituent's account"));
     }

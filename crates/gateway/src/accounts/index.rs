@@ -8,7 +8,7 @@ use cresset_interop::assets::Assets;
 use cresset_protocol::ids::{ObjectUuid, SpkiDigest, UnixSeconds};
 use rustls::pki_types::CertificateDer;
 
-use super::{Account, KeyDigest, KeyScope};
+use super::{Account, AccountError, KeyDigest, KeyScope};
 
 /// One state of the accounts. A copy shares the accounts themselves.
 #[derive(Clone, Debug, Default)]
@@ -67,6 +67,19 @@ impl AccountIndex {
     /// The assets of a constituent, if it has any.
     pub fn assets_of(&self, organisation: &ObjectUuid) -> Option<&Arc<Assets>> {
         self.assets.get(organisation)
+    }
+
+    /// The account with an id, or the only one with a name.
+    pub fn named(&self, name_or_id: &str) -> Result<&Account, AccountError> {
+        if let Some(account) = AccountId::parse(name_or_id).and_then(|id| self.get(&id)) {
+            return Ok(account);
+        }
+        let mut named = self.all().filter(|account| account.name == name_or_id);
+        match (named.next(), named.next()) {
+            (Some(account), None) => Ok(account),
+            (Some(_), Some(_)) => Err(AccountError::invalid("several accounts have this name: give its id")),
+            (None, _) => Err(AccountError::NotFound),
+        }
     }
 
     /// The constituents that have assets, by UUID. An `Arc` stays the same for as long as its assets do.
