@@ -1,18 +1,22 @@
 //! Objects by words and filters.
 
+use std::ops::ControlFlow;
+
 use askama::Template;
 use cresset_alerts::SECTORS;
 use cresset_analysis::AnalysisError;
 use cresset_analysis::lookup::{LookupRequest, LookupRow, look_up};
 use cresset_analysis::search::{HITS_MAX, SearchPage, SearchRequest, search};
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Reader, Timeline};
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_interop::observable::Sought;
 use cresset_interop::short_name;
 use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
 use cresset_interop::topic::{Topic, TopicKind};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
 use cresset_report::text::format_title;
 
 use super::{ask, export, file, reject};
@@ -22,6 +26,8 @@ use crate::ui::text::{country, number};
 
 /// Hits on a page.
 const ROWS: usize = 25;
+/// Objects with TLP:RED that the first page points to.
+const CLOSED_ROWS: usize = 3;
 /// The fields that select and order objects. Paging and exports send them again.
 const CONDITIONS: [&str; 9] = ["text", "countries", "sectors", "formats", "tlp", "since", "until", "sort", "red"];
 /// The kinds of topic for which a text is offered as a name.
@@ -40,6 +46,8 @@ struct WordsPage {
     formats: Options,
     labels: Options,
     answer: Option<Answer>,
+    /// UUID and arrival of the newest objects with TLP:RED, which the hits leave out.
+    closed: Vec<(String, UnixSeconds)>,
 }
 
 struct Answer {
@@ -81,7 +89,21 @@ pub(super) async fn find(viewer: Viewer, mut form: Fields) -> PageResult {
         }
         return file(found, export, SearchPage::to_csv);
     }
-    render_with(form.status(), &WordsPage::new(&viewer, form, answer))
+    let mut page = WordsPage::new(&viewer, form, answer);
+    if page.is_cleared && page.is_start() {
+        page.closed = viewer.read(|reader| Ok(newest_red(reader)?)).await?;
+    }
+    render_with(page.form.status(), &page)
+}
+
+/// It opens nothing, so no read is logged.
+fn newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
+    let mut found = Vec::new();
+    reader.timeline(&Timeline { tlps: vec![Tlp::Red], ..Timeline::default() }, CLOSED_ROWS, |listed, _| {
+        found.push((listed.handle.object.uuid.hyphenated(), listed.handle.stored));
+        Ok(if found.len() < CLOSED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
+    Ok(found)
 }
 
 impl Answer {
@@ -131,6 +153,7 @@ impl WordsPage {
             formats: or_any(sorted(formats.map(|name| (name.to_owned(), format_title(name))))),
             labels: or_any(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
             answer,
+            closed: Vec::new(),
         }
     }
 
