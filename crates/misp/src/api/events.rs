@@ -21,7 +21,7 @@ use super::params::Params;
 use super::read::pad_not_found;
 use super::streaming::stream;
 use super::{Api, ApiState, schemas};
-use crate::reader::{Drafts, EventReader, EventView, Listing, RelatedEvents};
+use crate::reader::{Drafts, EventReader, EventView, Listing};
 
 /// The events that the caller may see, indicators of other formats among them; with `minimal` those that a server that pulls
 /// gets, as it compares them.
@@ -86,12 +86,16 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
     };
     let is_metadata = is_true(params.fields.get("metadata"));
     let is_wanted = params.fields.get("includeEventCorrelations").is_none_or(|flag| is_true(Some(flag)));
-    let with_related = is_wanted && !is_pull && !is_metadata;
+    let with_related = is_wanted && !is_metadata;
     if is_pull && with_deleted && !with_sightings && !is_metadata {
         return super::pull::event(api, caller, Surface::Misp, name).await;
     }
     let find = move |reader: &EventReader<'_>| {
-        let event = if is_pull { reader.for_pull().event(name)? } else { reader.with_other_formats().current(name)? };
+        let event = if is_pull {
+            reader.for_pull().event(name)?
+        } else {
+            reader.with_other_formats().with_related(with_related).current(name)?
+        };
         let Some(mut event) = event else { return Ok(None) };
         let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
         // Servers pull annotations separately. A large event is written in portions, which cannot hold them.
@@ -101,14 +105,12 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
                 event.add_annotations(others);
             }
         }
-        let mut related = if with_related { reader.related(&event)? } else { RelatedEvents::default() };
         let mut sightings: SightingsByAttribute = seen.into_iter().collect();
         let change = move |portion: &mut ServedEvent| {
             if is_pull {
                 portion.leave_out_own_notes();
             }
             portion.add_sightings(&mut sightings);
-            related.add_to(portion);
             if !with_deleted {
                 portion.retain(|element| !is_true(element.get("deleted")));
                 portion.drop_other_deleted_elements();

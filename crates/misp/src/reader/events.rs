@@ -63,6 +63,8 @@ pub struct EventReader<'a> {
     pub(super) server_formats: Option<Arc<[EventFormat]>>,
     /// Whether its caller serves no attributes or objects.
     pub(super) is_brief: bool,
+    /// Whether published events get their `RelatedEvent` while they are open.
+    pub(super) adds_related: bool,
 }
 
 impl Events {
@@ -119,6 +121,7 @@ impl Events {
             of_annotations: false,
             server_formats: None,
             is_brief: false,
+            adds_related: false,
         }
     }
 

@@ -91,7 +91,12 @@ impl<'a> EventReader<'a> {
         if !self.is_event(handle)? {
             return Ok(None);
         }
-        let event = self.objects.open(handle)?.and_then(|authorised| self.render(authorised));
+        let Some(authorised) = self.objects.open(handle)? else { return Ok(None) };
+        let related = self.adds_related.then(|| self.related_to(&authorised)).transpose()?;
+        let mut event = self.render(authorised);
+        if let (Some(EventView::Small(event)), Some(mut related)) = (&mut event, related) {
+            related.add_to(event);
+        }
         Ok(event.map(|event| event.with_local_tags(self.local_tags_of(&handle.object.uuid))))
     }
 

@@ -1,11 +1,14 @@
 //! MISP's `RelatedEvent`, from the hub's correlation.
 
+use cresset_hub::access::AuthorisedView;
 use cresset_interop::misp::server::ServedEvent;
 use cresset_provenance::StoreError;
 use serde_json::{Map, Value, json};
 
 use super::{EventReader, EventView};
 
+/// An event with more units comes in portions, so correlating it would be wasted.
+const UNITS_MAX: usize = 10_000;
 /// What MISP tells of a related event.
 const FIELDS: [&str; 13] = [
     "id",
@@ -28,14 +31,30 @@ const FIELDS: [&str; 13] = [
 pub(crate) struct RelatedEvents(Vec<Value>);
 
 impl EventReader<'_> {
-    /// The events that are related to the published version of one. A large event gets none: its lists are written in portions.
+    /// The same reader, whose published events come with their `RelatedEvent` if `adds_related`. That needs no second opening.
+    pub(crate) fn with_related(&self, adds_related: bool) -> Self {
+        Self { adds_related, ..self.clone() }
+    }
+
+    /// The events that are related to the published version of one that is rendered already. A large event gets none: its lists are
+    /// written in portions.
     pub(crate) fn related(&self, event: &EventView) -> Result<RelatedEvents, StoreError> {
-        let (reader, mut related) = (self.with_other_formats(), RelatedEvents::default());
+        let reader = self.with_other_formats();
         let handle = if matches!(event, EventView::Small(_)) { reader.handle(event.uuid())? } else { None };
-        // What TLP:RED relates is left out, so that one request is one entry in the reading log.
-        let quiet = reader.objects.without_red();
-        let Some(shown) = handle.map_or(Ok(None), |handle| quiet.open(&handle))? else { return Ok(related) };
-        for hit in quiet.related(&shown, &self.events.benign.guard())?.hits {
+        // Without TLP:RED, so that one request is one entry in the reading log.
+        let shown = handle.map_or(Ok(None), |handle| reader.objects.without_red().open(&handle))?;
+        shown.map_or_else(|| Ok(RelatedEvents::default()), |shown| self.related_to(&shown))
+    }
+
+    pub(super) fn related_to(&self, shown: &AuthorisedView) -> Result<RelatedEvents, StoreError> {
+        let mut related = RelatedEvents::default();
+        if shown.view().units().len() > UNITS_MAX {
+            return Ok(related);
+        }
+        // Being the author of this event shows nothing more of others.
+        let objects = self.objects.as_author(false).of_all_formats().without_red();
+        let reader = Self { objects, adds_related: false, ..self.clone() };
+        for hit in reader.objects.related(shown, &self.events.benign.guard())?.hits {
             let handle = &hit.object.handle;
             let Some(line) = (if reader.covers(&handle.object.uuid) { reader.index_line(handle)? } else { None })
             else {
