@@ -13,7 +13,7 @@ use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::{Class, Order};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::{Value, json};
 
@@ -141,7 +141,7 @@ async fn each_figure_leads_to_its_objects_and_titles_stay_text() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_audience_may_not_have_changes_no_byte() {
     let bench = Bench::start().await;
-    let cve = json!({ "type": "vulnerability", "value": "CVE-2024-3094" });
+    let cve = json!({ "type": "vulnerability", "value": "CVE-2024-3094", "to_ids": false });
     bench.publish(1, "Grid", &["tlp:green", ENERGY], vec![domain("a", &[]), cve.clone()]).await;
     let kev = json!({ "catalogVersion": "2024.04.01", "dateReleased": "2024-04-01T00:00:00.000Z", "count": 1,
         "vulnerabilities": [{ "cveID": "CVE-2024-3094", "vendorProject": "XZ", "product": "Utils", "dateAdded": "2024-04-01" }] });
@@ -195,6 +195,13 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     tokio::task::block_in_place(add).unwrap();
 
     let (reports, request) = (reports(&peer), ReportRequest { assessment: "Watch the grid.".into(), ..shared() });
+    // The peer has the objects but not yet the log, which says who else was given them.
+    assert_eq!(reports.report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
+    tokio::task::block_in_place(|| {
+        let origin = &bench.hub.context.publisher.log;
+        let entries = origin.store.logs.entries(&origin.id, 0..u64::MAX).unwrap();
+        peer.publisher.log.store.logs.commit_mirror(&origin.id, LeafIndex(0), &entries, None, &[]).unwrap();
+    });
     let report = reports.report(bench.reader.clone(), &request, WAIT).await.unwrap();
     assert_eq!((report.campaigns.total, report.overlaps.total), (1, 1), "{report:?}");
     assert_eq!(report.campaigns.entries[0].spread.countries, ["AT", "LU"]);
