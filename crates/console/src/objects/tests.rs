@@ -25,7 +25,8 @@ fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
 async fn publish(hub: &TestGateway, document: impl Into<Vec<u8>>, label: Option<&str>) -> String {
     let (to, label) = (Some("LU".to_owned()), label.map(str::to_owned));
     let query = PublishQuery { to, label, hold_s: Some(0), ..PublishQuery::default() };
-    format!("/objects/{}", hub.publish_with(document, query).await.unwrap().objects[0].uuid)
+    let answer = hub.context.publisher.publish_file(Some(1_001), document.into(), query).await.unwrap();
+    format!("/objects/{}", answer.objects[0].uuid)
 }
 
 fn attribute(number: usize) -> String {
