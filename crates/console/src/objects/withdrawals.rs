@@ -9,6 +9,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 use cresset_api::withdrawals::{CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS};
+use cresset_hub::access::Reader;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
@@ -88,7 +89,7 @@ async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> P
     let draw = viewer.read(move |reader| {
         if let Some(object) = form.parse("object", uuid).filter(|_| person.may_act()) {
             let hub = person.context().hub.id();
-            if let Some(named) = Named::new(reader, &object)?.filter(|named| named.handle.origin == hub) {
+            if let Some(named) = name(&register, reader, &object)?.filter(|named| named.handle.origin == hub) {
                 let page = person.page(Nav::Withdrawals, "Withdraw this object?");
                 return render_with(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named });
             }
@@ -98,7 +99,7 @@ async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> P
         }
         let (list, mut names) = (register.list(reader, LISTED)?, BTreeMap::new());
         for object in list.own.iter().map(|one| &one.object).chain(list.received.iter().map(|one| &one.object)) {
-            names.extend(Named::new(reader, &object_id(object)?)?.map(|named| (object.clone(), named)));
+            names.extend(name(&register, reader, &object_id(object)?)?.map(|named| (object.clone(), named)));
         }
         render_with(form.status(), &ListPage { page: person.page(Nav::Withdrawals, "Withdrawals"), form, list, names })
     });
@@ -125,13 +126,14 @@ async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }
 async fn show(State(register): Register, viewer: Viewer, Path(object): Path<String>, form: Fields) -> PageResult {
     let (object, person) = (object_id(&object)?, viewer.clone());
     let draw = viewer.read(move |reader| {
-        let named = Named::new(reader, &object)?;
+        let named = name(&register, reader, &object)?;
         let page = person.page(Nav::Withdrawals, named.as_ref().map_or(DESTROYED, |named| &named.title));
         if let Some(withdrawal) = register.own(reader, &object)? {
             return render_with(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
         }
         let withdrawal = register.received(reader, &object)?.ok_or_else(PageError::not_found)?;
-        let all = named.as_ref().map_or(Ok(Vec::new()), |named| to_unblock(person.context(), reader, &named.handle))?;
+        let readable = named.as_ref().filter(|_| withdrawal.here.state != CopyState::Held);
+        let all = readable.map_or(Ok(Vec::new()), |named| to_unblock(person.context(), reader, &named.handle))?;
         let pager = Pager::new(&form, all.len(), false);
         let values = all.get(pager.range()).unwrap_or_default().to_vec();
         render_with(form.status(), &ReceivedPage { page, form, withdrawal, named, values, pager })
@@ -159,6 +161,15 @@ async fn destroy(
         }
     }
     show(state, viewer, path, form).await
+}
+
+/// A withdrawn copy under a legal hold is not named: it keeps even what has been erased.
+fn name(register: &WithdrawalRegister, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<Named>, PageError> {
+    let Some(mut named) = Named::new(reader, object)? else { return Ok(None) };
+    if named.handle.is_withdrawn && register.is_held(object)? {
+        named.title = "Object under legal hold".to_owned();
+    }
+    Ok(Some(named))
 }
 
 impl ListPage {

@@ -89,6 +89,11 @@ impl WithdrawalRegister {
         Ok(self.recalls.received(cases)?.pop())
     }
 
+    /// Whether an object is under a legal hold.
+    pub(crate) fn is_held(&self, object: &ObjectUuid) -> Result<bool, ServiceError> {
+        Ok(self.withdrawals.legal_hold(object)?.is_some())
+    }
+
     /// Destroys this hub's copy of a withdrawn object that the reader could see.
     pub(crate) fn destroy(
         &self,
