@@ -125,9 +125,7 @@ async fn red_opens_only_on_request_and_into_the_reading_log() {
     let (person, auditor) = (bench.person(&[Cleared]).await, bench.sign_in(AccountKind::Auditor, &[]).await);
     bench.publish(event(1, "red", &[""]), 0).await;
     let (object, contribution) = (format!("/objects/{}", uuid(1)), bench.contribute(2, "red"));
-    let newest = person.get("/search").await.text();
-    assert!(newest.contains("except TLP:RED") && !newest.contains(&uuid(1)) && !newest.contains("Campaign &#60;"));
-    for path in ["/release", &object, &format!("{object}?open=yes"), &format!("{contribution}?open=yes")] {
+    for path in ["/search", "/release", &object, &format!("{object}?open=yes"), &format!("{contribution}?open=yes")] {
         let page = person.get(path).await.text();
         assert!(page.contains("Opens on request") && !page.contains("Campaign") && !page.contains("host"), "{path}");
     }
