@@ -24,8 +24,8 @@ pub enum Nav {
 
 /// The entries under their headings.
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
-    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Report]),
-    ("Share", &[Nav::Search, Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
+    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Search, Nav::Report]),
+    ("Share", &[Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
     ("Operate", &[Nav::Health, Nav::Connections, Nav::Accounts, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
 

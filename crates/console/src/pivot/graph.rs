@@ -16,8 +16,8 @@ const FEATURES_MAX: usize = 8;
 const ROW: usize = 38;
 const TOP: usize = 24;
 /// Characters that fit into a box where the graph is narrowest.
-const FEATURE_CHARS: usize = 27;
-const TITLE_CHARS: usize = 32;
+const FEATURE_CHARS: usize = 33;
+const TITLE_CHARS: usize = 39;
 
 /// The object, what it shares, and the objects that share it, in three columns.
 pub(super) struct Graph {
