@@ -51,7 +51,7 @@ describe("the console", () => {
   before(async () => {
     Object.assign(world, await up("analyst --kind person"));
     world.browser = await launch();
-    world.ids = { ...(await populate(world)), ...(await pivot.reportCampaign(world)) };
+    world.ids = { ...(await populate(world)), ...(await pivot.reportCampaign(world)), ...(await constituents.addConstituents(world)) };
   });
   after(async () => {
     await world.browser?.close();

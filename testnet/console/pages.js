@@ -102,7 +102,13 @@ export async function hostileTextStaysText({ browser, at, ids }) {
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${path} scrolls sideways`);
   }
   await page.locator("main textarea").fill(`hostile.example\n${HOSTILE[1]}`);
-  await press(page, "Search");
+  await press(page, "Search the list");
+  await check([HOSTILE[1]]);
+  await press(page, "hostile[.]example", "link");
+  await check([HOSTILE[0]]);
+  await page.goto("/search");
+  await page.getByLabel("Words or a value").fill("hostile onerror");
+  await press(page, "Find objects");
   await check([HOSTILE[0]]);
   await close(page);
 }
