@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
+use cresset_interop::intake::decode;
 use data_encoding::HEXLOWER;
 
 use crate::CommandError;
@@ -24,6 +25,13 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
         return Err(CommandError::TooLong { path: path.to_owned(), bytes_max });
     }
     Ok(bytes)
+}
+
+/// Reads a list as editors and shells save it: in UTF-8 or UTF-16, with any line ends.
+pub(crate) fn read_list(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
+    let bytes = decode(read(path, bytes_max)?, bytes_max)
+        .map_err(|error| CommandError::input(path, error.to_string(), "save the list as a text file in UTF-8"))?;
+    Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Like [`read`], but says what the file is if it is recognisably not the wanted kind.
@@ -59,4 +67,24 @@ fn write_as(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
     let at = |source| CommandError::file(path, source);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path).map_err(at)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_read_as_windows_saves_it_and_an_archive_is_refused() {
+        let list = |bytes: &[u8]| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(file.path(), bytes).unwrap();
+            read_list(file.path(), 1_024)
+        };
+        let text = "\u{feff}192.0.2.1\r\nm\u{fc}ller.example\r192.0.2.2\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), utf16.as_slice()] {
+            assert_eq!(list(bytes).unwrap(), "192.0.2.1\nm\u{fc}ller.example\n192.0.2.2\n");
+        }
+        assert!(list(b"PK\x03\x04....").unwrap_err().to_string().contains("archive"));
+    }
 }

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use cresset_hub::inputs::{INPUT_LIST_BYTES_MAX, Inputs};
-use cresset_interop::intake::decode;
 
 use crate::{CommandError, files};
 
@@ -55,10 +54,8 @@ pub(crate) fn list_of(file: &Path) -> PathBuf {
 }
 
 fn read_list(path: &Path) -> Result<Inputs, CommandError> {
-    let invalid = |cause: String| CommandError::input(path, cause, HINT);
-    let text = decode(files::read(path, INPUT_LIST_BYTES_MAX)?, INPUT_LIST_BYTES_MAX);
-    let text = text.map_err(|error| invalid(error.to_string()))?;
-    String::from_utf8_lossy(&text).parse::<Inputs>().map_err(|error| invalid(error.to_string()))
+    let text = files::read_list(path, INPUT_LIST_BYTES_MAX)?;
+    text.parse::<Inputs>().map_err(|error| CommandError::input(path, error.to_string(), HINT))
 }
 
 #[cfg(test)]

@@ -73,8 +73,7 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
     }
     let mut values = arguments.values.clone();
     if let Some(file) = &arguments.file {
-        let list = files::read(file, LIST_BYTES_MAX)?;
-        let list = String::from_utf8_lossy(&list);
+        let list = files::read_list(file, LIST_BYTES_MAX)?;
         values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
     }
     let mut answer = SearchAnswer { values: Vec::new(), indexing: false };

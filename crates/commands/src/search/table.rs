@@ -13,10 +13,10 @@ use crate::output::table::Table;
 use crate::{Outcome, Output, files};
 
 pub(super) fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
-    let list = arguments.file.as_deref().map(|file| files::read(file, LIST_BYTES_MAX)).transpose()?.unwrap_or_default();
+    let list = arguments.file.as_deref().map(|file| files::read_list(file, LIST_BYTES_MAX)).transpose()?;
     let request = LookupRequest {
         values: arguments.values.clone(),
-        text: String::from_utf8_lossy(&list).into_owned(),
+        text: list.unwrap_or_default(),
         export: arguments.csv.then_some(Export::Csv),
     };
     let table: LookupTable = client.post(VALUES_ROUTE, &AsAccount { account: arguments.account.clone(), request })?;
