@@ -16,7 +16,7 @@ const LINES_MAX: usize = 2_000_000;
 pub struct Rows {
     /// The headings. Without them, each row has its whole line as one cell.
     pub header: Option<Row>,
-    /// The rows that are neither empty nor begin with `# `. None has more cells than the header.
+    /// The rows that are not empty, a comment that begins with `# `, or the fence of a Markdown block. None has more cells than the header.
     pub rows: Vec<Row>,
 }
 
@@ -39,7 +39,7 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
     if lines.len() > LINES_MAX {
         return Err(IntakeError::new(format!("it has more than {LINES_MAX} lines"), "split the file"));
     }
-    let is_blank = |line: &str| line.trim().is_empty() || line.starts_with("# ");
+    let is_blank = |line: &str| line.trim().is_empty() || line.starts_with("# ") || line.starts_with("```");
     let filled = (1..).zip(lines.iter().copied()).filter(|(_, line)| !is_blank(line));
     let Some((separator, header)) = find_header(filled.clone(), is_heading) else {
         let rows = filled.map(|(line, text)| Row { line, cells: vec![text.trim().to_owned()] });
