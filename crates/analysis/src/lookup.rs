@@ -119,6 +119,11 @@ pub fn values_in(text: &str) -> Vec<String> {
     distinct(text.lines().flat_map(values_of_line), usize::MAX)
 }
 
+/// Whether a value is read as plain text, not as an address, a domain, a hash or the like.
+pub fn is_text(value: &str) -> bool {
+    Sought::read(value).kind() == "text"
+}
+
 /// What a value is read as, and the terms of which an object with it has one.
 pub fn value_terms(value: &str) -> (&'static str, Vec<Term>) {
     let sought = Sought::read(value);
@@ -188,7 +193,7 @@ impl LookupTable {
 }
 
 fn values_of_line(line: &str) -> Vec<String> {
-    let (line, is_text) = (line.trim(), |value: &str| Sought::read(value).kind() == "text");
+    let line = line.trim();
     let words: Vec<&str> = line.split([' ', '\t', ',', ';']).filter(|word| !word.is_empty()).collect();
     if words.len() <= 1 || !is_text(line) {
         vec![line.trim_end_matches([',', ';']).to_owned()]

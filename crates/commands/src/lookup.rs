@@ -1,6 +1,7 @@
 //! `cresset lookup`: all that is known about one value, tag or topic.
 
 use clap::{ArgGroup, Args};
+use cresset_analysis::lookup::is_text;
 use cresset_analysis::profile::{Profile, ProfileRequest, ProfileVerdict};
 use cresset_api::client::Client;
 use cresset_api::pivot::PROFILE_ROUTE;
@@ -43,6 +44,10 @@ pub fn run(client: &Client, arguments: &LookupArguments, output: Output) -> Outc
     };
     let profile: Profile = client.post(PROFILE_ROUTE, &AsAccount { account: account.clone(), request })?;
     output.print(&profile, text);
+    let is_name = topic.is_some() || value.as_deref().is_some_and(is_text);
+    if is_name && profile.verdict == ProfileVerdict::Unknown && !output.json {
+        eprintln!("hint: to find a name in titles, texts and synonyms, use `cresset lookup --name WORDS`");
+    }
     Ok(match (profile.verdict, profile.coverage.incomplete) {
         (ProfileVerdict::Unknown, false) => ExitCode::NotFound,
         (ProfileVerdict::Unknown, true) => ExitCode::Integrity,
@@ -54,7 +59,8 @@ fn text(profile: &Profile) -> String {
     let mut reporters = Table::new(4);
     for one in &profile.reporters {
         let objects = if one.objects == 1 { "1 object".to_owned() } else { format!("{} objects", one.objects) };
-        let times = format!("{} to {}", time(one.first), time(one.last));
+        let times =
+            if one.first == one.last { time(one.first) } else { format!("{} to {}", time(one.first), time(one.last)) };
         reporters.row([&objects, &times, &reporter(one.country.as_deref(), one.organisation.as_deref())]);
     }
     let mut sightings = Table::new(4);

@@ -48,6 +48,10 @@ fn hit(hit: &RelatedObject) -> String {
         let name = if number == 0 { "shares" } else { "" };
         facts.row([name, &format!("{} ({}, in {} objects)", reason.name, reason.kind, reason.objects)]);
     }
+    let unnamed = (hit.shared_values + hit.shared_techniques).saturating_sub(hit.reasons.len());
+    if unnamed > 0 {
+        facts.row(["", &format!("and {unnamed} more")]);
+    }
     format!("\n{}", facts.render())
 }
 

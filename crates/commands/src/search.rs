@@ -6,6 +6,7 @@ mod table;
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_analysis::lookup::is_text;
 use cresset_api::client::Client;
 use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder};
 use cresset_api::search::{SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
@@ -104,6 +105,9 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
         let explained: String = printed.explanations.iter().map(search::explanation).collect();
         format!("{}{explained}{warning}", search::text(&printed.response.found))
     });
+    if !is_found && !output.json && arguments.values.iter().any(|value| is_text(value)) {
+        eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
+    }
     Ok(match (is_found, unreadable_objects) {
         (true, _) => ExitCode::Ok,
         (false, 0) => ExitCode::NotFound,
