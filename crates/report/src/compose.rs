@@ -181,7 +181,7 @@ fn withdrawals(
             continue;
         }
         let class = opener.context.withdrawals.class_of(&fact.uuid)?;
-        // The other classes ask holders to destroy the content, and other hubs must not be sent again what its owner took back.
+        // The other classes ask holders to destroy the content, and other hubs must not be sent again what its owner withdrew.
         let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
         let opened = if has_title { opener.open_withdrawn(&fact.uuid)? } else { None };
         let country = opener.countries.get(fact.source.hub).map(str::to_owned);

@@ -158,7 +158,7 @@ pub struct Vulnerability {
     pub spread: Spread,
 }
 
-/// An object that its owner took back.
+/// An object that its owner withdrew.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Withdrawal {
     /// It has its title only if it was withdrawn as an error, and the report is not for other hubs.
