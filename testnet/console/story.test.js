@@ -36,7 +36,7 @@ it("the story can be followed to its end", async (test) => {
 
   await press(page, EVENT, "link");
   await look("event", /Frost Marten[^]*calls a known server/);
-  await press(page, "203[.]0[.]113[.]77", "link");
+  await press(page, "203[.]0[.]113[.]250", "link");
   await look("address", /Estonia[^]*Luxembourg/);
   await find("coldspark");
   await look("search", /Coldspark: /);

@@ -9,7 +9,7 @@ use super::write;
 use crate::hub::Hub;
 
 const CVE: &str = "CVE-2026-990077";
-const COMMAND_SERVER: &str = "203.0.113.77";
+const COMMAND_SERVER: &str = "203.0.113.250";
 const COMMAND_DOMAIN: &str = "sync.grid-maintenance.example";
 const WEB_SHELL: &str = "5d2c0a4f1b7e93c86a1f04d7e2b95c3870a6e1d4f92b3c5e8a07d61f4b2c9e35";
 const GATEWAY: &str = "cpe:2.3:o:example:vpn_gateway";
