@@ -12,7 +12,7 @@ pub struct Audience {
 }
 
 /// What decides whether a unit is in a report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Label {
     tlp: Tlp,
     pub(crate) pap: Pap,

@@ -4,15 +4,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::clean;
 use cresset_interop::indicator::indicators;
 use cresset_interop::topic::topics;
 
-use crate::activity::fact::Fact;
-use crate::activity::term::{Key, Kind, group, hash};
+use crate::activity::term::{Key, Kind, hash};
+use crate::activity::{Counted, Entry};
 use crate::inputs::{Opened, Opener, Used};
 use crate::model::{Campaign, Overlap, Section, Spread, Vulnerability};
 use crate::selection::Selection;
@@ -28,7 +27,7 @@ const CANDIDATES_MAX: usize = 500;
 /// More countries first, then more objects; then a hash, so that the order is total.
 type Rank = (Reverse<usize>, Reverse<usize>, u64);
 
-/// Some objects, by their position in the period, and the keys that they and no others have.
+/// Some objects, by their place in the count, and the keys that they and no others have.
 struct Candidate {
     objects: Vec<u32>,
     keys: Vec<Key>,
@@ -45,7 +44,7 @@ struct Ranking {
 /// The comparison of the objects of a period.
 pub(crate) struct Common<'a> {
     opener: &'a Opener<'a>,
-    facts: &'a [Arc<Fact>],
+    counted: &'a Counted,
     period: &'a Selection,
     topics: Ranking,
     values: Ranking,
@@ -87,35 +86,31 @@ impl Ranking {
 }
 
 impl<'a> Common<'a> {
-    /// Compares the objects of a period, oldest first. `is_exploited` is asked once about each CVE id.
+    /// Compares the objects of a period. `is_exploited` is asked once about each CVE id.
     pub(crate) fn of(
         opener: &'a Opener<'a>,
-        facts: &'a [Arc<Fact>],
+        counted: &'a Counted,
         period: &'a Selection,
         is_exploited: impl Fn(&str) -> bool,
     ) -> Self {
-        let (audience, now) = (period.audience, opener.now);
-        let origins: Vec<Option<&str>> = facts.iter().map(|fact| opener.countries.get(fact.source.hub)).collect();
+        let places = counted.arrived(&period.span);
         let (mut topics, mut values, mut exploited) = <(Ranking, Ranking, Ranking)>::default();
-        let pairs = || {
-            let numbered = facts.iter().zip(0u32..);
-            numbered.flat_map(move |(fact, number)| fact.keys(audience, now).map(move |key| (key, number)))
-        };
-        group(pairs, |key, objects| {
-            let countries = || {
-                let mut countries = BTreeSet::new();
-                countries.extend(objects.iter().filter_map(|number| *origins.get(*number as usize)?));
-                countries.len()
-            };
+        for postings in counted.postings.by_key() {
+            let objects = &counted.holders(postings, &places, period.audience, opener.now);
+            let Some(key) = postings.first().filter(|_| !objects.is_empty()).map(|it| it.term.key()) else { continue };
+            let countries = || countries_of(opener, counted, objects).len();
+            // Not of their places, which depend on objects that the audience may not have.
+            let identity =
+                || hash(&Vec::from_iter(objects.iter().filter_map(|it| Some(counted.live.get(*it as usize)?.id))));
             let crossing = || (objects.len() > 1).then(countries).filter(|countries| *countries > 1);
             match key.kind() {
                 Kind::Vulnerability if is_exploited(&key.cve()) => exploited.add(countries(), !key.0, key, objects),
                 Kind::Vulnerability => {}
                 Kind::Topic => crossing().into_iter().for_each(|count| topics.add(count, key.0, key, objects)),
-                Kind::Value => crossing().into_iter().for_each(|count| values.add(count, hash(&objects), key, objects)),
+                Kind::Value => crossing().into_iter().for_each(|count| values.add(count, identity(), key, objects)),
             }
-        });
-        Self { opener, facts, period, topics, values, exploited }
+        }
+        Self { opener, counted, period, topics, values, exploited }
     }
 
     pub(crate) fn campaigns(&self, used: &mut Used) -> Result<Section<Campaign>, ServiceError> {
@@ -136,7 +131,7 @@ impl<'a> Common<'a> {
     pub(crate) fn overlaps(&self, used: &mut Used) -> Result<Section<Overlap>, ServiceError> {
         let guard = self.opener.context.publisher.benign.guard();
         self.values.section(LISTED_MAX, |candidate| {
-            let Some(fact) = self.objects(candidate).next() else { return Ok(None) };
+            let Some(Entry { fact, .. }) = self.objects(candidate).next() else { return Ok(None) };
             let Some(Opened { view, schema, .. }) = self.opener.open(&fact.uuid)? else { return Ok(None) };
             let (keys, mut found) = (candidate.keys.iter().collect::<HashSet<_>>(), BTreeMap::new());
             for indicator in indicators(schema, &view) {
@@ -168,24 +163,32 @@ impl<'a> Common<'a> {
     }
 
     /// Newest first.
-    fn objects(&self, candidate: &Candidate) -> impl Iterator<Item = &Arc<Fact>> {
-        candidate.objects.iter().rev().filter_map(|number| self.facts.get(*number as usize))
+    fn objects(&self, candidate: &Candidate) -> impl Iterator<Item = &Entry> {
+        candidate.objects.iter().rev().filter_map(|number| self.counted.live.get(*number as usize))
     }
 
     /// The newest object of each of a few countries.
     fn examples(&self, candidate: &Candidate) -> Result<Vec<Opened<'a>>, ServiceError> {
         let mut countries = BTreeSet::new();
-        let newest =
-            self.objects(candidate).filter(|fact| countries.insert(self.opener.countries.get(fact.source.hub)));
-        newest.take(EXAMPLES_MAX).filter_map(|fact| self.opener.open(&fact.uuid).transpose()).collect()
+        let hub = |entry: &Entry| self.counted.classes.get(entry.class)?.source.hub;
+        let newest = self.objects(candidate).filter(|entry| countries.insert(self.opener.countries.get(hub(entry))));
+        newest.take(EXAMPLES_MAX).filter_map(|entry| self.opener.open(&entry.fact.uuid).transpose()).collect()
     }
 
     fn spread(&self, candidate: &Candidate, key: Key, examples: &[Opened<'_>], used: &mut Used) -> Spread {
-        let countries = self.objects(candidate).filter_map(|fact| self.opener.countries.get(fact.source.hub));
         Spread {
-            countries: countries.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect(),
+            countries: countries_of(self.opener, self.counted, &candidate.objects)
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
             objects: self.period.of_term(key).figure(candidate.objects.len() as u64),
             examples: examples.iter().map(|opened| used.name(opened)).collect(),
         }
     }
+}
+
+fn countries_of<'a>(opener: &Opener<'a>, counted: &Counted, objects: &[u32]) -> BTreeSet<&'a str> {
+    let mut countries = BTreeSet::new();
+    countries.extend(objects.iter().filter_map(|object| opener.countries.get(counted.class_of(*object)?.source.hub)));
+    countries
 }

@@ -45,7 +45,7 @@ pub(crate) fn compose(
     let Scope { first_day, last_day, audience, assessment, label } = scope;
     let (hub, countries, now, days) = (&opener.context.hub, opener.countries, opener.now, last_day + 1 - first_day);
     let period = Selection::default().during(first_day * DAY_S..(last_day + 1) * DAY_S).for_audience(audience);
-    let history = counted.days_for(audience, period.span.end, now);
+    let history = counted.daily(Some(audience), last_day + 1, now);
     let bursts = Bursts::find(&history, countries, last_day, (days as usize / 7).max(1), &period);
     let recent = history.partition_point(|count| count.day + days < first_day);
     let counts = history.get(recent..).unwrap_or_default();
@@ -55,9 +55,8 @@ pub(crate) fn compose(
     let drawn_on = if bursts.judged_weeks > 0 { history.as_slice() } else { counts };
     drawn_on.iter().for_each(|count| used.count(count.tlp, count.pap));
 
-    let facts = counted.arrived(&period.span);
     let known = |id: &str| catalogue.lookup(&CveId::read(id)?).known();
-    let common = Common::of(opener, facts, &period, |id| known(id).is_some());
+    let common = Common::of(opener, counted, &period, |id| known(id).is_some());
     let (campaigns, overlaps) = (common.campaigns(&mut used)?, common.overlaps(&mut used)?);
     let vulnerabilities = common.vulnerabilities(&mut used, |id| known(id).map(remark).unwrap_or_default())?;
     let added =
@@ -66,8 +65,9 @@ pub(crate) fn compose(
     let warnings = warnings(opener, alerts, &mut used)?;
     let (withdrawn, withdrawals) = withdrawals(opener, counted, &period.withdrawn(), &mut used)?;
 
-    let lacking = facts.iter().filter(|fact| fact.lacks_terms && fact.seen(Some(audience), now).is_some());
-    let lacking = lacking.map(|fact| fact.time.0 / DAY_S).max().map(|day| {
+    let classes = counted.classes_on(first_day..last_day + 1);
+    let lacking = classes.filter(|(_, class, _)| class.lacks_terms && class.seen(Some(audience), now).is_some());
+    let lacking = lacking.map(|(day, ..)| day).max().map(|day| {
         format!("There were too many values to compare all: some of those up to {} were left out.", text::date(day))
     });
     let outdated = catalogue.warning(UnixSeconds(now)).filter(|_| catalogue.is_loaded()).map(text::sentence);

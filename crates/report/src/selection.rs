@@ -11,7 +11,7 @@ use url::form_urlencoded;
 
 use crate::activity::fact::Fact;
 use crate::activity::term::Key;
-use crate::activity::{Counted, Countries};
+use crate::activity::{Counted, Countries, Entry};
 use crate::audience::Audience;
 use crate::text;
 
@@ -185,19 +185,36 @@ impl Selection {
         countries: &'c Countries,
         now: u64,
     ) -> impl Iterator<Item = (&'c Arc<Fact>, u32)> {
-        let facts = if self.is_withdrawn { counted.withdrawn(&self.span) } else { counted.arrived(&self.span) };
         let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
         let sectors = Sectors::named(|name| has(&self.sectors, name));
-        facts.iter().rev().filter_map(move |fact| {
-            let country = || countries.get(fact.source.hub).unwrap_or(UNNAMED);
-            let fits = (self.formats.is_empty() || has(&self.formats, fact.format))
-                && (self.countries.is_empty() || has(&self.countries, country()))
-                && self.term.is_none_or(|term| fact.keys(self.audience, now).any(|key| key == term));
-            let seen = fits.then(|| fact.seen(self.audience, now)).flatten()?;
-            let fits = (self.sectors.is_empty() || seen.sectors.intersects(sectors))
+        let indicators_of = |class: &Arc<Fact>| {
+            let country = countries.get(class.source.hub).unwrap_or(UNNAMED);
+            let seen = class.seen(self.audience, now)?;
+            let fits = (self.formats.is_empty() || has(&self.formats, class.format))
+                && (self.countries.is_empty() || has(&self.countries, country))
+                && (self.sectors.is_empty() || seen.sectors.intersects(sectors))
                 && (seen.indicators > 0 || !self.has_indicators);
-            fits.then_some((fact, seen.indicators))
-        })
+            fits.then_some(seen.indicators)
+        };
+        let by_class = Vec::from_iter(counted.classes.iter().map(indicators_of));
+        let entries = self.entries(counted, now);
+        entries.filter_map(move |entry| Some((&entry.fact, (*by_class.get(entry.class)?)?)))
+    }
+
+    /// The objects in its time that have its term, newest first.
+    fn entries<'c>(&'c self, counted: &'c Counted, now: u64) -> Box<dyn Iterator<Item = &'c Entry> + 'c> {
+        let (entries, places) = match self.is_withdrawn {
+            true => (&counted.withdrawn, counted.withdrawn_in(&self.span)),
+            false => (&counted.live, counted.arrived(&self.span)),
+        };
+        if let Some(postings) = self.term.filter(|_| !self.is_withdrawn).and_then(|key| counted.postings.of_key(key)) {
+            let holders = counted.holders(postings, &places, self.audience, now);
+            return Box::new(holders.into_iter().rev().filter_map(|object| entries.get(object as usize)));
+        }
+        let has_term = move |entry: &&Entry| {
+            self.term.is_none_or(|term| entry.fact.keys(self.audience, now).any(|key| key == term))
+        };
+        Box::new(entries.get(places).unwrap_or_default().iter().rev().filter(has_term))
     }
 }
 

@@ -12,6 +12,8 @@ use cresset_protocol::object::marking::{Pap, Tlp};
 
 use super::fact::{DAY_S, Fact};
 use super::indicators::Participation;
+use super::postings::{Posting, Postings};
+use super::term::hash;
 use crate::audience::Audience;
 
 /// Days before today that are counted: a quarter, and the one before it for comparison.
@@ -26,10 +28,24 @@ pub struct Counted {
     /// Of hubs and contributors.
     pub participation: Participation,
     /// The objects that are not withdrawn, in the order of their arrival.
-    live: Vec<Arc<Fact>>,
+    pub(crate) live: Vec<Entry>,
     /// The others, in the order of their withdrawal.
-    withdrawn: Vec<Arc<Fact>>,
+    pub(crate) withdrawn: Vec<Entry>,
+    /// One object of each [class](Fact::class). Facts lie scattered in memory, so a question is put to these and not to every object.
+    pub(crate) classes: Vec<Arc<Fact>>,
+    /// The live objects by day and class.
+    sizes: BTreeMap<(u64, usize), u64>,
+    pub(crate) postings: Postings,
     pub(super) checkpoint: Checkpoint,
+}
+
+/// A counted object.
+pub(crate) struct Entry {
+    pub(crate) fact: Arc<Fact>,
+    /// Its place among the classes.
+    pub(crate) class: usize,
+    /// A hash of its UUID.
+    pub(crate) id: u64,
 }
 
 /// The objects of one day that are alike in all of these.
@@ -66,23 +82,86 @@ impl Counted {
         let mut facts: Vec<Arc<Fact>> = facts.cloned().collect();
         facts.sort_by_cached_key(|fact| fact.time);
         let participation = Participation::of(&facts, sampling, at.0 / DAY_S);
-        let (live, mut withdrawn): (Vec<_>, Vec<_>) = facts.into_iter().partition(|fact| fact.withdrawn.is_none());
-        withdrawn.sort_by_key(|fact| fact.withdrawn);
-        Self { at, days: daily(&live, None, at.0), participation, live, withdrawn, checkpoint }
+        let (mut numbers, mut classes, mut sizes, mut terms) = (BTreeMap::new(), Vec::new(), BTreeMap::new(), 0);
+        let (mut live, mut withdrawn) = (Vec::with_capacity(facts.len()), Vec::new());
+        for fact in &facts {
+            let class = *numbers.entry(fact.class()).or_insert_with(|| {
+                classes.push(fact.clone());
+                classes.len() - 1
+            });
+            let entry = Entry { fact: fact.clone(), class, id: hash(&fact.uuid) };
+            if fact.withdrawn.is_some() {
+                withdrawn.push(entry);
+                continue;
+            }
+            *sizes.entry((fact.time.0 / DAY_S, class)).or_default() += 1;
+            terms += fact.terms.len();
+            live.push(entry);
+        }
+        withdrawn.sort_by_key(|entry| entry.fact.withdrawn);
+        let hub = |object: u32| class_of(&live, &classes, object).and_then(|class| class.source.hub);
+        let postings = Postings::of(live.iter().map(|entry| &entry.fact), terms, hub);
+        let counted =
+            Self { at, days: Vec::new(), participation, live, withdrawn, classes, sizes, postings, checkpoint };
+        Self { days: counted.daily(None, u64::MAX, at.0), ..counted }
     }
 
-    /// The daily counts of what an audience may know, up to a time.
-    pub(crate) fn days_for(&self, audience: Audience, end: u64, now: u64) -> Vec<DailyCount> {
-        daily(self.arrived(&(0..end)), Some(audience), now)
+    /// The daily counts of what an audience may know, or of all, on the days before one.
+    pub(crate) fn daily(&self, audience: Option<Audience>, end_day: u64, now: u64) -> Vec<DailyCount> {
+        let mut days = BTreeMap::<_, (u64, u64)>::new();
+        for (day, class, objects) in self.classes_on(0..end_day) {
+            let Some(seen) = class.seen(audience, now) else { continue };
+            let sums = days.entry((day, class.source.hub, class.format, seen.tlp, seen.pap, seen.sectors)).or_default();
+            *sums = (sums.0 + objects, sums.1 + objects * u64::from(seen.indicators));
+        }
+        let days = days.into_iter().map(|((day, hub, format, tlp, pap, sectors), (objects, indicators))| DailyCount {
+            day,
+            hub,
+            format,
+            tlp,
+            pap,
+            sectors,
+            objects,
+            indicators,
+        });
+        days.collect()
     }
 
-    /// The objects that arrived in a span of time and are not withdrawn, oldest first.
-    pub(crate) fn arrived(&self, span: &Range<u64>) -> &[Arc<Fact>] {
+    /// The classes of the live objects that arrived on some days, each with the day and the number of objects.
+    pub(crate) fn classes_on(&self, days: Range<u64>) -> impl Iterator<Item = (u64, &Fact, u64)> {
+        let sizes = self.sizes.iter().filter(move |((day, _), _)| days.contains(day));
+        sizes.filter_map(|(&(day, class), &objects)| Some((day, &**self.classes.get(class)?, objects)))
+    }
+
+    /// The class of the live object at a place.
+    pub(crate) fn class_of(&self, object: u32) -> Option<&Fact> {
+        class_of(&self.live, &self.classes, object)
+    }
+
+    /// The distinct objects within some places that show the term of some postings to an audience, ascending.
+    pub(crate) fn holders(
+        &self,
+        postings: &[Posting],
+        places: &Range<usize>,
+        audience: Option<Audience>,
+        now: u64,
+    ) -> Vec<u32> {
+        let counts = |posting: &&Posting| {
+            places.contains(&(posting.object as usize))
+                && self.class_of(posting.object).is_some_and(|class| class.shows(posting.term, audience, now))
+        };
+        let mut objects = Vec::from_iter(postings.iter().filter(counts).map(|posting| posting.object));
+        objects.dedup();
+        objects
+    }
+
+    /// The places of the live objects that arrived in a span of time.
+    pub(crate) fn arrived(&self, span: &Range<u64>) -> Range<usize> {
         within(&self.live, span, |fact| fact.time.0)
     }
 
-    /// The objects that were withdrawn in a span of time, oldest first.
-    pub(crate) fn withdrawn(&self, span: &Range<u64>) -> &[Arc<Fact>] {
+    /// The places of the objects that were withdrawn in a span of time.
+    pub(crate) fn withdrawn_in(&self, span: &Range<u64>) -> Range<usize> {
         within(&self.withdrawn, span, |fact| fact.withdrawn.map_or(0, |time| time.0))
     }
 }
@@ -99,28 +178,11 @@ impl Countries {
     }
 }
 
-fn within<'f>(facts: &'f [Arc<Fact>], span: &Range<u64>, time: impl Fn(&Fact) -> u64) -> &'f [Arc<Fact>] {
-    let position = |limit: u64| facts.partition_point(|fact| time(fact) < limit);
-    facts.get(position(span.start)..position(span.end)).unwrap_or_default()
+fn class_of<'c>(live: &[Entry], classes: &'c [Arc<Fact>], object: u32) -> Option<&'c Fact> {
+    classes.get(live.get(object as usize)?.class).map(Arc::as_ref)
 }
 
-fn daily(facts: &[Arc<Fact>], audience: Option<Audience>, now: u64) -> Vec<DailyCount> {
-    let mut days = BTreeMap::<_, (u64, u64)>::new();
-    for fact in facts {
-        let Some(seen) = fact.seen(audience, now) else { continue };
-        let alike = (fact.time.0 / DAY_S, fact.source.hub, fact.format, seen.tlp, seen.pap, seen.sectors);
-        let sums = days.entry(alike).or_default();
-        *sums = (sums.0 + 1, sums.1 + u64::from(seen.indicators));
-    }
-    let days = days.into_iter().map(|((day, hub, format, tlp, pap, sectors), (objects, indicators))| DailyCount {
-        day,
-        hub,
-        format,
-        tlp,
-        pap,
-        sectors,
-        objects,
-        indicators,
-    });
-    days.collect()
+fn within(entries: &[Entry], span: &Range<u64>, time: impl Fn(&Fact) -> u64) -> Range<usize> {
+    let position = |limit: u64| entries.partition_point(|entry| time(&entry.fact) < limit);
+    position(span.start)..position(span.end)
 }

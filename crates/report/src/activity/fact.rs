@@ -66,7 +66,7 @@ pub(crate) struct Fact {
 }
 
 /// The units of an object that have one label.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Part {
     label: Label,
     sectors: Sectors,
@@ -159,6 +159,11 @@ impl Fact {
         Some(fact)
     }
 
+    /// Equal for objects that differ only in their times and terms, as far as selections and reports are concerned.
+    pub(super) fn class(&self) -> impl Ord {
+        (self.source.hub, self.format, self.tlp, self.went_to_all, self.lacks_terms, &*self.parts)
+    }
+
     /// All that the viewer sees of it.
     pub(super) fn whole(&self) -> Seen {
         Seen { tlp: self.tlp, ..sum(self.parts.iter(), u64::MAX) }
@@ -171,11 +176,14 @@ impl Fact {
         self.is_for(audience, now).then(|| sum(parts, now))
     }
 
+    /// Whether the same includes one of its terms.
+    pub(crate) fn shows(&self, term: Term, audience: Option<Audience>, now: u64) -> bool {
+        audience.is_none_or(|audience| self.is_for(audience, now) && self.admits(term.part(), audience, now))
+    }
+
     /// The keys of the terms in the same, ascending. A key may repeat.
     pub(crate) fn keys(&self, audience: Option<Audience>, now: u64) -> impl Iterator<Item = Key> {
-        let terms = if audience.is_none_or(|audience| self.is_for(audience, now)) { &*self.terms } else { &[] };
-        let admits = move |term: &&Term| audience.is_none_or(|audience| self.admits(term.part(), audience, now));
-        terms.iter().filter(admits).map(|term| term.key())
+        self.terms.iter().filter(move |term| self.shows(**term, audience, now)).map(|term| term.key())
     }
 
     /// Keeps one value in two to the power of `sampling`, the same ones in every object; returns how many remain.

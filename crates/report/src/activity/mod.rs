@@ -7,6 +7,7 @@
 mod counts;
 pub(crate) mod fact;
 pub mod indicators;
+pub(crate) mod postings;
 mod tally;
 pub(crate) mod term;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind, Surface};
 use parking_lot::Mutex;
 
+pub(crate) use counts::Entry;
 pub use counts::{Counted, Countries, DailyCount, HISTORY_DAYS};
 pub use fact::DAY_S;
 use tally::{Sources, Tally};

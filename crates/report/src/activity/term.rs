@@ -87,7 +87,7 @@ impl Term {
 }
 
 /// Calls `visit` once for each key, with the distinct numbers that came with it, ascending. `pairs` is read once in each pass.
-pub(crate) fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl FnMut(Key, &[u32])) {
+fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl FnMut(Key, &[u32])) {
     let (mut sorted, mut numbers) = (Vec::new(), Vec::new());
     for pass in 0..PASSES {
         sorted.clear();

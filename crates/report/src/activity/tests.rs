@@ -113,7 +113,7 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
         bench.hub.hub.pass(DAY_S);
         tally.update(&reader.refreshed(), &sources).unwrap().unwrap()
     });
-    let facts = counted.arrived(&(0..u64::MAX));
+    let facts = Vec::from_iter(counted.live.iter().map(|entry| &entry.fact));
     let keys: Vec<Vec<_>> = facts.iter().map(|fact| fact.keys(None, 0).collect()).collect();
     assert!(keys[0].len() == 1 && keys[0] == keys[1] && facts.iter().all(|fact| fact.lacks_terms), "{keys:?}");
 }
