@@ -13,7 +13,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use crate::activity::{Counted, DAY_S, DailyCount, HISTORY_DAYS};
 use crate::bursts::Bursts;
-use crate::common::Common;
+use crate::comparison::Comparison;
 use crate::inputs::{Opener, UNTITLED, Used};
 use crate::model::{Named, Report, Row, Section, Warning, Withdrawal};
 use crate::request::Scope;
@@ -56,9 +56,9 @@ pub(crate) fn compose(
     drawn_on.iter().for_each(|count| used.count(count.tlp, count.pap));
 
     let known = |id: &str| catalogue.lookup(&CveId::read(id)?).known();
-    let common = Common::of(opener, counted, &period, |id| known(id).is_some());
-    let (campaigns, overlaps) = (common.campaigns(&mut used)?, common.overlaps(&mut used)?);
-    let vulnerabilities = common.vulnerabilities(&mut used, |id| known(id).map(remark).unwrap_or_default())?;
+    let comparison = Comparison::of(opener, counted, &period, |id| known(id).is_some());
+    let (campaigns, overlaps) = (comparison.campaigns(&mut used)?, comparison.overlaps(&mut used)?);
+    let vulnerabilities = comparison.vulnerabilities(&mut used, |id| known(id).map(remark).unwrap_or_default())?;
     let added =
         catalogue.added_between(Day::of(UnixSeconds(period.span.start)), Day::of(UnixSeconds(last_day * DAY_S)));
     let named = added.iter().take(NEWLY_EXPLOITED_MAX).map(|it| clean(&format!("{}: {}", it.cve, remark(it))));

@@ -11,7 +11,7 @@
 pub mod activity;
 mod audience;
 mod bursts;
-mod common;
+mod comparison;
 mod compose;
 mod event;
 mod html;

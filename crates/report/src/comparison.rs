@@ -42,7 +42,7 @@ struct Ranking {
 }
 
 /// The comparison of the objects of a period.
-pub(crate) struct Common<'a> {
+pub(crate) struct Comparison<'a> {
     opener: &'a Opener<'a>,
     counted: &'a Counted,
     period: &'a Selection,
@@ -85,7 +85,7 @@ impl Ranking {
     }
 }
 
-impl<'a> Common<'a> {
+impl<'a> Comparison<'a> {
     /// Compares the objects of a period. `is_exploited` is asked once about each CVE id.
     pub(crate) fn of(
         opener: &'a Opener<'a>,
