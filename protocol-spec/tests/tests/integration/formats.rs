@@ -17,7 +17,9 @@ const MISP_ITEMS: [&str; 16] = [
 ];
 
 /// Words that MISP uses as keys, and these files for something else.
-const HOMONYMS: [(&str, &[&str]); 3] = [
+const HOMONYMS: [(&str, &[&str]); 4] = [
+    // A column of the table of accounts, named after the option `--organisation-uuid`.
+    ("crates/gateway/src/accounts/columns.rs", &["organisation_uuid"]),
     ("crates/policy/src/cedar.rs", &["content", "sector"]),
     ("crates/policy/src/detectors/look.rs", &["info", "email", "name"]),
     ("crates/policy/src/detectors/values.rs", &["default", "deleted"]),
