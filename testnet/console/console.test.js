@@ -30,6 +30,7 @@ const TESTS = [
   duty.aRequestIsAnswered,
   duty.aWarningRingsAndIsAcknowledged,
   constituents.anAdvisoryNamesItsConstituentsInFiveClicks,
+  constituents.aConstituentReadsItsOwnPage,
   sharing.searchFindsADefangedValue,
   search.aCampaignIsFoundByItsNameInFourClicks,
   search.aPastedListIsFiltered,

@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 
-import { close, press, signIn, text } from "./browser.js";
+import { close, newPage, press, signIn, text } from "./browser.js";
+import { inspect } from "./pages.js";
 
 const SAMPLE = join(import.meta.dirname, "../samples/advisory.json");
 const TITLE = "Command injection in the Example Pump Controller";
@@ -43,5 +44,15 @@ export async function anAdvisoryNamesItsConstituentsInFiveClicks({ browser, at }
   await press(page, "Lakeside Waterworks", "link");
   assert.match(await text(page), new RegExp(TITLE));
   assert.match(await text(page), /Phishing against grid operators/);
+  await close(page);
+}
+
+export async function aConstituentReadsItsOwnPage({ browser, at }) {
+  const rows = (await readFile(join(at.directory, "waterworks-keys.csv"), "utf8")).split("\n");
+  const password = rows.find((row) => row.includes("Lakeside")).trim().split(",").pop();
+  const page = await newPage(browser, new URL(at.urls.national).origin, { ignoreHTTPSErrors: true, httpCredentials: { username: "key", password } });
+  await page.goto("/feeds/mine/page");
+  assert.match(await page.locator("body").innerText(), new RegExp(`Lakeside Waterworks[^]*${TITLE}[^]*Update to 4\\.2`));
+  assert.deepEqual(await inspect(page, "feed-page"), []);
   await close(page);
 }
