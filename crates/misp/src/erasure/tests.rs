@@ -260,7 +260,8 @@ async fn a_subject_is_erased_and_the_rest_is_published_again() {
     assert!(hub.view(&hub.writer, 20).await.unwrap().contains("Canaryson"));
     for shown in [hub.view(&hub.reader, 10).await.unwrap(), hub.pull(&hub.reader, &mut held).await] {
         assert!(shown.contains("registered by [erased] in May") && shown.contains("also.example"), "{shown}");
-        assert!(!shown.contains(CANARY), "{shown}");
+        // The title of the related event names somebody else.
+        assert!(!shown.replace("Zoë Canaryson", "").contains(CANARY), "{shown}");
     }
 }
 
