@@ -11,7 +11,7 @@ fn statuses(advisory: &Advisory, asset: &str) -> String {
 
 #[test]
 fn real_advisories_concern_the_products_that_they_name() {
-    let Some(folder) = cresset_test_support::data("csaf/examples20/csaf_2.0/examples/csaf") else { return };
+    let Some(folder) = cresset_test_support::data("corpus/csaf/examples20/csaf_2.0/examples/csaf") else { return };
     let (cisco, vex) = ("cisco-sa-20180328-smi2", "csaf_vex/2022-evd-uc-06-001");
     for (file, asset, expected) in [
         (cisco, "cisco ios@12.2(55)se3", "affected"),
@@ -22,7 +22,8 @@ fn real_advisories_concern_the_products_that_they_name() {
         (cisco, "cisco nx-os", ""),
         ("bsi-2022-0001", "cpe:/a:csaf-tools:cvrf-csaf-converter:1.0.0-rc1", "affected"),
         ("bsi-2022-0001", "cpe:/a:csaf-tools:cvrf-csaf-converter:1.0.0-rc2", ""),
-        (vex, "example company abc 4.2", "affected"),
+        (vex, "example company abc 3.0", "affected"),
+        (vex, "example company abc 4.2", ""),
         (vex, "example company abc 2.7", ""),
         ("csaf_vex/2022-evd-uc-01-ui-001", "example company ghi", "under investigation"),
         ("csaf_vex/sec-vex-2022-0001", "secvisogram", ""),
