@@ -41,5 +41,5 @@ fn the_example_is_valid() {
     let example = include_str!("../../../../deploy/config/cresset.toml");
     let sections = example.split("\n\n").filter_map(|block| block.split_once("# [[notify]]"));
     let settings: String = sections.map(|(_, keys)| format!("[[notify]]{}\n", keys.replace("\n# ", "\n"))).collect();
-    assert_eq!(parse(&settings).unwrap().len(), 2);
+    assert_eq!(parse(&settings).unwrap().len(), 3);
 }
