@@ -103,7 +103,7 @@ def arrived(hub, event, name):
     deadline = time.monotonic() + ARRIVAL_SECONDS_MAX
     while time.monotonic() < deadline:
         # The hub takes a moment to say that there is none.
-        answer = call(hub, "GET", f"/events/view/{event}/deleted[]:0/deleted[]:1")
+        answer = call(hub, "GET", f"/events/view/{event}/deleted[]:0/deleted[]:1/includeEventCorrelations:0")
         if answer.status_code == 200:
             return answer.json()["Event"]
         assert answer.status_code == 404, f"{name}: {answer.status_code} {answer.text[:500]}"
