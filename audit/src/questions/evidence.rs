@@ -22,6 +22,8 @@ pub(super) struct Evidence {
     confirmation: Option<Confirmation>,
     /// What the titles are worth, or why there are none.
     titles: Vec<String>,
+    #[serde(skip)]
+    pub(super) has_titles: bool,
     /// Logs whose private records no bundle has.
     without_private_records: Vec<String>,
     findings: Vec<String>,
@@ -56,6 +58,7 @@ impl Evidence {
             logs,
             confirmation: report.confirmation.clone(),
             titles: history.map(|_| report.titles.notes()).unwrap_or_default(),
+            has_titles: !report.titles.is_empty(),
             without_private_records: history.map(History::without_records).unwrap_or_default(),
             findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,
             findings: findings.iter().take(FINDINGS_SHOWN).map(|finding| report.finding_in_words(finding)).collect(),

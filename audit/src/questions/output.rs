@@ -78,9 +78,13 @@ impl Answer<'_> {
         if !self.is_answered {
             return Ok(());
         }
-        write!(out, "{},verdict\r\n", self.table.columns.join(","))?;
+        // Programs read the verdict by its position, so these columns appear only for bundles that were exported with titles.
+        let all = self.table.columns;
+        let columns =
+            all.strip_suffix(&["format", "unverified_title"]).filter(|_| !self.evidence.has_titles).unwrap_or(all);
+        write!(out, "{},verdict\r\n", columns.join(","))?;
         (self.table.rows)(&mut |row| {
-            let fields: Vec<String> = row.iter().map(csv_field).collect();
+            let fields: Vec<String> = row.iter().take(columns.len()).map(csv_field).collect();
             write!(out, "{},{}\r\n", fields.join(","), self.evidence.verdict)
         })
     }

@@ -23,6 +23,7 @@ fn what_did_at_give_ee_in_march() {
         csv.starts_with("time,from,to,tlp,") && csv.lines().skip(1).all(|line| line.ends_with(",WITNESSED")),
         "{csv}"
     );
+    assert!(csv.contains(",leaf,verdict\r\n"), "the columns of the last release: {csv}");
     assert!(csv.contains(&format!(",'{GROUND},")), "{csv}");
 }
 
