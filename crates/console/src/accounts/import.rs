@@ -10,9 +10,9 @@ use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, I
 use cresset_hub::access::AccountId;
 use zeroize::Zeroizing;
 
+use super::cache::OperatorCache;
 use super::present::{KEY_DAYS_DEFAULT, attempt, key_days};
 use super::rights::obstacle;
-use super::shelf::Shelf;
 use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Upload, Viewer, render, render_with};
 use crate::operations::user_number;
 
@@ -22,9 +22,9 @@ const LISTED_MAX: usize = 100;
 /// What waits for an operator's next request.
 #[derive(Default)]
 pub(super) struct Waiting {
-    files: Shelf<(Vec<u8>, ImportOptions)>,
+    files: OperatorCache<(Vec<u8>, ImportOptions)>,
     /// As CSV.
-    keys: Shelf<Zeroizing<String>>,
+    keys: OperatorCache<Zeroizing<String>>,
 }
 
 #[derive(Template)]

@@ -2,12 +2,12 @@
 
 mod add;
 mod assets;
+mod cache;
 mod detail;
 mod import;
 mod list;
 mod present;
 mod rights;
-mod shelf;
 #[cfg(test)]
 mod tests;
 

@@ -1,4 +1,4 @@
-//! Keeps one thing for each operator between two requests, in memory only.
+//! Keeps one entry for each operator between two requests, in memory only.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use uuid::Uuid;
 /// After this time a thing is dropped.
 const KEPT: Duration = Duration::from_secs(3_600);
 
-pub(super) struct Shelf<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
+pub(super) struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
 
-impl<T> Default for Shelf<T> {
+impl<T> Default for OperatorCache<T> {
     fn default() -> Self {
         Self(Arc::default())
     }
 }
 
-impl<T: Send + 'static> Shelf<T> {
+impl<T: Send + 'static> OperatorCache<T> {
     /// Replaces what the operator had there, and returns the ticket of the new thing.
     pub(super) fn put(&self, owner: AccountId, thing: T) -> String {
         let ticket = Uuid::new_v4().to_string();
         self.0.lock().insert(owner, (ticket.clone(), thing));
-        let (shelf, expiring) = (Arc::downgrade(&self.0), ticket.clone());
+        let (cache, expiring) = (Arc::downgrade(&self.0), ticket.clone());
         tokio::spawn(async move {
             tokio::time::sleep(KEPT).await;
-            drop(shelf.upgrade().and_then(|shelf| Self(shelf).take(&owner, &expiring)));
+            drop(cache.upgrade().and_then(|cache| Self(cache).take(&owner, &expiring)));
         });
         ticket
     }
