@@ -19,6 +19,9 @@ const CHANNEL_CHARS_MAX: usize = 100;
 /// Deliveries of one early warning that are listed.
 const DELIVERIES_MAX: usize = 1_000;
 
+/// Part of the keys under which the store remembers what is logged.
+const TOPIC: &str = "alert step";
+
 impl Alerts {
     /// Logs that a configured address has accepted an own early warning. Doing it again changes nothing. It blocks.
     pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
@@ -26,7 +29,9 @@ impl Alerts {
         let name = format!("{warning}/{channel}");
         if self.deliveries.get(&name)?.is_none() {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
-            self.publisher.log.log_alert_steps(&[AlertShare { channel, ..share(&row, AlertStep::Delivered) }])?;
+            self.publisher
+                .log
+                .log_once(TOPIC, [AlertShare { channel, ..share(&row, AlertStep::Delivered) }.to_bytes()])?;
             self.deliveries.set(&name, &self.now().to_be_bytes())?;
             self.changed.send_replace(());
         }
@@ -48,7 +53,10 @@ impl Alerts {
         let rows = ids.iter().filter_map(|id| index.alerts.get(id));
         let steps: Vec<AlertShare> = rows.flat_map(|row| self.steps(&index, row)).collect();
         drop(index);
-        self.publisher.log.log_alert_steps(&steps).inspect_err(|_| self.index.lock().unlogged.extend(ids))
+        self.publisher
+            .log
+            .log_once(TOPIC, steps.iter().map(AlertShare::to_bytes))
+            .inspect_err(|_| self.index.lock().unlogged.extend(ids))
     }
 
     fn steps(&self, index: &Index, row: &AlertRow) -> Vec<AlertShare> {

@@ -112,6 +112,16 @@ domains! {
     KEEPER = "keeper";
     /// X of the PRIVATE leaf that withdraws a direct view.
     WITHDRAW = "withdraw";
+    /// Keys of a transfer file.
+    TRANSFER = "transfer";
+    /// Salted digest of an item of a Transfer record.
+    TRANSFER_ITEM = "transfer-item";
+    /// Input of the function that private matching evaluates.
+    MATCH = "match";
+    /// Associated data of a chunk of an attachment.
+    ATTACHMENT = "attachment";
+    /// Root over the chunks of an attachment.
+    CHUNKS = "chunks";
     /// Known-answer self-test.
     SELF_TEST = "self-test";
 }

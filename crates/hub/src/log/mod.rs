@@ -1,12 +1,12 @@
 //! The log that this hub writes: its writer, its status, and what makes leaves for it.
 
-mod alerts;
 pub mod anchoring;
 pub mod audiences;
 pub mod departure;
 pub mod erasures;
 pub mod log_keys;
 pub mod opening_backup;
+mod private;
 pub mod records;
 pub mod relay;
 pub mod status;

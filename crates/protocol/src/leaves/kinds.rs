@@ -49,6 +49,10 @@ pub enum RecordKind {
     AccessHead = 39,
     /// Names and contacts of the hub, for its members only.
     Contacts = 40,
+    /// Objects or withdrawals were written to a file for a hub of another consortium.
+    Transfer = 41,
+    /// A hub was served the content of an attachment.
+    Fetch = 42,
 }
 
 /// What X of a leaf is.
@@ -118,7 +122,7 @@ const fn enveloped(kind: RecordKind, leaf: LeafKind, erasable: Erasable) -> Kind
 }
 
 /// The table, in ascending code. PUBLISH and WITHDRAW have a second line for views that go to named hubs only.
-pub const KINDS: [KindRule; 22] = {
+pub const KIND_RULES: &[KindRule] = &{
     use BindingMeaning as X;
     use Erasable::{AfterRetention, Never, OnCause};
     use RecordKind as R;
@@ -146,8 +150,14 @@ pub const KINDS: [KindRule; 22] = {
         private(R::AlertAck, X::Random, AfterRetention),
         private(R::AccessHead, X::Random, AfterRetention),
         enveloped(R::Contacts, LeafKind::Private, OnCause),
+        private(R::Transfer, X::Random, AfterRetention),
+        private(R::Fetch, X::Random, AfterRetention),
     ]
 };
+
+/// The table up to code 40. Its length is part of its type, so it cannot grow.
+#[deprecated(since = "0.3.0", note = "use `KIND_RULES`, which has every kind")]
+pub const KINDS: [KindRule; 22] = *KIND_RULES.first_chunk().expect("the table only grows");
 
 impl RecordKind {
     /// The code in a share.
@@ -157,12 +167,12 @@ impl RecordKind {
 
     /// Looks a code up.
     pub fn from_code(code: u8) -> Option<Self> {
-        KINDS.into_iter().map(|rule| rule.kind).find(|kind| kind.code() == code)
+        KIND_RULES.iter().copied().map(|rule| rule.kind).find(|kind| kind.code() == code)
     }
 
     /// The rule for this record behind a leaf of that kind; `None` if it cannot stand there.
     pub fn rule(self, leaf: LeafKind) -> Option<KindRule> {
-        KINDS.into_iter().find(|rule| rule.kind == self && rule.leaf == leaf)
+        KIND_RULES.iter().copied().find(|rule| rule.kind == self && rule.leaf == leaf)
     }
 
     /// The real kind that the share of a PRIVATE leaf names: the value of its key 0.
@@ -198,7 +208,7 @@ mod tests {
     #[test]
     fn the_table_agrees_with_the_leaf_kinds() {
         for leaf in LeafKind::ALL {
-            let rules: Vec<KindRule> = KINDS.into_iter().filter(|rule| rule.leaf == leaf).collect();
+            let rules: Vec<KindRule> = KIND_RULES.iter().copied().filter(|rule| rule.leaf == leaf).collect();
             assert!(!rules.is_empty(), "{leaf}");
             for rule in rules {
                 assert_eq!(rule.opening == OpeningCarrier::Entry, leaf.opening_is_public(), "{leaf}");
@@ -210,7 +220,7 @@ mod tests {
 
     #[test]
     fn codes_lead_back() {
-        for rule in KINDS {
+        for &rule in KIND_RULES {
             assert_eq!(RecordKind::from_code(rule.kind.code()), Some(rule.kind));
             assert_eq!(rule.kind.rule(rule.leaf), Some(rule));
         }

@@ -7,6 +7,7 @@ pub mod bundle_signature;
 pub mod checkpoint;
 pub mod entry;
 pub mod evidence;
+pub mod fetch;
 pub mod heads;
 pub mod key_period;
 pub mod manifest;

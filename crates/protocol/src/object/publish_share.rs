@@ -46,6 +46,10 @@ pub struct PublishShare {
     /// Leaves that the object derives from, as far as the recipients may know them; absent when there is none.
     #[n(11)]
     pub parents: Option<Vec<ParentRef>>,
+    /// Of an object that came by transfer: the encoded proof that its origin published this root (chapter 18). An extension, which
+    /// earlier releases ignore.
+    #[n(1000)]
+    pub origin_proof: Option<minicbor::bytes::ByteVec>,
 }
 
 /// A leaf of some log that an object derives from.
@@ -102,6 +106,7 @@ impl PublishShare {
             retention: view_marking.destroy_by,
             marking: view_marking,
             parents: None,
+            origin_proof: None,
         }
     }
 

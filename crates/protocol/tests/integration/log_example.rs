@@ -5,7 +5,7 @@ use cresset_protocol::ids::{Binding, ConsortiumId, LogId, NodeHash, PolicyDigest
 use cresset_protocol::log::checkpoint::{Checkpoint, LONG_ID_ML_DSA_65, LONG_ID_P384, Origin};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
-use cresset_protocol::log::kinds::{KINDS, KindTag};
+use cresset_protocol::log::kinds::{KIND_RULES, KindTag};
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::note::KeyHint;
@@ -71,7 +71,7 @@ fn every_value_of_the_example_is_in_the_chapter() {
 #[test]
 fn the_table_of_kinds_is_that_of_the_chapter() {
     let mut missing = Vec::new();
-    for rule in KINDS {
+    for rule in KIND_RULES {
         let row = format!(
             "| {} | {:?} | {} | {:?} | {:?} | {:?} |",
             rule.kind.code(),

@@ -1,11 +1,10 @@
-//! Logs the steps in the life of alerts, for the auditor.
+//! Logs private records that only the auditor reads, each once.
 
 use std::sync::mpsc::channel;
 
 use cresset_crypto::{RandomnessError, random_bytes};
 use cresset_protocol::domain;
 use cresset_protocol::ids::Binding;
-use cresset_protocol::log::alert::AlertShare;
 use cresset_provenance::NewLeaf;
 use cresset_provenance::log_writer::{Append, Lane};
 use cresset_provenance::own_log::PublishKey;
@@ -15,15 +14,15 @@ use super::{LocalLog, is_kept};
 use crate::error::ServiceError;
 
 impl LocalLog {
-    /// Appends the steps that are not in the log yet, and waits for the writer. It blocks.
-    pub fn log_alert_steps(&self, steps: &[AlertShare]) -> Result<(), ServiceError> {
-        // An urgent flag would tell every member that this hub reacted to an alert.
+    /// Appends a record for each share that was not logged under this topic before, and waits for the writer. It blocks.
+    pub fn log_once(&self, topic: &str, shares: impl IntoIterator<Item = Vec<u8>>) -> Result<(), ServiceError> {
+        // An urgent flag would tell every member that this hub reacted to something.
         let maker = self.maker(false);
         let leaf =
             |share| Ok::<_, RandomnessError>(maker.private(record(share, Vec::new())?, Binding(random_bytes()?)));
         let ((sender, answers), mut appends) = (channel(), Vec::new());
-        for share in steps.iter().map(AlertShare::to_bytes) {
-            let key = PublishKey(domain::LOG.digest(&[b"alert step", &share]));
+        for share in shares {
+            let key = PublishKey(domain::LOG.digest(&[topic.as_bytes(), &share]));
             if self.store.publish_state(&key)?.is_none() {
                 let leaf = leaf(share).map_err(ServiceError::internal)?;
                 let (leaves, sender) = (vec![NewLeaf { publish_key: Some(key), ..leaf }], sender.clone());

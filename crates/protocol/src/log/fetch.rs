@@ -1,0 +1,42 @@
+//! The record that a hub was served the content of an attachment (`protocol-spec/20-attachments.md`).
+
+use minicbor::{Decode, Encode};
+
+use crate::codec::{self, CodecError};
+use crate::ids::{HubId, ObjectUuid};
+use crate::limits::SHARE_BYTES_MAX;
+use crate::log::kinds::{KindTag, RecordKind};
+use crate::suite::Suite;
+
+/// Share of a Fetch record. The origin logs it before it first serves a hub.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct FetchShare {
+    /// Kind.
+    #[n(0)]
+    pub kind: KindTag<{ RecordKind::Fetch.code() }>,
+    /// Suite.
+    #[n(1)]
+    pub suite: Suite,
+    /// The attachment's manifest.
+    #[n(2)]
+    pub object: ObjectUuid,
+    /// The hub that is served.
+    #[n(3)]
+    pub hub: HubId,
+}
+
+impl FetchShare {
+    /// The canonical bytes.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes canonical bytes.
+    ///
+    /// # Errors
+    /// Anything but the one encoding.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        codec::decode(bytes, SHARE_BYTES_MAX)
+    }
+}

@@ -1,0 +1,6 @@
+//! One-way transfers to and from hubs of other consortia (`protocol-spec/18-transfers.md`).
+//!
+//! The crate is internal to Cresset's programs: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
