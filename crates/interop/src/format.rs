@@ -17,6 +17,18 @@ pub use crate::warning::Warning;
 /// Media type of a batch of IntelMQ events.
 pub const INTELMQ_MEDIA_TYPE: &str = "application/vnd.cresset.intelmq+json";
 
+/// Which transfers may carry the objects of a format out of their consortium.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TransferScope {
+    /// None: they hold keys, or mean something only between members.
+    Nowhere,
+    /// Only those to an isolated network of the hub's own organisation.
+    AirGaps,
+    /// Bridges too.
+    Anywhere,
+}
+
 /// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {
     /// Media type of its documents, as a PUBLISH names it.
@@ -54,6 +66,11 @@ pub trait Format {
     /// Whether a hub keeps an object that is under embargo, and releases it when that ends. By default it must be published again.
     fn waits_for_embargo(&self) -> bool {
         false
+    }
+
+    /// Which transfers may carry its objects. By default none does.
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Nowhere
     }
 
     /// Parses a document that may hold several objects.

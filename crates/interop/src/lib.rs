@@ -53,7 +53,7 @@ pub mod words;
 
 pub use builtin::{check, rebuild};
 pub use correction::{CorrectError, Corrected, Correction};
-pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, short_name};
+pub use format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, Warning, short_name};
 pub use import::{About, Imported, WithLayout};
 pub use list::{ColumnChoice, ColumnUse, Layout, LineOutcome, LineRun, Row, Rows, read_rows};
 pub use misp::warninglist;

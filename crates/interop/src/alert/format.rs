@@ -14,7 +14,7 @@ use super::document::Alert;
 use super::message::Message;
 use super::schema::AlertSchema;
 use super::validate::Invalid;
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, check_media_type};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, check_media_type};
 use crate::intake::{Context, IntakeError, Normalised, Sample};
 use crate::json::{self, Part, Step};
 
@@ -60,6 +60,10 @@ impl Format for AlertFormat {
         ALERT_MEDIA_TYPE
     }
 
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
+    }
+
     fn recognises(&self, sample: &Sample<'_>) -> bool {
         ["severity", "aware_at", "tlp"].iter().all(|key| sample.has(key))
     }
@@ -98,6 +102,10 @@ impl Format for AlertFormat {
 impl Format for MessageFormat {
     fn media_type(&self) -> &'static str {
         MESSAGE_MEDIA_TYPE
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::AirGaps
     }
 
     /// A file would bypass the marking and audience of the object that it is about.

@@ -13,7 +13,7 @@ use super::labels::speaks_for_advisory;
 use super::repair::{fill, repair};
 use super::{Advisory, CsafVersion, Violation, is_csaf, units, validate, write_labels};
 use crate::fields;
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample};
 use crate::json::{self, JsonError, Value};
 
@@ -31,6 +31,10 @@ pub struct CsafFormat;
 impl Format for CsafFormat {
     fn media_type(&self) -> &'static str {
         CSAF_MEDIA_TYPE
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
     }
 
     fn schema(&self) -> &dyn Schema {

@@ -16,7 +16,7 @@ use super::part::PartKind;
 use super::{needs, saved, sigma, units, yara};
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::fields;
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
 
 /// The format of Sigma files, of YARA files or of any file.
@@ -53,6 +53,10 @@ impl Schema for FileFormat {
 impl Format for FileFormat {
     fn media_type(&self) -> &'static str {
         self.0.media_type()
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
     }
 
     fn schema(&self) -> &dyn Schema {

@@ -16,7 +16,7 @@ use super::labels::{is_intelmq, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
 use super::units::{Marker, object_of};
 use crate::correction::{CorrectError, Corrected, Correction};
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
 use crate::json::{self, Value, quoted};
 use crate::labelling::four_colours;
@@ -28,6 +28,10 @@ pub struct IntelMqFormat;
 impl Format for IntelMqFormat {
     fn media_type(&self) -> &'static str {
         INTELMQ_MEDIA_TYPE
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
     }
 
     fn recognises(&self, sample: &Sample<'_>) -> bool {

@@ -32,7 +32,7 @@ use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, check_media_type};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, Warning, check_media_type};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
 use crate::json::{self, DocumentBuilder, Kind, Value};
 use crate::labelling::{MarkedDocument, MarkedElement};
@@ -58,6 +58,10 @@ pub struct MispFormat;
 impl Format for MispFormat {
     fn media_type(&self) -> &'static str {
         MISP_MEDIA_TYPE
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
     }
 
     fn recognises(&self, sample: &Sample<'_>) -> bool {

@@ -18,7 +18,7 @@ use super::stored::{Outside, Stored};
 use super::survey::Survey;
 use super::{custom, intake, references, skipped, units};
 use crate::correction::{CorrectError, Corrected, Correction};
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, check_media_type};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, Warning, check_media_type};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
 use crate::json::{self, Value};
 
@@ -32,6 +32,10 @@ pub struct StixFormat;
 impl Format for StixFormat {
     fn media_type(&self) -> &'static str {
         STIX_MEDIA_TYPE
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
     }
 
     fn recognises(&self, sample: &Sample<'_>) -> bool {
