@@ -59,6 +59,15 @@ enum Command {
         #[arg(long, global = true, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
     },
+    /// Have the officers of a network that `up` founded sign the next roster, and give it to the running hubs.
+    Roster {
+        /// Directory of the network.
+        #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
+        dir: PathBuf,
+        /// The changes, as options of `cresset-pki roster next`.
+        #[arg(last = true, required = true, value_name = "OPTIONS")]
+        options: Vec<String>,
+    },
     /// Print loopback ports that are free and that no other test on this machine gets.
     Ports {
         /// How many.
@@ -205,6 +214,7 @@ fn run(command: Command) -> Result<()> {
         Command::Down { dir, keep } => detached::down(&dir, keep),
         Command::Status { dir } => detached::status(&dir),
         Command::Hub { country, action, dir } => detached::act(&dir, &country, &action),
+        Command::Roster { dir, options } => detached::change_roster(&dir, &options),
         Command::Ports { count } => print_ports(count),
         Command::Scenario { scenario: Scenario::FirstLight, dir, keep, seed, .. } => {
             in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed))

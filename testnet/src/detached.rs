@@ -1,4 +1,4 @@
-//! Commands for the hubs that `up` left running: `status`, `hub` and `down`.
+//! Commands for the hubs that `up` left running: `status`, `hub`, `roster` and `down`.
 
 use std::path::{Path, PathBuf};
 
@@ -6,12 +6,12 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::description;
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{Lifetime, Programs, STOP_DEADLINE};
 use crate::topology::{HubSite, Topology, absolute};
+use crate::{description, founding};
 
 /// What to do with one hub.
 #[derive(Debug, Subcommand)]
@@ -62,6 +62,25 @@ pub(crate) fn act(directory: &Path, country: &str, action: &Action) -> Result<()
     topology.hubs[n] = site;
     topology.save()?;
     println!("{:#}", description::of_hub(&topology.hubs[n]));
+    Ok(())
+}
+
+/// Has the officers sign the next version of the roster, and gives it to the hubs that run.
+pub(crate) fn change_roster(directory: &Path, options: &[String]) -> Result<()> {
+    // The officers' configurations name their tokens.
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::load(&absolute(directory)?)?;
+    let consortium = topology.consortium.as_deref().context("the consortium was never founded")?;
+    let mut version = 1;
+    while founding::roster_file(&topology, version).exists() {
+        version += 1;
+    }
+    let options: Vec<&str> = options.iter().map(String::as_str).collect();
+    let roster = founding::change_roster(&programs, &topology, consortium, version, &options)?;
+    for site in topology.hubs.iter().filter(|site| process_of(site).is_some()) {
+        Hub::new(&programs, site).import_roster(&roster)?;
+    }
+    println!("Roster version {version} is in force.");
     Ok(())
 }
 

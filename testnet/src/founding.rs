@@ -117,10 +117,21 @@ pub(crate) fn give_role(
     version: u64,
     (site, role): (&HubSite, &str),
 ) -> Result<PathBuf> {
+    change_roster(programs, topology, consortium, version, &["--roles", &format!("{}={role}", site.country)])
+}
+
+/// Makes a version of the roster with these options of `cresset-pki roster next`; gives the chain's file.
+pub(crate) fn change_roster(
+    programs: &Programs,
+    topology: &Topology,
+    consortium: &str,
+    version: u64,
+    options: &[&str],
+) -> Result<PathBuf> {
     let office = Office { programs, topology };
     let body = topology.root.join(format!("roster-{version}.body.cbor"));
     let mut next = programs.command("cresset-pki");
-    next.args(["roster", "next", "--roles", &format!("{}={role}", site.country), "--out"]).arg(&body);
+    next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
     next.arg("--officer").arg(keyholder(&topology.officers[0]));
     office.run_as(&topology.officers[0], office.with_chain(&mut next, version - 1, consortium))?;
     office.sign_and_assemble(&body, version, consortium)?;

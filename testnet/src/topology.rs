@@ -55,7 +55,7 @@ const DEMONSTRATION_PIN: &str = "cresset-demo";
 pub(crate) struct Topology {
     /// Everything is below this directory.
     pub(crate) root: PathBuf,
-    /// The hubs, in the order of [`COUNTRIES`].
+    /// The hubs, by default in the order of [`COUNTRIES`].
     pub(crate) hubs: Vec<HubSite>,
     /// Officers' folders.
     pub(crate) officers: Vec<PathBuf>,
@@ -122,11 +122,25 @@ impl Topology {
         if hubs == 0 || hubs > HUBS_MAX {
             bail!("a test network has 1 to {HUBS_MAX} hubs, not {hubs}");
         }
+        let countries: Vec<&str> = COUNTRIES.iter().take(hubs).map(|(country, _)| *country).collect();
+        Self::of_countries(root, &countries, officers)
+    }
+
+    /// The same with the hubs of these countries, so that two networks can be told apart.
+    pub(crate) fn of_countries(root: &Path, countries: &[&str], officers: usize) -> Result<Self> {
+        let mut hubs = Vec::new();
+        for wanted in countries {
+            match COUNTRIES.iter().find(|(country, _)| country.eq_ignore_ascii_case(wanted)) {
+                Some(hub) if !hubs.contains(hub) => hubs.push(*hub),
+                Some(_) => bail!("`{wanted}` is named twice"),
+                None => bail!("`{wanted}` is not the code of a Member State"),
+            }
+        }
         if root.exists() {
             bail!("`{}` exists already\nhint: cresset-testnet down --dir {0}, or another --dir", root.display());
         }
         create_directory(root)?;
-        let sites = COUNTRIES.iter().take(hubs).map(|(country, name)| HubSite::create(root, country, name));
+        let sites = hubs.iter().map(|(country, name)| HubSite::create(root, country, name));
         let topology = Self {
             root: root.to_owned(),
             hubs: sites.collect::<Result<_>>()?,

@@ -22,6 +22,9 @@ pub(crate) struct Options {
     /// Hubs.
     #[arg(long, default_value_t = 3)]
     hubs: usize,
+    /// The hubs' countries, separated by commas, in place of --hubs.
+    #[arg(long, value_name = "CODES", value_delimiter = ',', conflicts_with_all = ["hubs", "month"])]
+    countries: Vec<String>,
     /// Directory of the network; must not exist.
     #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
     dir: PathBuf,
@@ -45,7 +48,12 @@ pub(crate) struct Options {
 /// Founds the network, starts it and says how to use it.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut programs = Programs::with_any_token()?;
-    let mut topology = Topology::create(&absolute(&options.dir)?, options.hubs, OFFICERS)?;
+    let (root, countries) = (absolute(&options.dir)?, Vec::from_iter(options.countries.iter().map(String::as_str)));
+    let mut topology = if countries.is_empty() {
+        Topology::create(&root, options.hubs, OFFICERS)?
+    } else {
+        Topology::of_countries(&root, &countries, OFFICERS)?
+    };
     programs.clock = options.month.then(|| month::clock(&topology.root)).transpose()?;
     let story = if options.json { Story::on_stderr() } else { Story::new() };
     let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
