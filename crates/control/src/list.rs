@@ -11,7 +11,7 @@ use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
-use cresset_interop::short_name;
+use cresset_interop::{Category, category, short_name};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -250,7 +250,7 @@ impl ObjectList {
             // Other hubs may publish formats that this one does not know.
             None if name.contains('/') => Ok(name.to_owned()),
             None => {
-                let known: Vec<&str> = self.catalog.formats.media_types().map(short_name).collect();
+                let known: Vec<&str> = self.catalog.formats.names().collect();
                 let error = ServiceError::usage(format!("unknown format `{name}`"));
                 Err(error.hint(format!("use a media type, or one of {}", known.join(", "))))
             }
@@ -278,7 +278,7 @@ impl Filter {
             && match &self.media_type {
                 Some(media_type) => record.format.eq_ignore_ascii_case(media_type),
                 // Every hub answers an alert twice, which would bury everything else.
-                None => record.format != MESSAGE_MEDIA_TYPE,
+                None => record.format != MESSAGE_MEDIA_TYPE && category(&record.format) != Category::Internal,
             }
     }
 }

@@ -1,6 +1,6 @@
 //! The built-in formats.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use cresset_protocol::object::view::VerifiedView;
 
@@ -8,7 +8,9 @@ use crate::alert::{AlertFormat, MessageFormat};
 use crate::csaf::CsafFormat;
 use crate::error::RebuildError;
 use crate::files::{FileFormat, FileKind};
+use crate::format::Category;
 use crate::intelmq::IntelMqFormat;
+use crate::matching::MatchFormat;
 use crate::misp::MispFormat;
 use crate::registry::Formats;
 use crate::sightings::SightingsFormat;
@@ -24,10 +26,17 @@ impl Default for Formats {
             .with(CsafFormat)
             .with(AlertFormat)
             .with(MessageFormat)
+            .with(MatchFormat)
             .with(FileFormat(FileKind::Yara))
             .with(FileFormat(FileKind::Sigma))
             .with(FileFormat(FileKind::File))
     }
+}
+
+/// [`Formats::category`] with the built-in formats.
+pub fn category(media_type: &str) -> Category {
+    static FORMATS: LazyLock<Formats> = LazyLock::new(Formats::default);
+    FORMATS.category(media_type)
 }
 
 /// [`Formats::rebuild`] with the built-in formats.

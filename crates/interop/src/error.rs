@@ -81,6 +81,9 @@ pub enum RebuildError {
     /// A batch of sightings with something else in it, or with too many.
     #[error("a batch of sightings holds something else, or too much")]
     NoSighting,
+    /// An invalid message of private matching.
+    #[error("no message of private matching: {0}")]
+    Match(&'static str),
 }
 
 /// Where and why a document is refused.

@@ -29,6 +29,18 @@ pub enum TransferScope {
     Anywhere,
 }
 
+/// What the objects of a format are to those who read the pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Category {
+    /// They are listed, searched, counted and exported.
+    Content,
+    /// They only refer to another object, as receipts and sightings do, and are shown with that object.
+    Reference,
+    /// Hubs exchange them for a service of their own. Only a reader that asks for their format sees them.
+    Internal,
+}
+
 /// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {
     /// Media type of its documents, as a PUBLISH names it.
@@ -37,6 +49,11 @@ pub trait Format {
     /// The name that `--format` takes. By default the [`short_name`] of its media type.
     fn name(&self) -> &'static str {
         short_name(self.media_type())
+    }
+
+    /// What its objects are to readers. By default they are content.
+    fn category(&self) -> Category {
+        Category::Content
     }
 
     /// Whether a file is meant to be of this format. Judge by shape, not validity: an invalid file then gets this format's error.

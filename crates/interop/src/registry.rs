@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Format, RebuildError};
+use crate::format::{Category, Format, RebuildError};
 use crate::intake::Sample;
 use crate::misp::MispFormat;
 
@@ -29,15 +29,27 @@ impl Formats {
         self.0.iter().map(|format| format.media_type())
     }
 
-    /// The names of all formats.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.0.iter().map(|format| format.name())
+    /// The media types of the formats whose objects are [content](Category::Content).
+    pub fn content_types(&self) -> impl Iterator<Item = &'static str> {
+        self.0.iter().filter(|format| format.category() == Category::Content).map(|format| format.media_type())
     }
 
-    /// The format with this name or media type, in any case.
+    /// The names of all formats but the [internal](Category::Internal) ones.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.0.iter().filter(|format| format.category() != Category::Internal).map(|format| format.name())
+    }
+
+    /// The category of an object, by its media type. In an unknown format it is content.
+    pub fn category(&self, media_type: &str) -> Category {
+        let format = self.0.iter().find(|format| format.media_type() == media_type);
+        format.map_or(Category::Content, |format| format.category())
+    }
+
+    /// The format with this name or media type, in any case, unless it is internal.
     pub fn named(&self, name: &str) -> Option<&(dyn Format + Send + Sync)> {
         let is_it = |known: &str| known.eq_ignore_ascii_case(name);
-        self.0.iter().find(|format| is_it(format.name()) || is_it(format.media_type())).map(Arc::as_ref)
+        let found = self.0.iter().find(|format| is_it(format.name()) || is_it(format.media_type()));
+        found.filter(|format| format.category() != Category::Internal).map(Arc::as_ref)
     }
 
     /// The first format that recognises a decoded file.

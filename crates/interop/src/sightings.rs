@@ -21,7 +21,7 @@ use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, check_media_type};
+use crate::format::{Category, Format, Loss, ParseError, Parsed, RebuildError, TransferScope, check_media_type};
 use crate::json::DocumentBuilder;
 
 /// Media type of batches.
@@ -37,6 +37,10 @@ pub struct SightingsFormat;
 impl Format for SightingsFormat {
     fn media_type(&self) -> &'static str {
         SIGHTINGS_MEDIA_TYPE
+    }
+
+    fn category(&self) -> Category {
+        Category::Reference
     }
 
     fn transfer_scope(&self) -> TransferScope {

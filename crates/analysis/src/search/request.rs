@@ -5,8 +5,7 @@ use std::str::FromStr;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Direction, Query, Term, Timeline};
-use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, SECTORS};
-use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_interop::alert::SECTORS;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::{short_name, typed_time};
 use cresset_protocol::ids::HubId;
@@ -172,8 +171,7 @@ fn hubs_in(context: &GatewayContext, country: &str) -> Result<Vec<HubId>, String
 }
 
 fn media_type(context: &GatewayContext, name: &str) -> Result<String, String> {
-    let all = context.access.formats().media_types();
-    let searched = Vec::from_iter(all.filter(|it| ![MESSAGE_MEDIA_TYPE, SIGHTINGS_MEDIA_TYPE].contains(it)));
+    let searched = Vec::from_iter(context.access.formats().content_types());
     let named = searched.iter().find(|it| it.eq_ignore_ascii_case(name) || short_name(it).eq_ignore_ascii_case(name));
     named.map(|it| (*it).to_owned()).ok_or_else(|| one_of(searched.iter().copied().map(short_name)))
 }

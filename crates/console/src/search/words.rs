@@ -9,10 +9,8 @@ use cresset_analysis::lookup::{LookupRequest, LookupRow, look_up};
 use cresset_analysis::search::{HITS_MAX, SearchPage, SearchRequest, search};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, Timeline};
-use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_interop::observable::Sought;
 use cresset_interop::short_name;
-use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
@@ -141,8 +139,7 @@ impl WordsPage {
         let (context, is_cleared) = (viewer.context(), viewer.account.cleared);
         let snapshot = context.hub.membership();
         let countries = snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), country(hub.country)));
-        let formats = context.access.formats().media_types();
-        let formats = formats.filter(|it| ![MESSAGE_MEDIA_TYPE, SIGHTINGS_MEDIA_TYPE].contains(it)).map(short_name);
+        let formats = context.access.formats().content_types().map(short_name);
         let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
         Self {
             page: viewer.page(Nav::Search, "Search"),

@@ -55,7 +55,8 @@ impl<'a> Reader<'a> {
         let mut query = query.clone();
         query.format = self.media_type.map(str::to_owned).or(query.format);
         let records = self.access.catalog.scan(&query).take_while(|_| !self.is_cancelled());
-        records.map(|record| record.map(ObjectHandle::from))
+        let covered = records.filter(|record| !record.as_ref().is_ok_and(|record| !self.covers(record)));
+        covered.map(|record| record.map(ObjectHandle::from))
     }
 
     /// Title, tags and creator from the object's summary. Logs the read if they are TLP:RED.

@@ -4,6 +4,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
+use cresset_interop::Category;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -94,7 +95,7 @@ impl Access {
 }
 
 impl Reader<'_> {
-    /// Reads objects of one media type only.
+    /// Reads objects of one media type only. No other reader sees those of an [internal](Category::Internal) format.
     pub fn of_format(self, media_type: &'static str) -> Self {
         Self { media_type: Some(media_type), ..self }
     }
@@ -280,7 +281,11 @@ impl Reader<'_> {
 
     /// Whether a record is of this reader's format.
     pub(super) fn covers(&self, record: &ObjectRecord) -> bool {
-        self.media_type.is_none_or(|media_type| record.format == media_type)
+        self.media_type.map_or_else(|| !self.is_internal(record), |media_type| record.format == media_type)
+    }
+
+    fn is_internal(&self, record: &ObjectRecord) -> bool {
+        self.access.formats().category(&record.format) == Category::Internal
     }
 
     /// Asks policy, and narrows its answer to the principal's assets. `draft` is the whole view of a version that is not stored.
@@ -290,6 +295,10 @@ impl Reader<'_> {
         profile: Arc<Profile>,
         draft: Option<&VerifiedView>,
     ) -> Result<Visibility, StoreError> {
+        // Handles also come from the change feed, which has every format.
+        if handle.record.as_deref().is_some_and(|record| !self.covers(record) && self.is_internal(record)) {
+            return Ok(Visibility::Hidden);
+        }
         if self.is_author && !self.decider.is_assistant && handle.origin == self.access.log.me {
             return Ok(Visibility::Visible(Grant::everything(profile)));
         }

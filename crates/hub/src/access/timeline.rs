@@ -1,7 +1,6 @@
 //! Visible objects in the order of storing.
 
-use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
-use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_interop::{Category, category};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
@@ -22,9 +21,9 @@ impl ObjectHandle {
         Position { stored: self.stored, uuid: self.object.uuid }
     }
 
-    /// Whether it only refers to another object, as receipts, messages and sightings do. They are shown with that object.
+    /// Whether it is no [content](Category::Content) of its own, as receipts, messages, sightings and private matching are not.
     pub fn is_reference(&self) -> bool {
-        matches!(self.media_type(), Some(MESSAGE_MEDIA_TYPE | SIGHTINGS_MEDIA_TYPE))
+        self.media_type().is_some_and(|media_type| category(media_type) != Category::Content)
     }
 }
 

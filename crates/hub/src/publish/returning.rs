@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use cresset_interop::Category;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
@@ -17,6 +18,10 @@ pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u3
     let Some(mut screening) = service.suppressions.screening()? else { return Ok(()) };
     for planned in plans {
         let object = &planned.parsed.object;
+        // Megabytes of pseudorandom bytes would have a short erased value by chance.
+        if service.catalog.formats.category(&object.media_type) == Category::Internal {
+            continue;
+        }
         let has_stated_version = || Ok(!intake::is_numbered_here(service, &object.uuid, object.version)?);
         let arrival = Arrival { by_operator: user.is_some(), has_stated_version: &has_stated_version };
         planned.suppressed = screening.check(object, arrival)?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use cresset_interop::Category;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
@@ -82,6 +83,10 @@ impl Subjects {
         for record in
             self.publisher.store.catalog.object_records(uuid)?.into_iter().filter(|one| one.data_key.is_some())
         {
+            // They hold nobody's values, and would have a short one by chance.
+            if self.publisher.catalog.formats.category(&record.format) == Category::Internal {
+                continue;
+            }
             let Some(view) = self.publisher.catalog.open_if_readable(&record.object)? else {
                 *unreadable += 1;
                 continue;

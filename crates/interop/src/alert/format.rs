@@ -14,7 +14,7 @@ use super::document::Alert;
 use super::message::Message;
 use super::schema::AlertSchema;
 use super::validate::Invalid;
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, check_media_type};
+use crate::format::{Category, Format, Loss, ParseError, Parsed, RebuildError, TransferScope, check_media_type};
 use crate::intake::{Context, IntakeError, Normalised, Sample};
 use crate::json::{self, Part, Step};
 
@@ -102,6 +102,10 @@ impl Format for AlertFormat {
 impl Format for MessageFormat {
     fn media_type(&self) -> &'static str {
         MESSAGE_MEDIA_TYPE
+    }
+
+    fn category(&self) -> Category {
+        Category::Reference
     }
 
     fn transfer_scope(&self) -> TransferScope {

@@ -6,8 +6,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::sightings::VisibleSighting;
-use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
-use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
@@ -108,8 +106,7 @@ impl Scanner<'_> {
 
     /// The versions before one that belongs into the lake; `None` if it does not.
     fn earlier_versions(&self, handle: &ObjectHandle) -> Result<Option<Vec<ObjectHandle>>, StoreError> {
-        // These objects only carry sightings and acknowledgements between hubs.
-        if handle.is_withdrawn || matches!(handle.media_type(), Some(SIGHTINGS_MEDIA_TYPE | MESSAGE_MEDIA_TYPE)) {
+        if handle.is_withdrawn || handle.is_reference() {
             return Ok(None);
         }
         let mut versions = self.reader.versions(&handle.object.uuid)?;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use cresset_hub::access::AuthorisedView;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_interop::Formats;
-use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE};
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind};
 use cresset_interop::fields::texts;
 use cresset_interop::indicator::indicators;
 use cresset_interop::sector::Sectors;
-use cresset_interop::sightings::{SIGHTINGS_MEDIA_TYPE, SightingKind};
+use cresset_interop::sightings::SightingKind;
 use cresset_interop::topic::topics;
 use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
@@ -106,8 +106,8 @@ impl Fact {
         let marking = units.of_kind(UnitKind::Container).next()?.marking.clone();
         let alert = (media_type == ALERT_MEDIA_TYPE).then(|| formats.rebuild(view).ok()).flatten();
         let alert: Option<Alert> = alert.and_then(|document| serde_json::from_slice(&document).ok());
-        let is_reference = [SIGHTINGS_MEDIA_TYPE, MESSAGE_MEDIA_TYPE].contains(&media_type)
-            || alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning);
+        let is_reference =
+            handle.is_reference() || alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning);
         if is_reference || marking.exercise {
             return None;
         }

@@ -1,0 +1,220 @@
+//! Messages as objects. Documents and views are read by the same code, from the fields of their one unit.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
+use cresset_protocol::object::view::VerifiedView;
+use data_encoding::HEXLOWER;
+
+use super::message::{Body, Cause, Element, MatchMessage, TAGS_MAX, TAGS_MIN};
+use crate::format::{Category, Format, Loss, ParseError, Parsed, RebuildError, check_media_type};
+use crate::intake::{Context, IntakeError, Normalised};
+use crate::json::{self, Part};
+
+/// Media type of the messages of private matching.
+pub const MATCH_MEDIA_TYPE: &str = "application/vnd.cresset.match+json";
+
+/// Bytes of a document: more than the largest offer.
+const DOCUMENT_BYTES_MAX: usize = 17 << 20;
+/// Fields of a message: more than the longest list and all that stands beside it.
+const FIELDS_MAX: usize = TAGS_MAX / TAGS_MIN + 8;
+const NAME: &str = "match";
+
+/// The format of [`MatchMessage`]s. Only hubs make them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MatchFormat;
+
+impl MatchMessage {
+    /// The message in a view.
+    ///
+    /// # Errors
+    /// Another format, an invalid message, and one whose share would tell an auditor another identity, kind, size or lifetime.
+    pub fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
+        check_media_type(view, MATCH_MEDIA_TYPE)?;
+        let (share, units) = (view.share(), view.units());
+        let unit = units.first().filter(|_| units.len() == 1).ok_or(RebuildError::Match("it is not one unit"))?;
+        let message = read(&unit).map_err(RebuildError::Match)?;
+        // The system leaves take as much room as the one region.
+        let leaves = 2 * (unit.attributes.len() as u64 + 1).next_power_of_two();
+        if (share.uuid, share.version, share.padded_count) != (message.id, ObjectVersion(1), leaves) {
+            return Err(RebuildError::Match("its share states another UUID, version or size"));
+        }
+        if !message.marking().is_ok_and(|marking| marking == share.marking && marking == unit.marking) {
+            return Err(RebuildError::Match("its marking is not that of its kind and time"));
+        }
+        Ok(message)
+    }
+}
+
+impl Format for MatchFormat {
+    fn media_type(&self) -> &'static str {
+        MATCH_MEDIA_TYPE
+    }
+
+    fn category(&self) -> Category {
+        Category::Internal
+    }
+
+    /// A file would bypass quotas and the roster's roles.
+    fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+        Err(IntakeError::new("messages of private matching are not published from files", "use `cresset match ask`"))
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        if native.len() > DOCUMENT_BYTES_MAX {
+            return Err(ParseError::Overfull);
+        }
+        let invalid = |reason| ParseError::NotThisFormat { format: NAME, reason };
+        let container = Part::new(UnitKind::Container, NAME, Marking::new(Tlp::AmberStrict));
+        let units = json::cut(&json::parse(native)?, container, |_, _| Ok(None))?;
+        let unit = units.into_iter().next().ok_or(invalid("it is empty"))?;
+        let message = read(&unit).map_err(invalid)?;
+        let (uuid, marking) = (message.id, message.marking()?);
+        let object = CtiObject {
+            uuid,
+            version: ObjectVersion(1),
+            media_type: MATCH_MEDIA_TYPE.to_owned(),
+            kind: ObjectKind::Intelligence,
+            source: None,
+            units: vec![Unit { uuid: Some(uuid), marking: marking.clone(), ..unit }].into(),
+            marking,
+            native_digest: NATIVE.digest(&[native]),
+        };
+        Ok(vec![Parsed { object, warnings: Vec::new() }])
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        Ok(MatchMessage::from_view(view)?.to_json())
+    }
+
+    fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
+        MatchMessage::from_view(view).map(drop)
+    }
+
+    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        &MatchSchema
+    }
+}
+
+/// No field is a value, names anybody or has words, so nothing is indexed and no obligation removes anything.
+struct MatchSchema;
+
+impl Schema for MatchSchema {
+    fn roles(&self, _: &Unit, _: &Attribute) -> FieldRoles {
+        FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
+}
+
+/// The JSON tokens of a unit, by key. Reading a field takes it out, so that what is left is unknown.
+#[derive(Default)]
+struct Fields<'u> {
+    scalars: BTreeMap<&'u str, &'u str>,
+    lists: BTreeMap<&'u str, Vec<&'u str>>,
+}
+
+fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
+    let mut fields = Fields::of(unit)?;
+    let id = fields.uuid("id").ok_or("`id` is no UUID")?;
+    let at = fields.number("at").ok_or("`at` is no time in seconds")?;
+    let (no_query, no_elements) = ("`query` is no UUID", "`elements` are not 64 hexadecimal digits each");
+    let body = match fields.text("kind") {
+        Some("offer") => Body::Offer {
+            per_day: fields.number("per_day").ok_or("`per_day` is no number")?,
+            needs_approval: fields.flag("needs_approval").ok_or("`needs_approval` is not true or false")?,
+            tags: fields.tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
+        },
+        Some("query") => Body::Query { elements: fields.elements().ok_or(no_elements)? },
+        Some("answer") => Body::Answer {
+            query: fields.uuid("query").ok_or(no_query)?,
+            offer: fields.uuid("offer").ok_or("`offer` is no UUID")?,
+            elements: fields.elements().ok_or(no_elements)?,
+        },
+        Some("refusal") => Body::Refusal {
+            query: fields.uuid("query").ok_or(no_query)?,
+            cause: Cause::from_name(fields.text("cause").ok_or("`cause` is no text")?),
+        },
+        _ => return Err("`kind` is not offer, query, answer or refusal"),
+    };
+    // Further fields could change the size class that an auditor sees.
+    if !fields.scalars.is_empty() || !fields.lists.is_empty() {
+        return Err("it has an unknown field");
+    }
+    let message = MatchMessage::new(id, UnixSeconds(at), body);
+    message.fault().map_or(Ok(message), Err)
+}
+
+impl<'u> Fields<'u> {
+    fn of(unit: &'u Unit) -> Result<Self, &'static str> {
+        if unit.kind != UnitKind::Container || unit.attributes.len() > FIELDS_MAX {
+            return Err("it has too many fields, or no container");
+        }
+        let mut fields = Self::default();
+        for field in &unit.attributes {
+            let is_in_place = match field.path.as_slice() {
+                [PathStep::Key(key)] => fields.scalars.insert(key.as_str(), field.value.as_str()).is_none(),
+                [PathStep::Key(key), PathStep::Ordinal(ordinal)] => {
+                    let list = fields.lists.entry(key.as_str()).or_default();
+                    list.push(field.value.as_str());
+                    list.len() - 1 == *ordinal as usize
+                }
+                _ => false,
+            };
+            if !is_in_place {
+                return Err("a field is nested, repeated or out of order");
+            }
+        }
+        Ok(fields)
+    }
+
+    fn text(&mut self, key: &str) -> Option<&'u str> {
+        unquoted(self.scalars.remove(key)?)
+    }
+
+    fn uuid(&mut self, key: &str) -> Option<ObjectUuid> {
+        ObjectUuid::parse_hyphenated(self.text(key)?).ok()
+    }
+
+    fn number(&mut self, key: &str) -> Option<u64> {
+        self.scalars.remove(key)?.parse().ok()
+    }
+
+    fn flag(&mut self, key: &str) -> Option<bool> {
+        self.scalars.remove(key)?.parse().ok()
+    }
+
+    fn elements(&mut self) -> Option<Vec<Element>> {
+        self.lists.remove("elements")?.into_iter().map(bytes).collect()
+    }
+
+    fn tags(&mut self) -> Option<Vec<u64>> {
+        let strings = self.lists.remove("tags")?;
+        let mut tags = Vec::with_capacity(strings.len() * TAGS_MIN);
+        for token in strings {
+            let packed: [u8; TAGS_MIN * size_of::<u64>()] = bytes(token)?;
+            tags.extend(packed.as_chunks::<8>().0.iter().map(|tag| u64::from_be_bytes(*tag)));
+        }
+        Some(tags)
+    }
+}
+
+fn unquoted(token: &str) -> Option<&str> {
+    token.strip_prefix('"')?.strip_suffix('"')
+}
+
+fn bytes<const N: usize>(token: &str) -> Option<[u8; N]> {
+    let digits = unquoted(token).filter(|digits| digits.len() == 2 * N)?;
+    let mut bytes = [0; N];
+    HEXLOWER.decode_mut(digits.as_bytes(), &mut bytes).ok().map(|_| bytes)
+}

@@ -1,0 +1,14 @@
+//! The messages of private matching (`protocol-spec/19-matching.md`): offers, queries, answers and refusals.
+//!
+//! A message is one unit. Its marking names its kind as a purpose, and each group element is one attribute, so an auditor reads kind
+//! and size class from the share alone.
+
+mod format;
+mod message;
+#[cfg(test)]
+mod tests;
+
+pub use format::{MATCH_MEDIA_TYPE, MatchFormat};
+pub use message::{
+    Body, Cause, Element, LIFETIME_S, MATCHABLE_PURPOSE, MatchMessage, QUERY_SIZES, TAGS_MAX, TAGS_MIN, answer_ids,
+};
