@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::alert::{AlertFormat, MessageFormat};
+use crate::attachment::AttachmentFormat;
 use crate::csaf::CsafFormat;
 use crate::error::RebuildError;
 use crate::files::{FileFormat, FileKind};
@@ -27,6 +28,7 @@ impl Default for Formats {
             .with(AlertFormat)
             .with(MessageFormat)
             .with(MatchFormat)
+            .with(AttachmentFormat)
             .with(FileFormat(FileKind::Yara))
             .with(FileFormat(FileKind::Sigma))
             .with(FileFormat(FileKind::File))

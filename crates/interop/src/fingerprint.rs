@@ -9,6 +9,7 @@ use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
+use crate::attachment::is_key;
 use crate::fields::{seconds, text};
 use crate::json::keys;
 use crate::observable::{Observable, in_text};
@@ -141,7 +142,10 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
 }
 
 fn fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {
+    // The same file gets another key each time that it is attached.
+    let is_manifest = unit.kind == UnitKind::Container && unit.type_name == "attachment";
     let exact = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
+    let exact = exact.filter(move |field| !(is_manifest && is_key(field)));
     exact.filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
 }
 

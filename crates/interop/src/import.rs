@@ -152,7 +152,7 @@ impl Formats {
 
     /// The names that `--format` takes.
     fn import_names(&self) -> Vec<&'static str> {
-        self.names().filter(|name| *name != "sightings").chain([LIST]).collect()
+        self.names().filter(|name| !["sightings", "attachment"].contains(name)).chain([LIST]).collect()
     }
 
     fn unknown(&self, name: &str) -> IntakeError {
@@ -181,7 +181,8 @@ impl Formats {
     fn as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
         match misp::intake::check(&text) {
             Err(error) if error.cause.ends_with(misp::FOREIGN_JSON) => {
-                let names = self.names().filter(|name| !["sightings", "sigma", "yara", "file"].contains(name));
+                let names =
+                    self.names().filter(|name| !["sightings", "attachment", "sigma", "yara", "file"].contains(name));
                 let cause = format!("it is JSON, but of none of the formats {}", names.collect::<Vec<_>>().join(", "));
                 Err(IntakeError::new(
                     cause,

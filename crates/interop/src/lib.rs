@@ -15,6 +15,7 @@
 
 pub mod alert;
 pub mod assets;
+pub mod attachment;
 pub mod benign;
 pub mod blocklist;
 mod builtin;

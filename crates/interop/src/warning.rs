@@ -291,4 +291,7 @@ pub enum Warning {
     /// No usable version.
     #[error("event has no usable `timestamp`: version 0")]
     NoVersion,
+    /// The manifest of an attachment.
+    #[error("the content was not inspected for labels or personal data: it is shared as its publisher labelled it")]
+    ContentNotInspected,
 }

@@ -39,7 +39,7 @@ impl Geometry {
     }
 
     /// Why it is invalid, if it is.
-    pub(super) fn fault(&self) -> Option<String> {
+    pub(crate) fn fault(&self) -> Option<String> {
         let positions: Vec<&Vec<f64>> = match self {
             Self::Point(position) => vec![position],
             Self::LineString(line) if line.len() < 2 => return Some("a line needs two positions".to_owned()),

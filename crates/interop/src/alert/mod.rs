@@ -17,5 +17,6 @@ pub use document::{Alert, SensorReport};
 pub use format::{ALERT_MEDIA_TYPE, AlertFormat, MESSAGE_MEDIA_TYPE, MessageFormat};
 pub use geometry::{Geometry, POSITIONS_MAX};
 pub use message::Message;
+pub(crate) use validate::TIME_MAX;
 pub use validate::{FieldError, Invalid, LIST_MAX, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
 pub use vocabulary::{AlertKind, MessageKind, SECTORS, Severity, tlp_label};

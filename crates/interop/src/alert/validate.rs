@@ -18,7 +18,7 @@ pub const LIST_MAX: usize = 256;
 /// Characters of a reference to imagery.
 const REFERENCE_CHARS_MAX: usize = 2_048;
 /// The end of the year 9999.
-const TIME_MAX: u64 = 253_402_300_799;
+pub(crate) const TIME_MAX: u64 = 253_402_300_799;
 
 /// What is wrong with one field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ impl Invalid {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }
 
-    fn require(&mut self, field: &str, holds: bool, reason: &str) {
+    pub(crate) fn require(&mut self, field: &str, holds: bool, reason: &str) {
         if !holds {
             self.add(field, reason);
         }
@@ -74,7 +74,7 @@ impl Invalid {
         self.require(field, !text.contains(is_control), "must not contain control characters");
     }
 
-    fn line(&mut self, field: &str, text: &str, chars_max: usize) {
+    pub(crate) fn line(&mut self, field: &str, text: &str, chars_max: usize) {
         self.text(field, text, chars_max);
         self.require(field, !text.contains(['\n', '\r']), "must be one line");
     }
@@ -89,7 +89,7 @@ impl Invalid {
         }
     }
 
-    fn uuid(&mut self, field: &str, text: Option<&str>) {
+    pub(crate) fn uuid(&mut self, field: &str, text: Option<&str>) {
         self.require(field, text.is_none_or(is_uuid), "must be a UUID");
     }
 }

@@ -41,8 +41,8 @@ impl Random {
 
 /// The names of all formats that can be published, and `list`.
 pub(super) fn format_names() -> Vec<&'static str> {
-    // Sightings are made by the hub itself, and have no text.
-    Formats::default().names().filter(|name| *name != "sightings").chain(["list"]).collect()
+    // Sightings and manifests are made by the hub itself.
+    Formats::default().names().filter(|name| !["sightings", "attachment"].contains(name)).chain(["list"]).collect()
 }
 
 /// A document that is being written to.

@@ -64,8 +64,10 @@ async fn read(bench: &Bench, targets: Vec<String>) -> String {
 async fn what_a_sign_governs_is_in_no_output_of_a_receiving_hub() {
     let bench = Bench::open().await;
     let (origin, receiver) = (bench.alone.start_peer("EE", Formats::default()).await, &bench.alone.node.services);
-    // Sightings are made by the hub itself, and have no text.
-    let formats = Vec::from_iter(Formats::default().names().filter(|name| *name != "sightings").chain(["list"]));
+    // Sightings and manifests are made by the hub itself.
+    let formats = Vec::from_iter(
+        Formats::default().names().filter(|name| !["sightings", "attachment"].contains(name)).chain(["list"]),
+    );
     let (mut objects, mut controls) = (Vec::new(), Vec::new());
     // What no description can fill in.
     let mut lists = vec!["/feeds/rules/yara".to_owned(), "/feeds/rules/sigma".to_owned()];

@@ -1,0 +1,129 @@
+//! Manifests as objects: a container with the key, and units for what search finds them by. All have one marking.
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::marking::{Handling, Marking};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::key::{ContentKey, without_key};
+use super::manifest::{ATTACHMENT_MEDIA_TYPE, Manifest};
+use super::schema::{ABOUT, AttachmentSchema, FILE_NAME};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, check_media_type};
+use crate::intake::{Context, IntakeError, Normalised, Sample};
+use crate::json::{self, Derived, Part, Step};
+
+/// Bytes of a document: more than all its fields at their limits.
+const DOCUMENT_BYTES_MAX: usize = 128 << 10;
+/// Content never changes, so neither does its manifest.
+const VERSION: ObjectVersion = ObjectVersion(1);
+/// Recipients know the kind of an object only from such a tag.
+const TELEMETRY_TAG: &str = "cresset:information=\"telemetry\"";
+
+/// The format of [`Manifest`]s.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AttachmentFormat;
+
+impl Manifest {
+    /// What a view shows of a manifest. Identity and label are those that the log commits to, whatever the document says.
+    ///
+    /// `None` for another format, and for an invalid document or version.
+    pub fn from_view(view: &VerifiedView) -> Option<Self> {
+        check_media_type(view, ATTACHMENT_MEDIA_TYPE).ok().filter(|_| view.share().version == VERSION)?;
+        let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?;
+        let stated: Self = serde_json::from_slice(&document).ok()?;
+        let tlp = view.units().markings().map(|marking| marking.tlp).max()?;
+        Some(Self { id: view.share().uuid, tlp, ..stated }).filter(Self::is_valid_as_received)
+    }
+}
+
+impl Format for AttachmentFormat {
+    fn media_type(&self) -> &'static str {
+        ATTACHMENT_MEDIA_TYPE
+    }
+
+    fn recognises(&self, sample: &Sample<'_>) -> bool {
+        ["root", "sha256", "size", "kind", "tlp"].iter().all(|key| sample.has(key))
+    }
+
+    /// A file could state any root, or that of content which went to other hubs.
+    fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+        let hint = "`cresset attachment add FILE` shares the content and makes its manifest";
+        Err(IntakeError::new("manifests of attachments are not published from files", hint))
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        let reason = "a field is missing, unknown or invalid";
+        let manifest = read(native).ok_or(ParseError::NotThisFormat { format: "attachment", reason })?;
+        let marking = Marking::stated(Handling::new(manifest.tlp))?;
+        let is_telemetry = manifest.description.kind.is_telemetry();
+        let mut container = Part::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(manifest.id);
+        container.derived.extend(is_telemetry.then(|| Derived {
+            kind: UnitKind::Tag,
+            type_name: "tag".to_owned(),
+            uuid: None,
+            marking: marking.clone(),
+            fields: vec![("tag", Value::from(TELEMETRY_TAG).to_string())],
+        }));
+        let about = manifest.description.about.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok());
+        let units = json::cut(&json::parse(native)?, container, |place, _| {
+            let part = |kind, type_name: &str| Part::new(kind, type_name, marking.clone());
+            Ok(match place {
+                [Step::Key("name")] => Some(part(UnitKind::Attribute, FILE_NAME)),
+                [Step::Key("sha256")] => Some(part(UnitKind::Attribute, "sha256")),
+                [Step::Key("about")] => about.map(|uuid| part(UnitKind::Other, ABOUT).with_uuid(uuid)),
+                _ => None,
+            })
+        })?;
+        let object = CtiObject {
+            uuid: manifest.id,
+            version: VERSION,
+            media_type: ATTACHMENT_MEDIA_TYPE.to_owned(),
+            kind: if is_telemetry { ObjectKind::Telemetry } else { ObjectKind::Intelligence },
+            source: None,
+            marking,
+            units,
+            native_digest: NATIVE.digest(&[native]),
+        };
+        Ok(vec![Parsed { object, warnings: vec![Warning::ContentNotInspected] }])
+    }
+
+    /// What restricts a title or a name restricts the content, too.
+    fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
+        let strictest = object.units.markings().fold(object.marking.clone(), |all, one| all.merge(one));
+        strictest.check_limits()?;
+        object.units.change(|unit| unit.marking = strictest.clone());
+        object.marking = strictest;
+        Ok(())
+    }
+
+    /// The parser refuses unknown fields, so only the key has no role.
+    fn handles_unknown_fields(&self) -> bool {
+        true
+    }
+
+    /// An invalid manifest from another hub fails here, and so waits for review instead of being stored unseen.
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        let invalid = || RebuildError::MediaType(view.share().media_type.clone());
+        Manifest::from_view(view).ok_or_else(invalid)?;
+        json::rebuild(without_key(view.clone()).units())?.finish().ok_or_else(invalid)
+    }
+
+    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        &AttachmentSchema
+    }
+}
+
+/// Reads exactly what [`Manifest::document`] writes.
+fn read(native: &[u8]) -> Option<Manifest> {
+    let stated: Value = serde_json::from_slice(Some(native).filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?).ok()?;
+    let (manifest, key) = (Manifest::deserialize(&stated).ok()?, ContentKey::from_document(&stated)?);
+    (manifest.faults().0.is_empty() && manifest.document(&key) == stated).then_some(manifest)
+}

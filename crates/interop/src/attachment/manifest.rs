@@ -1,0 +1,213 @@
+//! The fields of a manifest, and their rules.
+
+use std::fmt;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use serde::{Deserialize, Serialize};
+
+use crate::alert::{Geometry, Invalid, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
+
+/// Media type of manifests.
+pub const ATTACHMENT_MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
+/// Bytes of an attachment's content.
+pub const ATTACHMENT_BYTES_MAX: u64 = 64 << 30;
+/// Bytes of a file name, and of a media type.
+pub const NAME_BYTES_MAX: usize = 255;
+
+/// What an attachment holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AttachmentKind {
+    /// Pictures or video, for example from a satellite.
+    Imagery,
+    /// Captured network traffic.
+    Capture,
+    /// A sensor's recording.
+    Sensor,
+    /// A sample of malware, or an image of a disk or of memory.
+    Sample,
+    /// Anything else.
+    #[default]
+    Other,
+}
+
+impl AttachmentKind {
+    /// All of them, in order.
+    pub const ALL: &'static [Self] = &[Self::Imagery, Self::Capture, Self::Sensor, Self::Sample, Self::Other];
+
+    /// Its name in documents and on the command line.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Imagery => "imagery",
+            Self::Capture => "capture",
+            Self::Sensor => "sensor",
+            Self::Sample => "sample",
+            Self::Other => "other",
+        }
+    }
+
+    /// The one with this name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|known| known.name() == name)
+    }
+
+    /// Whether policy treats it as raw telemetry, which goes only to named hubs.
+    pub const fn is_telemetry(self) -> bool {
+        matches!(self, Self::Capture | Self::Sensor)
+    }
+}
+
+impl fmt::Display for AttachmentKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// What a publisher says about a file. Policy may withhold its texts, which are then empty.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Description {
+    /// One line.
+    #[serde(default)]
+    pub title: String,
+    /// The name of the file, without a directory. Another hub's is not trusted: make no path from it unchecked.
+    #[serde(default)]
+    pub name: String,
+    /// Such as `image/tiff`. It is only shown: content is served as `application/octet-stream`.
+    pub media_type: String,
+    /// What it holds.
+    pub kind: AttachmentKind,
+    /// Hyphenated UUID of the object that it belongs to, such as an alert.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<String>,
+    /// When it was recorded, in POSIX seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recorded_at: Option<u64>,
+    /// The terms under which it may be used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub licence: Option<String>,
+    /// The position or area that it shows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub geometry: Option<Geometry>,
+}
+
+impl Description {
+    /// The faults of a description that is about to be published.
+    pub fn faults(&self) -> Invalid {
+        let mut faults = self.faults_as_received();
+        faults.require("title", !self.title.trim().is_empty(), "must not be empty");
+        faults.require("name", !self.name.trim().is_empty(), "must not be empty");
+        faults
+    }
+
+    fn faults_as_received(&self) -> Invalid {
+        let mut faults = Invalid::default();
+        faults.line("title", &self.title, TITLE_CHARS_MAX);
+        faults.line("name", &self.name, NAME_BYTES_MAX);
+        if self.name.len() > NAME_BYTES_MAX {
+            faults.add("name", format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", self.name.len()));
+        }
+        let is_path = self.name.contains(['/', '\\']) || matches!(self.name.as_str(), "." | "..");
+        faults.require("name", !is_path, "must be a file name without a directory");
+        let is_token = |token: &str| {
+            !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
+        };
+        let is_type = self.media_type.split_once('/').is_some_and(|(main, sub)| is_token(main) && is_token(sub));
+        let is_type = is_type && self.media_type.len() <= NAME_BYTES_MAX;
+        faults.require("media_type", is_type, "must be a media type without parameters, such as image/tiff");
+        faults.uuid("about", self.about.as_deref());
+        faults.require("recorded_at", self.recorded_at <= Some(TIME_MAX), "must be in POSIX seconds");
+        faults.line("licence", self.licence.as_deref().unwrap_or_default(), TITLE_CHARS_MAX);
+        if let Some(reason) = self.geometry.as_ref().and_then(Geometry::fault) {
+            faults.add("geometry", reason);
+        }
+        faults
+    }
+}
+
+/// An attachment, without its key.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// Its UUID.
+    #[serde(with = "hyphenated")]
+    pub id: ObjectUuid,
+    /// Its label.
+    #[serde(with = "tlp_label")]
+    pub tlp: Tlp,
+    /// What its publisher says about it.
+    #[serde(flatten)]
+    pub description: Description,
+    /// Bytes of the content.
+    pub size: u64,
+    /// SHA-256 of the content in lower-case hexadecimal; empty if policy withholds it.
+    #[serde(default)]
+    pub sha256: String,
+    /// The root of the digests of its encrypted chunks.
+    #[serde(with = "digest")]
+    pub root: [u8; 32],
+}
+
+impl Manifest {
+    /// The faults of a manifest that is about to be published.
+    pub fn faults(&self) -> Invalid {
+        let mut faults = self.description.faults();
+        faults.0.extend(self.content_faults().0);
+        faults.require("sha256", !self.sha256.is_empty(), "is required");
+        faults
+    }
+
+    /// Policy may have removed fields.
+    pub(super) fn is_valid_as_received(&self) -> bool {
+        self.description.faults_as_received().0.is_empty() && self.content_faults().0.is_empty()
+    }
+
+    fn content_faults(&self) -> Invalid {
+        let mut faults = Invalid::default();
+        faults.require("size", self.size > 0, "the file is empty");
+        if self.size > ATTACHMENT_BYTES_MAX {
+            let max = ATTACHMENT_BYTES_MAX >> 30;
+            faults.add("size", format!("the file has {} bytes; at most {max} GiB are allowed", self.size));
+        }
+        let is_digest = self.sha256.is_empty() || digest::parse(&self.sha256).is_some();
+        faults.require("sha256", is_digest, "must be 64 lower-case hexadecimal digits");
+        faults
+    }
+}
+
+/// 32 bytes in lower-case hexadecimal.
+pub(super) mod digest {
+    use data_encoding::HEXLOWER;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn text(bytes: &[u8; 32]) -> String {
+        HEXLOWER.encode(bytes)
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<[u8; 32]> {
+        HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
+    }
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8; 32], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&text(bytes))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 32], D::Error> {
+        let text = String::deserialize(deserializer)?;
+        parse(&text).ok_or_else(|| D::Error::custom("expected 64 lower-case hexadecimal digits"))
+    }
+}
+
+mod hyphenated {
+    use cresset_protocol::ids::ObjectUuid;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(uuid: &ObjectUuid, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&uuid.hyphenated())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectUuid, D::Error> {
+        ObjectUuid::parse_hyphenated(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,51 @@
+//! The roles of a manifest's fields.
+
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
+
+use crate::json::keys;
+
+/// Type of the unit with the file's name.
+pub(super) const FILE_NAME: &str = "filename";
+/// Type of the unit that has the UUID of the object that a manifest is about.
+pub(super) const ABOUT: &str = "about";
+
+/// The key has no role, so every obligation that changes content withholds it: the content cannot be redacted.
+pub(super) struct AttachmentSchema;
+
+impl Schema for AttachmentSchema {
+    fn roles(&self, _: &Unit, field: &Attribute) -> FieldRoles {
+        let word = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
+        match keys(field).next().unwrap_or_default() {
+            "id" | "about" | "root" => word | FieldRoles::REFERENCE,
+            "tlp" | "kind" | "size" => word,
+            "media_type" => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY,
+            "tag" => word | FieldRoles::LABEL | FieldRoles::OBJECT_LABEL,
+            "title" => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
+            "name" => FieldRoles::VALUE | FieldRoles::NAME | FieldRoles::FREE_TEXT,
+            "sha256" => FieldRoles::VALUE,
+            "licence" => FieldRoles::FREE_TEXT | FieldRoles::DESCRIPTION,
+            "recorded_at" => FieldRoles::TIME | FieldRoles::FIRST_SEEN,
+            "geometry" => FieldRoles::PLAIN,
+            _ => FieldRoles::NONE,
+        }
+    }
+
+    fn value_type(&self, unit: &Unit) -> Option<ValueType> {
+        let kind = if unit.type_name == FILE_NAME { ValueKind::FileName } else { ValueKind::Other };
+        (unit.kind == UnitKind::Attribute).then_some(ValueType::of(kind))
+    }
+
+    fn unit_role(&self, unit: &Unit) -> UnitRole {
+        match unit.kind {
+            UnitKind::Attribute => UnitRole::Indicator,
+            UnitKind::Other if unit.type_name == ABOUT => UnitRole::Derived,
+            _ => UnitRole::Content,
+        }
+    }
+
+    /// Name and digest are there to be found by. Nothing says that the file is malicious.
+    fn is_for_detection(&self, _: &Unit) -> bool {
+        false
+    }
+}
