@@ -25,6 +25,7 @@ pub(crate) const ENTRIES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresse
 pub(crate) const ENVELOPES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/envelopes/1");
 pub(crate) const DELIVER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/deliver/1");
 pub(crate) const RECEIPTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/receipts/1");
+pub(crate) const ATTACHMENTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/attachments/1");
 
 /// Requests are small; responses may fill a frame.
 const LOG_REQUEST_BYTES_MAX: usize = 1 << 10;

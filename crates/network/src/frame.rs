@@ -37,6 +37,12 @@ pub(crate) async fn read<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Frame, 
 }
 
 async fn read_now<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Frame, FrameError> {
+    let (kind, length) = read_head(stream).await?;
+    read_payload(stream, kind, length).await
+}
+
+/// The kind of a frame and the length of its payload.
+async fn read_head<R: AsyncRead + Unpin>(stream: &mut R) -> Result<(u8, usize), FrameError> {
     let mut head = [0; 5];
     stream.read_exact(&mut head).await?;
     let [a, b, c, d, kind] = head;
@@ -45,6 +51,10 @@ async fn read_now<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Frame, FrameEr
     if length > FRAME_BYTES_MAX {
         return Err(FrameError::TooLarge { length });
     }
+    Ok((kind, length))
+}
+
+async fn read_payload<R: AsyncRead + Unpin>(stream: &mut R, kind: u8, length: usize) -> Result<Frame, FrameError> {
     // Grows with what arrives: a peer cannot make us reserve a megabyte by announcing one.
     let mut payload = Vec::new();
     stream.take(length as u64).read_to_end(&mut payload).await?;
@@ -148,6 +158,29 @@ pub(crate) async fn read_bytes<R: AsyncRead + Unpin>(stream: &mut R, length: u64
         }
     }
     if bytes.len() as u64 == length { Ok(bytes) } else { Err(FrameError::TooLarge { length: bytes.len() }) }
+}
+
+/// Fills a buffer from data frames, without a copy in between. The last of them must end with the buffer.
+pub(crate) async fn read_into<R: AsyncRead + Unpin>(stream: &mut R, mut buffer: &mut [u8]) -> Result<(), FrameError> {
+    while !buffer.is_empty() {
+        let reading = tokio::time::timeout(FRAME_TIMEOUT, read_data(stream, buffer));
+        let length = reading.await.map_err(|_| FrameError::Stalled)??;
+        buffer = buffer.split_at_mut(length).1;
+    }
+    Ok(())
+}
+
+/// Reads one data frame into the start of a buffer, and returns its length.
+async fn read_data<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut [u8]) -> Result<usize, FrameError> {
+    let (kind, length) = read_head(stream).await?;
+    if kind != KIND_DATA || length == 0 {
+        return Err(match read_payload(stream, kind, length).await? {
+            Frame::Refused(refusal) => FrameError::Refused(refusal),
+            Frame::End | Frame::Data(_) => FrameError::Empty,
+        });
+    }
+    stream.read_exact(buffer.get_mut(..length).ok_or(FrameError::TooLarge { length })?).await?;
+    Ok(length)
 }
 
 /// Why a stream ends early.

@@ -6,7 +6,9 @@ use std::sync::{Arc, LazyLock};
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, NodeHash, RosterVersion, SpkiDigest, TreeSize};
+use cresset_protocol::ids::{
+    HeaderDigest, HubId, LeafIndex, LogId, NodeHash, ObjectUuid, RosterVersion, SpkiDigest, TreeSize,
+};
 use cresset_protocol::limits::{FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::membership::roster::SignedRoster;
@@ -15,12 +17,13 @@ use futures::io::Cursor;
 use minicbor::{Decode, Encode};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::attachments::{self, CHUNKS_PER_REQUEST_MAX};
 use crate::frame::{self, Frame};
 use crate::transport::fixture::{Consortium, NOW, name};
 use crate::transport::{EXPORTER_BYTES, Hello, HelloAgreed, HelloProof, Membership, Role, ShownCertificate};
 use crate::{
-    DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head, LogRequest, LogResponse,
-    RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest, RosterResponse,
+    AttachmentRequest, ChunkRange, DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head,
+    LogRequest, LogResponse, RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest, RosterResponse,
 };
 
 /// One end of a TLS session, before the hello.
@@ -105,6 +108,11 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         codec::encode(&RangeHead { total: Some(5), length: 5, refusal: None }),
         codec::encode(&DeliveryHead { log, index, leaf, header: vec![4], note, proof: vec![hash], envelope_bytes: 1 }),
         codec::encode(&DeliveryAck::Stored),
+        codec::encode(&AttachmentRequest { object: ObjectUuid([5; 16]), chunks: None }),
+        codec::encode(&AttachmentRequest {
+            object: ObjectUuid([5; 16]),
+            chunks: Some(ChunkRange { first: 4, count: 4 }),
+        }),
         codec::encode(&ReceiptsRequest { views: vec![(log, index)] }),
         codec::encode(&vec![Receipt::Destroyed(NOW), Receipt::Held("order".to_owned())]),
     ];
@@ -131,14 +139,18 @@ pub fn check_frames(input: &[u8]) {
             round_trip::<RangeHead>(&payload);
             round_trip::<DeliveryHead>(&payload);
             round_trip::<DeliveryAck>(&payload);
+            round_trip::<AttachmentRequest>(&payload);
+            let pieces = codec::decode(&payload, FRAME_BYTES_MAX).ok().and_then(|asked| attachments::pieces(&asked));
+            assert!(pieces.is_none_or(|pieces| (1..=CHUNKS_PER_REQUEST_MAX as usize).contains(&pieces.len())));
             round_trip::<ReceiptsRequest>(&payload);
             round_trip::<Vec<Receipt>>(&payload);
         }
     }
     let announced = input.last().copied().unwrap_or_default();
-    if let Ok(bytes) = RUNTIME.block_on(frame::read_bytes(&mut Cursor::new(input), announced.into())) {
-        assert_eq!(bytes.len(), usize::from(announced));
-    }
+    let bytes = RUNTIME.block_on(frame::read_bytes(&mut Cursor::new(input), announced.into())).ok();
+    let mut buffer = vec![0; usize::from(announced)];
+    let is_filled = RUNTIME.block_on(frame::read_into(&mut Cursor::new(input), &mut buffer)).is_ok();
+    assert_eq!(bytes, is_filled.then_some(buffer));
 }
 
 fn wire(frame: &Frame) -> Vec<u8> {

@@ -8,7 +8,7 @@ use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::sync::comparison::{Comparison, Stretch, WantedNote};
 use cresset_protocol::sync::engine::{MessageId, Verdict};
-use libp2p::{Multiaddr, Stream};
+use libp2p::{Multiaddr, Stream, StreamProtocol};
 use libp2p_stream::{Control, OpenStreamError};
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use super::messages::{
 use super::peers::{Peer, Peers};
 use super::serve::EnvelopeBytes;
 use super::streams::{StreamKind, delivery_is_valid, entries_request_is_valid, envelopes_request_is_valid};
+use crate::rate_limit::RateLimits;
 use crate::transport::{Handshaker, Identity, TlsError};
 
 /// Opening a stream waits for a free slot in the connection, no longer than this.
@@ -35,8 +36,9 @@ const ENVELOPES_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Clone)]
 pub struct NetworkHandle {
     commands: mpsc::Sender<Command>,
-    control: Control,
-    peers: Peers,
+    pub(crate) control: Control,
+    pub(crate) peers: Peers,
+    pub(crate) rate_limits: Arc<RateLimits>,
     handshaker: Option<Arc<Handshaker>>,
 }
 
@@ -55,15 +57,22 @@ impl NetworkHandle {
         commands: mpsc::Sender<Command>,
         control: Control,
         peers: Peers,
+        rate_limits: Arc<RateLimits>,
         handshaker: Arc<Handshaker>,
     ) -> Self {
-        Self { commands, control, peers, handshaker: Some(handshaker) }
+        Self { commands, control, peers, rate_limits, handshaker: Some(handshaker) }
     }
 
     /// A handle without a network, for a process that talks to no hub.
     pub fn stopped() -> Self {
         let control = libp2p_stream::Behaviour::new().new_control();
-        Self { commands: mpsc::channel(1).0, control, peers: Peers::default(), handshaker: None }
+        Self {
+            commands: mpsc::channel(1).0,
+            control,
+            peers: Peers::default(),
+            rate_limits: Arc::default(),
+            handshaker: None,
+        }
     }
 
     /// Shows another certificate or other keys from the next connection on. Those that stand go on.
@@ -227,7 +236,7 @@ impl NetworkHandle {
         if !entries_request_is_valid(&request) {
             return Err(RequestError::TooLarge);
         }
-        let mut stream = self.open(hub, StreamKind::Entries).await?;
+        let mut stream = self.open(hub, StreamKind::Entries.protocol()).await?;
         frame::write_message(&mut stream, &request).await?;
         Ok(Packages { stream, ended: false })
     }
@@ -255,7 +264,7 @@ impl NetworkHandle {
         if !envelopes_request_is_valid(&request) {
             return Err(RequestError::TooLarge);
         }
-        let mut stream = self.open(hub, StreamKind::Envelopes).await?;
+        let mut stream = self.open(hub, StreamKind::Envelopes.protocol()).await?;
         frame::write_message(&mut stream, &request).await?;
         let mut answers = Vec::with_capacity(request.ranges.len());
         for range in &request.ranges {
@@ -311,7 +320,7 @@ impl NetworkHandle {
         if !delivery_is_valid(head) || head.envelope_bytes != delivery.envelope.len() as u64 {
             return Err(RequestError::TooLarge);
         }
-        let mut stream = self.open(hub, StreamKind::Deliver).await?;
+        let mut stream = self.open(hub, StreamKind::Deliver.protocol()).await?;
         frame::write_message(&mut stream, head).await?;
         frame::write_bytes(&mut stream, &delivery.envelope).await?;
         Ok(frame::read_message(&mut stream).await?)
@@ -322,19 +331,19 @@ impl NetworkHandle {
     /// # Errors
     /// As every request to a peer; [`RequestError::Unsupported`] from a hub that knows no withdrawals.
     pub async fn receipts(&self, hub: HubId, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestError> {
-        let mut stream = self.open(hub, StreamKind::Receipts).await?;
+        let mut stream = self.open(hub, StreamKind::Receipts.protocol()).await?;
         frame::write_message(&mut stream, request).await?;
         let receipts: Vec<Receipt> = frame::read_message(&mut stream).await?;
         if receipts.len() == request.views.len() { Ok(receipts) } else { Err(RequestError::UnexpectedAnswer) }
     }
 
-    async fn open(&self, hub: HubId, kind: StreamKind) -> Result<Stream, RequestError> {
+    pub(crate) async fn open(&self, hub: HubId, protocol: StreamProtocol) -> Result<Stream, RequestError> {
         let peer = self.peers.get(&hub).ok_or(RequestError::NotConnected)?;
         if peer.limited {
             return Err(RequestError::Limited);
         }
         let mut control = self.control.clone();
-        let opening = control.open_stream(peer.peer, kind.protocol());
+        let opening = control.open_stream(peer.peer, protocol);
         let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(|_| RequestError::TimedOut)?;
         opened.map_err(|error| match error {
             OpenStreamError::UnsupportedProtocol(_) => RequestError::Unsupported,

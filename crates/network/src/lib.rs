@@ -12,6 +12,7 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+mod attachments;
 mod behaviour;
 mod codec;
 mod dialer;
@@ -44,12 +45,15 @@ use tokio::task::JoinHandle;
 
 use crate::transport::{Clock, Identity, MembershipReader, TlsError};
 
+pub use attachments::{
+    AttachmentPiece, AttachmentSource, AttachmentStream, CHUNKS_PER_REQUEST_MAX, STREAMS_PER_HUB_MAX,
+};
 pub use frame::FrameError;
 pub use handle::{NetworkHandle, Packages, RequestError, roster_push_bytes};
 pub use messages::{
-    Delivery, DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head, LogRequest,
-    LogResponse, PathRequest, RECEIPTS_PER_REQUEST_MAX, RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest,
-    RosterResponse, RosterStanding,
+    AttachmentRequest, ChunkRange, Delivery, DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange,
+    EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest, RECEIPTS_PER_REQUEST_MAX, RangeHead, Receipt,
+    ReceiptsRequest, Refusal, RosterRequest, RosterResponse, RosterStanding,
 };
 pub use peers::Peer;
 pub use serve::{EnvelopeBytes, Serve};
@@ -128,7 +132,7 @@ impl Network {
             server: serve::Server::new(parts.serve),
             networks: parts.networks,
             peers: peers.clone(),
-            rate_limits,
+            rate_limits: rate_limits.clone(),
             commands,
             events: event_sender,
             control: control.clone(),
@@ -136,7 +140,7 @@ impl Network {
         for address in parts.listen {
             task.listen(address)?;
         }
-        let handle = NetworkHandle::new(command_sender, control, peers, handshaker);
+        let handle = NetworkHandle::new(command_sender, control, peers, rate_limits, handshaker);
         Ok(Self { handle, events, task: tokio::spawn(task.run()) })
     }
 }

@@ -4,7 +4,8 @@
 //! verifies them.
 
 use cresset_protocol::ids::{
-    HeaderDigest, LeafIndex, LogId, NodeHash, PolicyDigest, RosterDigest, RosterVersion, TreeSize, UnixSeconds,
+    HeaderDigest, LeafIndex, LogId, NodeHash, ObjectUuid, PolicyDigest, RosterDigest, RosterVersion, TreeSize,
+    UnixSeconds,
 };
 use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::log::leaf::Leaf;
@@ -274,6 +275,30 @@ pub enum Receipt {
     /// The withdrawal has not arrived there.
     #[n(6)]
     Unaware,
+}
+
+/// Request of `/cresset/attachments/1`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct AttachmentRequest {
+    /// The attachment's manifest.
+    #[n(0)]
+    pub object: ObjectUuid,
+    /// The chunks; if absent, the digests of all chunks.
+    #[n(1)]
+    pub chunks: Option<ChunkRange>,
+}
+
+/// Consecutive chunks of an attachment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(array)]
+pub struct ChunkRange {
+    /// Number of the first, from 0.
+    #[n(0)]
+    pub first: u32,
+    /// How many.
+    #[n(1)]
+    pub count: u32,
 }
 
 /// Why a request is refused.

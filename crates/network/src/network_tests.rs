@@ -1,5 +1,7 @@
 //! Real swarms over loopback TCP.
 
+#[path = "attachments_tests.rs"]
+mod attachment_streams;
 #[path = "dead_link_tests.rs"]
 mod dead_link;
 

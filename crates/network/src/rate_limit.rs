@@ -18,6 +18,8 @@ pub(crate) enum Resource {
     RosterRequests,
     /// Streams opened.
     Streams,
+    /// Requests for pieces of attachments.
+    AttachmentRequests,
 }
 
 /// The limits of all peers. Reconnecting does not reset them, and the roster bounds their number.
@@ -27,6 +29,7 @@ pub(crate) struct RateLimits {
     log_requests: DefaultKeyedRateLimiter<HubId>,
     roster_requests: DefaultKeyedRateLimiter<HubId>,
     streams: DefaultKeyedRateLimiter<HubId>,
+    attachment_requests: DefaultKeyedRateLimiter<HubId>,
 }
 
 impl Default for RateLimits {
@@ -41,6 +44,7 @@ impl Default for RateLimits {
             log_requests: limit(50, 200),
             roster_requests: limit(2, 60),
             streams: limit(500, 1_000),
+            attachment_requests: limit(1_000, 1_000),
         }
     }
 }
@@ -54,6 +58,7 @@ impl RateLimits {
             Resource::LogRequests => &self.log_requests,
             Resource::RosterRequests => &self.roster_requests,
             Resource::Streams => &self.streams,
+            Resource::AttachmentRequests => &self.attachment_requests,
         };
         let amount = NonZeroU32::new(u32::try_from(amount).unwrap_or(u32::MAX));
         amount.is_none_or(|amount| matches!(limiter.check_key_n(&peer, amount), Ok(Ok(()))))

@@ -28,7 +28,7 @@ use crate::rate_limit::{RateLimits, Resource};
 /// Larger requests for envelopes delay neither deliveries nor entries nor the request for an alert.
 const BULK_REQUEST_BYTES: u64 = 64 << 10;
 /// The longest life of a stream, so that a peer that drips bytes frees its slot.
-const STREAM_LIFETIME_MAX: Duration = Duration::from_secs(600);
+pub(crate) const STREAM_LIFETIME_MAX: Duration = Duration::from_secs(600);
 
 /// Which protocol a stream speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -236,7 +236,7 @@ async fn serve_receipts(server: &Server, peer: Peer, stream: &mut Stream) -> Res
     }
 }
 
-async fn refuse(stream: &mut Stream, refusal: Refusal) -> Result<(), FrameError> {
+pub(crate) async fn refuse(stream: &mut Stream, refusal: Refusal) -> Result<(), FrameError> {
     finish(stream, &Frame::Refused(refusal)).await
 }
 

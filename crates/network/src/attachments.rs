@@ -1,0 +1,150 @@
+//! Both sides of `/cresset/attachments/1` (`protocol-spec/20-attachments.md`).
+//!
+//! A stream carries many requests, which are answered in order. Yamux starts each stream with a window of 256 KiB and widens it to what
+//! the path needs, so a stream for each request would be slow over a long distance.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::limits::FRAME_BYTES_MAX;
+use futures::future::BoxFuture;
+use futures::{AsyncWriteExt, StreamExt};
+use libp2p::Stream;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use crate::behaviour::ATTACHMENTS_PROTOCOL;
+use crate::frame::{self, Frame, FrameError};
+use crate::handle::{NetworkHandle, RequestError};
+use crate::messages::{AttachmentRequest, ChunkRange, Refusal};
+use crate::rate_limit::{RateLimits, Resource};
+use crate::streams::{STREAM_LIFETIME_MAX, refuse};
+
+/// Chunks in one request.
+pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;
+/// Streams that one hub may have open, and so its requests that are answered at a time. More would delay alerts.
+pub const STREAMS_PER_HUB_MAX: usize = 2;
+/// Pieces in memory for one stream: one is read while the other is sent.
+const READ_AHEAD: usize = 2;
+
+/// What is read and sent at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AttachmentPiece {
+    /// The digests of all chunks.
+    Digests,
+    /// The encrypted chunk with this number.
+    Chunk(u32),
+}
+
+/// The attachments that a hub serves.
+pub trait AttachmentSource: Send + Sync + 'static {
+    /// A piece for a hub. It may wait before it answers, to limit the rate. A refusal ends the stream.
+    fn piece(
+        self: Arc<Self>,
+        hub: HubId,
+        object: ObjectUuid,
+        piece: AttachmentPiece,
+    ) -> BoxFuture<'static, Result<Vec<u8>, Refusal>>;
+}
+
+/// A stream to the origin of attachments. Each method fails as every request to a peer does.
+pub struct AttachmentStream(Stream);
+
+impl AttachmentStream {
+    /// Sends a request, without waiting for the answers to earlier ones.
+    pub async fn ask(&mut self, request: &AttachmentRequest) -> Result<(), RequestError> {
+        Ok(frame::write_message(&mut self.0, request).await?)
+    }
+
+    /// Reads the next piece, whose length follows from the manifest. It is not verified.
+    pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, RequestError> {
+        let mut piece = vec![0; bytes];
+        frame::read_into(&mut self.0, &mut piece).await?;
+        Ok(piece)
+    }
+
+    /// Ends a stream whose answers were all read, and waits until the origin no longer counts it.
+    pub async fn close(mut self) {
+        if frame::write(&mut self.0, &Frame::End).await.is_ok() {
+            // An error ends the stream just as well.
+            let _ = frame::read(&mut self.0).await;
+        }
+    }
+}
+
+impl NetworkHandle {
+    /// Opens a stream to the origin of attachments.
+    ///
+    /// # Errors
+    /// As every request to a peer.
+    pub async fn fetch_attachments(&self, hub: HubId) -> Result<AttachmentStream, RequestError> {
+        self.open(hub, ATTACHMENTS_PROTOCOL).await.map(AttachmentStream)
+    }
+
+    /// Serves attachments until it is dropped, which ends every stream. It returns at once if something else serves them.
+    pub async fn serve_attachments(&self, source: Arc<dyn AttachmentSource>) {
+        let Ok(mut incoming) = self.control.clone().accept(ATTACHMENTS_PROTOCOL) else { return };
+        let (mut running, mut places) = (JoinSet::new(), BTreeMap::<HubId, Arc<Semaphore>>::new());
+        while let Some((peer, mut stream)) = incoming.next().await {
+            while running.try_join_next().is_some() {}
+            // Dropping a stream resets it.
+            let Some(hub) = self.peers.by_peer(&peer).filter(|peer| !peer.limited).map(|peer| peer.hub) else {
+                continue;
+            };
+            if !self.rate_limits.allow(hub, Resource::Streams, 1) {
+                continue;
+            }
+            let of_hub = places.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
+            let (place, source, limits) =
+                (of_hub.clone().try_acquire_owned(), source.clone(), self.rate_limits.clone());
+            running.spawn(async move {
+                let serving = async {
+                    let Ok(place) = place else { return refuse(&mut stream, Refusal::Busy).await };
+                    let last = answer_all(source, &limits, hub, &mut stream).await?;
+                    drop(place);
+                    frame::write(&mut stream, &last).await?;
+                    stream.close().await.map_err(FrameError::Io)
+                };
+                if let Ok(Err(error)) = tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
+                    tracing::debug!(%hub, %error, "a stream of attachments ended early");
+                }
+            });
+        }
+    }
+}
+
+/// Answers requests, and returns the frame that ends the stream.
+async fn answer_all(
+    source: Arc<dyn AttachmentSource>,
+    limits: &RateLimits,
+    hub: HubId,
+    stream: &mut Stream,
+) -> Result<Frame, FrameError> {
+    while let Frame::Data(payload) = frame::read(stream).await? {
+        let request = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX).ok();
+        let Some((object, pieces)) = request.and_then(|request| Some((request.object, pieces(&request)?))) else {
+            return Ok(Frame::Refused(Refusal::Invalid));
+        };
+        if !limits.allow(hub, Resource::AttachmentRequests, 1) {
+            return Ok(Frame::Refused(Refusal::Busy));
+        }
+        let reads = Vec::from_iter(pieces.into_iter().map(|piece| source.clone().piece(hub, object, piece)));
+        let mut answers = futures::stream::iter(reads).buffered(READ_AHEAD).boxed();
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(bytes) => frame::write_bytes(stream, &bytes).await?,
+                Err(refusal) => return Ok(Frame::Refused(refusal)),
+            }
+        }
+    }
+    Ok(Frame::End)
+}
+
+/// What a request asks for; `None` if it is invalid.
+pub(crate) fn pieces(request: &AttachmentRequest) -> Option<Vec<AttachmentPiece>> {
+    let Some(ChunkRange { first, count }) = request.chunks else { return Some(vec![AttachmentPiece::Digests]) };
+    let end = first.checked_add(count).filter(|_| (1..=CHUNKS_PER_REQUEST_MAX).contains(&count))?;
+    Some((first..end).map(AttachmentPiece::Chunk).collect())
+}
