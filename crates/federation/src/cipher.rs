@@ -1,0 +1,158 @@
+//! The outside of a file: a header with the encrypted key, then segments as in chapter 3 (18.5).
+
+use std::io::{self, Read, Write};
+use std::ops::Range;
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use cresset_crypto::{hpke_open, hpke_seal, random_secret};
+use cresset_protocol::domain;
+use cresset_protocol::envelope::{SEGMENT_TAG_BYTES, STANZA_BYTES, padme, segment_nonce};
+use cresset_protocol::limits::SEGMENT_BYTES;
+
+use crate::error::{Damage, FileError, Foreign};
+use crate::key::{Fingerprint, ReceiverKey, ReceiverKeyPair};
+use crate::limits::FILE_BYTES_MAX;
+
+const MAGIC: [u8; 4] = *b"CRT1";
+
+/// The key of one file on its way through the segments.
+struct Segments {
+    key: LessSafeKey,
+    number: u32,
+    /// Bytes of plaintext in the segments to come.
+    left: u64,
+}
+
+impl Segments {
+    fn new(key: &[u8], padded: u64) -> Option<Self> {
+        Some(Self { key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?), number: 0, left: padded })
+    }
+
+    /// Bytes of plaintext in the next segment.
+    fn next_len(&self) -> usize {
+        self.left.min(SEGMENT_BYTES.into()) as usize
+    }
+
+    /// Uses the next segment's number up.
+    fn next_nonce(&mut self) -> Nonce {
+        self.left -= self.next_len() as u64;
+        self.number += 1;
+        Nonce::assume_unique_for_key(segment_nonce(self.number - 1, self.left == 0))
+    }
+}
+
+/// What the file's key is bound to.
+fn context(fingerprint: &Fingerprint, padded: u64) -> Vec<u8> {
+    domain::TRANSFER.message(&[&[1], &fingerprint.0, &padded.to_be_bytes()])
+}
+
+/// Encrypts a plaintext whose length is known, one segment at a time.
+pub(crate) struct Encrypted<W> {
+    out: W,
+    segments: Segments,
+    segment: Vec<u8>,
+}
+
+impl<W: Write> Encrypted<W> {
+    pub(crate) fn start(mut out: W, to: &ReceiverKey, len: u64) -> io::Result<Self> {
+        let padded = padme(len).filter(|padded| *padded <= FILE_BYTES_MAX).ok_or(io::ErrorKind::FileTooLarge)?;
+        let (key, fingerprint) = (random_secret::<32>().map_err(io::Error::other)?, to.fingerprint());
+        let stanza =
+            hpke_seal(&to.key, &context(&fingerprint, padded), &[], key.as_slice()).map_err(io::Error::other)?;
+        out.write_all(&[MAGIC.as_slice(), &fingerprint.0, &padded.to_be_bytes(), &stanza].concat())?;
+        let segments = Segments::new(key.as_slice(), padded).ok_or_else(cipher_failed)?;
+        Ok(Self { out, segments, segment: Vec::new() })
+    }
+
+    /// Pads the plaintext, which ends the last segment.
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        let padding = self.segments.left - self.segment.len() as u64;
+        io::copy(&mut io::repeat(0).take(padding), &mut self)?;
+        self.out.flush()
+    }
+}
+
+impl<W: Write> Write for Encrypted<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let room = self.segments.next_len() - self.segment.len();
+        let (taken, _) = bytes.split_at(room.min(bytes.len()));
+        self.segment.extend_from_slice(taken);
+        if room > 0 && taken.len() == room {
+            let nonce = self.segments.next_nonce();
+            let sealed = self.segments.key.seal_in_place_append_tag(nonce, Aad::empty(), &mut self.segment);
+            sealed.map_err(|_| cipher_failed())?;
+            self.out.write_all(&self.segment)?;
+            self.segment.clear();
+        }
+        Ok(taken.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+fn cipher_failed() -> io::Error {
+    io::Error::other("encryption failed")
+}
+
+/// The plaintext of a file, padding included. Anybody can encrypt to a receiver: it proves nothing until it is verified.
+pub struct Decrypted<R> {
+    file: R,
+    segments: Segments,
+    segment: Vec<u8>,
+    /// The decrypted part of the segment that nobody has read yet.
+    unread: Range<usize>,
+}
+
+impl<R: Read> Decrypted<R> {
+    /// Reads the header.
+    ///
+    /// # Errors
+    /// It is no transfer file, is too large, or is not encrypted to this key.
+    pub fn open(mut file: R, key: &ReceiverKeyPair) -> Result<Self, FileError> {
+        if array::<4>(&mut file)? != MAGIC {
+            return Err(Foreign::Format.into());
+        }
+        let fingerprint = Fingerprint(array(&mut file)?);
+        if fingerprint != key.public().fingerprint() {
+            return Err(Foreign::Key(fingerprint).into());
+        }
+        let padded = u64::from_be_bytes(array(&mut file)?);
+        FileError::at_most("bytes", padded, FILE_BYTES_MAX)?;
+        let stanza = array::<STANZA_BYTES>(&mut file)?;
+        let secret = hpke_open(&key.pair, &context(&fingerprint, padded), &[], &stanza).map_err(|_| Damage::Header)?;
+        let segments = Segments::new(&secret, padded).ok_or(Damage::Header)?;
+        Ok(Self { file, segments, segment: Vec::new(), unread: 0..0 })
+    }
+
+    fn next_segment(&mut self) -> Result<(), FileError> {
+        let (number, len) = (self.segments.number, self.segments.next_len());
+        self.segment.resize(len + SEGMENT_TAG_BYTES, 0);
+        self.file.read_exact(&mut self.segment)?;
+        let nonce = self.segments.next_nonce();
+        self.segments.key.open_in_place(nonce, Aad::empty(), &mut self.segment).map_err(|_| Damage::Segment(number))?;
+        if self.segments.left == 0 && self.file.read(&mut [0])? > 0 {
+            return Err(Damage::Surplus.into());
+        }
+        self.unread = 0..len;
+        Ok(())
+    }
+}
+
+impl<R: Read> Read for Decrypted<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.unread.is_empty() && self.segments.left > 0 {
+            self.next_segment().map_err(io::Error::other)?;
+        }
+        let count = self.segment.get(self.unread.clone()).unwrap_or_default().read(out)?;
+        self.unread.start += count;
+        Ok(count)
+    }
+}
+
+fn array<const N: usize>(file: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    file.read_exact(&mut bytes)?;
+    Ok(bytes)
+}

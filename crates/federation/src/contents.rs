@@ -1,0 +1,169 @@
+//! The plaintext of a file: a sequence of CBOR byte strings, and what each of them holds (18.6).
+
+use std::io::{self, Read, Write};
+
+use cresset_protocol::codec;
+use cresset_protocol::domain;
+use cresset_protocol::hash::sha256;
+use cresset_protocol::ids::{ConsortiumId, LogId, NodeHash, RosterDigest, RosterVersion, TreeSize};
+use minicbor::{Decode, Encode};
+
+use crate::error::{Damage, FileError};
+use crate::inclusion::Included;
+use crate::record::{TransferAudit, Withdrawal};
+
+/// Major type 2 in the first byte of a CBOR head.
+const BYTE_STRING: u8 = 0x40;
+
+/// File numbers, both ends included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(array)]
+pub struct Numbers {
+    /// The lowest.
+    #[n(0)]
+    pub first: u64,
+    /// The highest.
+    #[n(1)]
+    pub last: u64,
+}
+
+/// Everything that a file says. Each of its records has the digest of this.
+#[derive(Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Manifest {
+    #[n(0)]
+    pub(crate) consortium: ConsortiumId,
+    /// The version in force at the sender.
+    #[n(1)]
+    pub(crate) roster: RosterVersion,
+    /// The roster versions that follow.
+    #[n(2)]
+    pub(crate) rosters: Vec<RosterDigest>,
+    /// The audit part of each record.
+    #[n(3)]
+    pub(crate) records: Vec<TransferAudit>,
+    /// Withdrawals that were items of earlier files.
+    #[n(4)]
+    pub(crate) repeated: Vec<Withdrawal>,
+    #[n(5)]
+    pub(crate) fills: Option<Numbers>,
+}
+
+/// What can only be made once the records are logged. It proves itself.
+#[derive(Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Proofs {
+    #[n(0)]
+    pub(crate) logs: Vec<LogProof>,
+    #[n(1)]
+    pub(crate) records: Vec<Included>,
+}
+
+/// The one checkpoint of a log in a file.
+#[derive(Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct LogProof {
+    #[n(0)]
+    pub(crate) log: LogId,
+    #[n(1)]
+    pub(crate) note: String,
+    #[n(2)]
+    pub(crate) earlier: Vec<Consistency>,
+}
+
+/// A consistency proof with its seed: it shows the earlier root, so a difference proves two histories and cannot be feigned.
+#[derive(Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Consistency {
+    #[n(0)]
+    pub(crate) size: TreeSize,
+    #[n(1)]
+    pub(crate) hashes: Vec<NodeHash>,
+}
+
+/// What precedes a view.
+#[derive(Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct ObjectFront {
+    /// A share that describes the view as it crosses.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub(crate) share: Vec<u8>,
+    /// The origin's PUBLISH, unless the sender is the origin.
+    #[n(1)]
+    pub(crate) origin: Option<Included>,
+}
+
+pub(crate) fn manifest_digest(manifest: &[u8]) -> [u8; 32] {
+    domain::TRANSFER.digest(&[&[2], manifest])
+}
+
+pub(crate) fn view_digest(share: &[u8], view: &[u8]) -> [u8; 32] {
+    domain::TRANSFER.digest(&[&[3], &sha256(&[share]), view])
+}
+
+/// The head of a byte string is that of its length, with another major type.
+fn head(len: usize) -> Vec<u8> {
+    let mut head = codec::encode(&(len as u64));
+    if let Some(first) = head.first_mut() {
+        *first |= BYTE_STRING;
+    }
+    head
+}
+
+/// Bytes that a part takes of the plaintext.
+pub(crate) fn part_len(part: &[u8]) -> u64 {
+    (head(part.len()).len() + part.len()) as u64
+}
+
+pub(crate) fn write_part(out: &mut impl Write, part: &[u8]) -> io::Result<()> {
+    out.write_all(&head(part.len()))?;
+    out.write_all(part)
+}
+
+/// Reads a plaintext part by part.
+pub(crate) struct Parts<R>(pub(crate) R);
+
+impl<R: Read> Parts<R> {
+    /// The next part, which has at most `max` bytes.
+    pub(crate) fn bytes(&mut self, what: &'static str, max: usize) -> Result<Vec<u8>, FileError> {
+        let mut start = self.exactly(what, 1)?;
+        let width = match start.first().map(|first| first ^ BYTE_STRING) {
+            Some(0..24) => 0,
+            Some(info @ 24..28) => 1 << (info - 24),
+            _ => return Err(Damage::Missing(what).into()),
+        };
+        start.extend(self.exactly(what, width)?);
+        let (len, _) = codec::bytes_head(&start).ok_or(Damage::Missing(what))?;
+        FileError::at_most(what, len, max as u64)?;
+        if head(len as usize) != start {
+            return Err(Damage::Missing(what).into());
+        }
+        self.exactly(what, len as usize)
+    }
+
+    /// The next part, decoded.
+    pub(crate) fn item<T>(&mut self, what: &'static str, max: usize) -> Result<T, FileError>
+    where
+        T: Encode<()> + for<'b> Decode<'b, ()>,
+    {
+        Ok(codec::decode(&self.bytes(what, max)?, max).map_err(|error| Damage::Codec(what, error))?)
+    }
+
+    /// Reads the padding, and with it the last segment.
+    pub(crate) fn end(mut self) -> Result<(), FileError> {
+        let mut padding = [0; 4_096];
+        loop {
+            match self.0.read(&mut padding)? {
+                0 => return Ok(()),
+                _ if padding.iter().any(|byte| *byte != 0) => return Err(Damage::Surplus.into()),
+                _ => {}
+            }
+        }
+    }
+
+    fn exactly(&mut self, what: &'static str, len: usize) -> Result<Vec<u8>, FileError> {
+        let mut bytes = Vec::with_capacity(len);
+        self.0.by_ref().take(len as u64).read_to_end(&mut bytes)?;
+        if bytes.len() == len { Ok(bytes) } else { Err(Damage::Missing(what).into()) }
+    }
+}

@@ -1,0 +1,370 @@
+//! A file on its way out: filled, closed, logged, written.
+//!
+//! A draft holds its views in memory, at most 64 MiB or one object. The records can so stand in front of what they cover, and a receiver
+//! refuses a foreign file before it has read any view.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use cresset_crypto::{RandomnessError, random_bytes};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LogId, TreeSize, UnixSeconds};
+use cresset_protocol::limits::{AUDIT_BYTES_MAX, OBJECT_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::log::checkpoint::{NoteError, SignedCheckpoint};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::merkle::{NodeSource, ProveError, prove_explicit_consistency, prove_inclusion};
+use cresset_protocol::log::record::Blinding;
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_protocol::suite::Suite;
+use thiserror::Error;
+
+use crate::cipher::Encrypted;
+use crate::contents::{
+    Consistency, LogProof, Manifest, Numbers, ObjectFront, Proofs, manifest_digest, part_len, view_digest, write_part,
+};
+use crate::inclusion::{Included, Logged};
+use crate::key::ReceiverKey;
+use crate::limits::{
+    FILE_BYTES_CLOSED, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_REPEATS_MAX, LOG_EARLIER_MAX, ORIGIN_SHARE_BYTES_MAX,
+    RECORD_ITEMS_MAX,
+};
+use crate::partners::Link;
+use crate::record::{Item, ObjectItem, RecordError, TransferAudit, TransferShare, Withdrawal};
+
+/// More than an object takes beside its view and shares: its item, a leaf and a path.
+const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
+/// More than an audit part takes beside its items.
+const AUDIT_OVERHEAD_BYTES: usize = 64;
+
+/// A file that is being filled. One that stays empty is a heartbeat.
+#[derive(Default)]
+pub struct Draft {
+    rosters: Vec<Arc<VerifiedRoster>>,
+    items: Vec<Item>,
+    objects: Vec<Outgoing>,
+    repeated: Vec<Withdrawal>,
+    origin_logs: BTreeSet<LogId>,
+    bytes: u64,
+}
+
+struct Outgoing {
+    share: Vec<u8>,
+    view: Vec<u8>,
+    origin: Option<Logged>,
+}
+
+/// What a file says about itself.
+#[derive(Clone, Copy, Debug)]
+pub struct Header<'a> {
+    /// Whom it is for.
+    pub to: &'a ReceiverKey,
+    /// [`Link::of`] the sending hub.
+    pub link: Link,
+    /// The roster in force at the sender.
+    pub roster: &'a VerifiedRoster,
+    /// From 1, ascending by one.
+    pub number: u64,
+    /// Now.
+    pub time: UnixSeconds,
+    /// In the last file of a resend: the earlier files that the receiver no longer needs.
+    pub fills: Option<Numbers>,
+}
+
+impl Draft {
+    /// Adds roster versions in the order of `RosterChain::iter`: the new ones, or the whole chain. Call it before any object is added.
+    ///
+    /// # Errors
+    /// [`DraftError::Rosters`]; the draft is then unchanged.
+    pub fn add_rosters(&mut self, rosters: impl IntoIterator<Item = Arc<VerifiedRoster>>) -> Result<(), DraftError> {
+        let rosters: Vec<_> = rosters.into_iter().collect();
+        let bytes = self.bytes + rosters.iter().map(|roster| roster_len(roster)).sum::<u64>();
+        if bytes > OBJECT_BYTES_MAX {
+            return Err(DraftError::Rosters(bytes));
+        }
+        self.rosters.extend(rosters);
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    /// Whether a view of this length may be added. The first object may be of any size that an object can have.
+    pub fn has_room_for(&self, view_len: usize) -> bool {
+        let max = if self.objects.is_empty() { OBJECT_BYTES_MAX } else { FILE_BYTES_CLOSED };
+        // One log is the sender's own.
+        self.has_room_for_item() && self.origin_logs.len() + 1 < FILE_LOGS_MAX && self.bytes + view_len as u64 <= max
+    }
+
+    /// Whether a withdrawal may be added.
+    pub fn has_room_for_item(&self) -> bool {
+        self.items.len() < FILE_ITEMS_MAX
+    }
+
+    /// Whether it has neither an object nor a new withdrawal.
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// Adds a view. `share` crosses without its parents and origin proof, so **its marking must be the strictest of this view**, not that of
+    /// the view from which it was cut. `origin` is the PUBLISH under which the sender received the object; `None` for its own.
+    ///
+    /// # Errors
+    /// [`DraftError::Full`], or why no file can carry this object. The draft is then unchanged.
+    pub fn add_object(
+        &mut self,
+        mut share: PublishShare,
+        view: Vec<u8>,
+        origin: Option<Logged>,
+    ) -> Result<(), DraftError> {
+        (share.parents, share.origin_proof) = (None, None);
+        let share_bytes = share.to_bytes();
+        let origin_len = origin.as_ref().map_or(0, |origin| origin.opening.share.len());
+        if view.len() as u64 > OBJECT_BYTES_MAX
+            || share_bytes.len() > SHARE_BYTES_MAX
+            || origin_len > ORIGIN_SHARE_BYTES_MAX
+        {
+            return Err(DraftError::Object);
+        }
+        if !self.has_room_for(view.len()) {
+            return Err(DraftError::Full);
+        }
+        let item = ObjectItem::new(&share, view_digest(&share_bytes, &view), origin.as_ref().map(Logged::reference));
+        // What a receiver refuses would take the whole file with it.
+        let is_sound = |bytes: &[u8]| PublishShare::from_bytes(bytes).is_ok_and(|share| item.describes(&share));
+        if !is_sound(&share_bytes) || origin.as_ref().is_some_and(|origin| !is_sound(&origin.opening.share)) {
+            return Err(DraftError::Share);
+        }
+        self.bytes += (view.len() + share_bytes.len() + origin_len + OBJECT_OVERHEAD_BYTES) as u64;
+        self.origin_logs.extend(origin.as_ref().map(|origin| origin.log));
+        self.items.push(Item::Object(item));
+        self.objects.push(Outgoing { share: share_bytes, view, origin });
+        Ok(())
+    }
+
+    /// Adds a withdrawal that no earlier file had. It becomes an item of a record.
+    ///
+    /// # Errors
+    /// [`DraftError::Full`].
+    pub fn add_withdrawal(&mut self, withdrawal: Withdrawal) -> Result<(), DraftError> {
+        if !self.has_room_for_item() {
+            return Err(DraftError::Full);
+        }
+        self.items.push(Item::Withdrawal(withdrawal));
+        Ok(())
+    }
+
+    /// Repeats withdrawals of earlier files, which are not logged again, and says how many of them it took: all, up to [`FILE_REPEATS_MAX`].
+    pub fn repeat_withdrawals(&mut self, withdrawals: impl IntoIterator<Item = Withdrawal>) -> usize {
+        let before = self.repeated.len();
+        self.repeated.extend(withdrawals.into_iter().take(FILE_REPEATS_MAX - before));
+        self.repeated.len() - before
+    }
+
+    /// Makes the records, at least one.
+    ///
+    /// # Errors
+    /// [`DraftError::Randomness`].
+    pub fn close(self, header: &Header<'_>) -> Result<Closed, DraftError> {
+        let mut audits = Vec::new();
+        for items in batches(self.items) {
+            audits.push(TransferAudit { seed: Blinding::new(random_bytes()?), items });
+        }
+        let manifest = Manifest {
+            consortium: header.roster.consortium(),
+            roster: header.roster.version(),
+            rosters: self.rosters.iter().map(|roster| roster.digest()).collect(),
+            records: audits,
+            repeated: self.repeated,
+            fills: header.fills,
+        };
+        let bytes = codec::encode(&manifest);
+        let (digest, mut records) = (manifest_digest(&bytes), Vec::new());
+        for (part, audit) in (0..).zip(&manifest.records) {
+            let share = TransferShare {
+                kind: KindTag,
+                suite: Suite::Hybrid2026,
+                receiver: header.to.receiver,
+                link: header.link,
+                number: header.number,
+                time: header.time,
+                part,
+                parts: manifest.records.len() as u32,
+                manifest: digest,
+                root: audit.root()?,
+            };
+            records.push(Record { share: share.to_bytes(), audit: audit.to_bytes() });
+        }
+        let (rosters, objects, origin_logs) = (self.rosters, self.objects, self.origin_logs);
+        Ok(Closed { to: header.to.clone(), manifest: bytes, records, rosters, objects, origin_logs })
+    }
+}
+
+fn roster_len(roster: &VerifiedRoster) -> u64 {
+    part_len(&codec::encode(roster.signed()))
+}
+
+/// Cuts items into records, by number and by the size of an audit part.
+fn batches(items: Vec<Item>) -> Vec<Vec<Item>> {
+    let (mut full, mut open, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for item in items {
+        let len = codec::encode(&item).len();
+        if open.len() == RECORD_ITEMS_MAX || bytes + len + AUDIT_OVERHEAD_BYTES > AUDIT_BYTES_MAX {
+            full.push(std::mem::take(&mut open));
+            bytes = 0;
+        }
+        open.push(item);
+        bytes += len;
+    }
+    full.push(open);
+    full
+}
+
+/// A Transfer record, to be logged behind a PRIVATE leaf with a random X.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Bytes of a [`TransferShare`].
+    pub share: Vec<u8>,
+    /// Bytes of a [`TransferAudit`].
+    pub audit: Vec<u8>,
+}
+
+/// One log as the sender holds it.
+pub struct LogState<'a> {
+    /// The log.
+    pub log: LogId,
+    /// A checkpoint that covers every leaf of this log that the file shows.
+    pub note: String,
+    /// Its tree.
+    pub nodes: &'a dyn NodeSource,
+    /// Sizes of its checkpoints in earlier files, oldest first. The last [`LOG_EARLIER_MAX`] get a consistency proof.
+    pub earlier: &'a [TreeSize],
+}
+
+/// A file whose contents are fixed.
+pub struct Closed {
+    to: ReceiverKey,
+    manifest: Vec<u8>,
+    records: Vec<Record>,
+    rosters: Vec<Arc<VerifiedRoster>>,
+    objects: Vec<Outgoing>,
+    origin_logs: BTreeSet<LogId>,
+}
+
+impl Closed {
+    /// What to log before the file is written.
+    pub fn records(&self) -> &[Record] {
+        &self.records
+    }
+
+    /// The logs of the objects' origins. Writing needs these and the sender's own.
+    pub const fn origin_logs(&self) -> &BTreeSet<LogId> {
+        &self.origin_logs
+    }
+
+    /// Writes the encrypted file. `records` are those of [`Closed::records`] as they were logged, in that order.
+    ///
+    /// # Errors
+    /// A record or log is missing, a checkpoint does not cover a leaf, or `out` fails.
+    pub fn write(&self, records: &[Logged], logs: &[LogState<'_>], out: impl Write) -> Result<(), DraftError> {
+        let (proofs, fronts) = self.prove(records, logs)?;
+        let mut len = 0;
+        self.each_part(&proofs, &fronts, |part| {
+            len += part_len(part);
+            Ok(())
+        })?;
+        let mut out = Encrypted::start(out, &self.to, len)?;
+        self.each_part(&proofs, &fronts, |part| write_part(&mut out, part))?;
+        Ok(out.finish()?)
+    }
+
+    fn each_part(
+        &self,
+        proofs: &[u8],
+        fronts: &[Vec<u8>],
+        mut visit: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        visit(&self.manifest)?;
+        visit(proofs)?;
+        for roster in &self.rosters {
+            visit(&codec::encode(roster.signed()))?;
+        }
+        for (front, object) in fronts.iter().zip(&self.objects) {
+            visit(front)?;
+            visit(&object.view)?;
+        }
+        Ok(())
+    }
+
+    /// The encoded proofs, and what precedes each view.
+    fn prove(&self, records: &[Logged], logs: &[LogState<'_>]) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
+        if !records.iter().map(|logged| &logged.opening.share).eq(self.records.iter().map(|record| &record.share)) {
+            return Err(DraftError::Records);
+        }
+        let is_shown = |log: &LogId| self.origin_logs.contains(log) || records.iter().any(|record| record.log == *log);
+        let mut trees = BTreeMap::new();
+        for state in logs.iter().filter(|state| is_shown(&state.log)) {
+            trees.insert(state.log, (state, SignedCheckpoint::claims(&state.note)?.0.size));
+        }
+        let include = |logged: &Logged| -> Result<Included, DraftError> {
+            let (state, size) = trees.get(&logged.log).ok_or(DraftError::Log(logged.log))?;
+            Ok(Included { logged: logged.clone(), path: prove_inclusion(state.nodes, logged.index, *size)? })
+        };
+        let proofs = Proofs {
+            logs: trees.values().map(|(state, size)| log_proof(state, *size)).collect::<Result<_, _>>()?,
+            records: records.iter().map(include).collect::<Result<_, _>>()?,
+        };
+        let mut fronts = Vec::with_capacity(self.objects.len());
+        for Outgoing { share, origin, .. } in &self.objects {
+            let origin = origin.as_ref().map(include).transpose()?;
+            fronts.push(codec::encode(&ObjectFront { share: share.clone(), origin }));
+        }
+        Ok((codec::encode(&proofs), fronts))
+    }
+}
+
+fn log_proof(state: &LogState<'_>, now: TreeSize) -> Result<LogProof, ProveError> {
+    let sizes = state.earlier.iter().rev().filter(|size| size.0 > 0 && **size < now).take(LOG_EARLIER_MAX);
+    let mut earlier = Vec::new();
+    for size in sizes {
+        earlier.push(Consistency { size: *size, hashes: prove_explicit_consistency(state.nodes, *size, now)? });
+    }
+    Ok(LogProof { log: state.log, note: state.note.clone(), earlier })
+}
+
+/// Why something does not go into a file, or the file is not written.
+#[derive(Debug, Error)]
+pub enum DraftError {
+    /// It goes into the next file.
+    #[error("the file is full")]
+    Full,
+    /// No file can carry it.
+    #[error("the object, its marking or the proof of its origin is too large for a transfer")]
+    Object,
+    /// The share is malformed, or the origin's is of another object.
+    #[error("the object's share is malformed or differs from its origin's")]
+    Share,
+    /// No file can carry them.
+    #[error("the roster versions have {0} bytes where a file takes {OBJECT_BYTES_MAX}")]
+    Rosters(u64),
+    /// The logged records are not the file's.
+    #[error("the logged records are not those of this file")]
+    Records,
+    /// A log that the file shows was not given.
+    #[error("there is no checkpoint of log {0}")]
+    Log(LogId),
+    /// A note is malformed.
+    #[error("a checkpoint cannot be read: {0}")]
+    Note(#[from] NoteError),
+    /// A checkpoint does not cover a leaf, or a node is missing.
+    #[error("a proof cannot be made: {0}")]
+    Prove(#[from] ProveError),
+    /// A record is over its limit.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// No randomness.
+    #[error(transparent)]
+    Randomness(#[from] RandomnessError),
+    /// Encryption or the writer failed.
+    #[error("the file cannot be written: {0}")]
+    Write(#[from] io::Error),
+}

@@ -1,0 +1,215 @@
+//! Why a file is refused.
+
+use std::io;
+
+use cresset_protocol::codec::CodecError;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId, ObjectUuid, RosterVersion, TreeSize};
+use cresset_protocol::membership::verify::RosterError;
+use thiserror::Error;
+
+use crate::inclusion::ProofError;
+use crate::key::Fingerprint;
+use crate::origin::OriginError;
+use crate::partners::Link;
+use crate::record::{Receiver, RecordError};
+
+/// Why a file gives no transfer. Nothing of it may be used.
+#[derive(Debug, Error)]
+pub enum FileError {
+    /// The file system failed.
+    #[error("the file cannot be read: {0}")]
+    Unreadable(io::Error),
+    /// It is shorter than it says; it may still be arriving.
+    #[error("the file ends too soon")]
+    Incomplete,
+    /// It is not what its sender wrote, or its sender broke the format.
+    #[error("the file is damaged: {0}")]
+    Damaged(#[from] Damage),
+    /// It is not from this partner to this hub.
+    #[error("the file is foreign: {0}")]
+    Foreign(#[from] Foreign),
+    /// It or a part of it is over a limit.
+    #[error("the file is too large: {what}: {len} where at most {max} are allowed")]
+    TooLarge {
+        /// What was counted.
+        what: &'static str,
+        /// How many there are.
+        len: u64,
+        /// The limit.
+        max: u64,
+    },
+    /// It cannot be verified with the roster versions that are known. Anybody can make such a file, so keep only so many.
+    #[error("the file needs version {0} of the partner's roster, which has not arrived")]
+    MissingRoster(RosterVersion),
+    /// It has a roster version that was issued after our clock.
+    #[error("version {0} of the partner's roster was issued after the time of this hub's clock")]
+    EarlyRoster(RosterVersion),
+    /// A log of the partner signed two trees that cannot both be true.
+    #[error(
+        "log `{origin}` of the partner has two histories: its first {size} leaves differ from those of an earlier file"
+    )]
+    TwoHistories {
+        /// The log.
+        log: LogId,
+        /// Its name.
+        origin: String,
+        /// Size of the checkpoint that was known.
+        size: TreeSize,
+    },
+}
+
+/// The kinds of [`FileError`], by what the importer does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Cause {
+    /// Try again.
+    Unreadable,
+    /// Try again while the file grows, then set it aside.
+    Incomplete,
+    /// Set it aside.
+    Damaged,
+    /// Set it aside.
+    Foreign,
+    /// Set it aside.
+    TooLarge,
+    /// Keep it, and try again when the partner's chain has grown or time has passed.
+    MissingRoster,
+    /// Stop the import.
+    TwoHistories,
+}
+
+impl Cause {
+    /// A word for metrics and JSON.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Unreadable => "unreadable",
+            Self::Incomplete => "incomplete",
+            Self::Damaged => "damaged",
+            Self::Foreign => "foreign",
+            Self::TooLarge => "too-large",
+            Self::MissingRoster => "missing-roster",
+            Self::TwoHistories => "two-histories",
+        }
+    }
+}
+
+impl FileError {
+    /// Its kind.
+    pub const fn cause(&self) -> Cause {
+        match self {
+            Self::Unreadable(_) => Cause::Unreadable,
+            Self::Incomplete => Cause::Incomplete,
+            Self::Damaged(_) => Cause::Damaged,
+            Self::Foreign(_) => Cause::Foreign,
+            Self::TooLarge { .. } => Cause::TooLarge,
+            Self::MissingRoster(_) | Self::EarlyRoster(_) => Cause::MissingRoster,
+            Self::TwoHistories { .. } => Cause::TwoHistories,
+        }
+    }
+
+    pub(crate) fn at_most(what: &'static str, len: u64, max: u64) -> Result<(), Self> {
+        if len > max { Err(Self::TooLarge { what, len, max }) } else { Ok(()) }
+    }
+}
+
+/// A refusal that went through [`io::Read`] comes out as it was.
+impl From<io::Error> for FileError {
+    fn from(error: io::Error) -> Self {
+        match error.downcast::<Self>() {
+            Ok(refusal) => refusal,
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Self::Incomplete,
+            Err(error) => Self::Unreadable(error),
+        }
+    }
+}
+
+impl Diagnostic for FileError {
+    fn problem(&self) -> Problem {
+        let hint = match self {
+            Self::Unreadable(_) => "check the directory's permissions and its disk",
+            Self::Incomplete | Self::Damaged(_) => {
+                "check the program that moves the files, then copy the file again or ask the sender to run `cresset transfer resend`"
+            }
+            Self::Foreign(Foreign::Key(_)) => {
+                "compare the fingerprint of the sender's key file with that of `cresset transfer key`"
+            }
+            Self::Foreign(_) => {
+                "check that the directory gets this partner's files only, and the partner's entry in the roster"
+            }
+            Self::TooLarge { .. } => "no hub writes such a file; find out who put it there",
+            Self::MissingRoster(_) => {
+                "wait for the sender's next copy of its roster, or ask it to run `cresset transfer resend`"
+            }
+            Self::EarlyRoster(_) => "check this hub's clock",
+            Self::TwoHistories { .. } => "keep the file as evidence, and tell the officers of both consortia",
+        };
+        Problem::hinted(self, hint)
+    }
+}
+
+/// What is wrong with a damaged file.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Damage {
+    /// The encrypted key does not open.
+    #[error("its header does not decrypt")]
+    Header,
+    /// A segment does not open.
+    #[error("segment {0} does not decrypt")]
+    Segment(u32),
+    /// Bytes follow the last segment, or the last part.
+    #[error("something follows its end")]
+    Surplus,
+    /// A part is absent or no byte string.
+    #[error("{0} is missing")]
+    Missing(&'static str),
+    /// A part is not canonical or of another shape.
+    #[error("{0} cannot be read: {1}")]
+    Codec(&'static str, CodecError),
+    /// A roster version is refused.
+    #[error("a version of the partner's roster is refused: {0}")]
+    Roster(RosterError),
+    /// A checkpoint or record is not the partner's.
+    #[error(transparent)]
+    Proof(#[from] ProofError),
+    /// A record is malformed.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// A part is not the one that the sender logged.
+    #[error("{0} is not what the sender logged")]
+    NotLogged(&'static str),
+    /// A consistency proof leads to another checkpoint than the file's, or a log has two entries.
+    #[error("the proofs about log {0} do not fit its checkpoint")]
+    Consistency(LogId),
+    /// Keys that were replaced have signed further leaves.
+    #[error("log {0} was continued with retired keys")]
+    RetiredKeys(LogId),
+    /// An object is not the one that the sender logged.
+    #[error("object {} is not what the sender logged", .0.hyphenated())]
+    Object(ObjectUuid),
+    /// An object's origin is not proven.
+    #[error("object {}: {}", .0.hyphenated(), .1)]
+    Origin(ObjectUuid, OriginError),
+}
+
+/// Whose a foreign file is.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Foreign {
+    /// It does not begin as a transfer file of this version.
+    #[error("it is no transfer file")]
+    Format,
+    /// It is encrypted to another key.
+    #[error("it is encrypted to the key with the fingerprint {0}")]
+    Key(Fingerprint),
+    /// It is from another consortium.
+    #[error("it is from consortium {0}")]
+    Consortium(ConsortiumId),
+    /// Its sender logged it for another hub.
+    #[error("it was written for hub {} of consortium {}", .0.hub, .0.consortium)]
+    Receiver(Receiver),
+    /// The two ends disagree about the link.
+    #[error("its sender wrote it for another kind of link ({0}) than our roster names")]
+    Link(Link),
+    /// Its sender is not active, has the wrong role, or is not the one that our roster names.
+    #[error("hub {0} of the partner may not send over this link")]
+    Sender(HubId),
+}

@@ -1,0 +1,92 @@
+//! What a receiver remembers of the partner's logs, to notice two histories of one.
+
+use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::ids::{LogId, NodeHash, TreeSize, UnixSeconds};
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::merkle::explicit_consistency_roots;
+use minicbor::{Decode, Encode};
+
+use crate::contents::Consistency;
+use crate::error::{Damage, FileError};
+use crate::inclusion::Signed;
+
+/// A checkpoint that came in a verified file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Head {
+    /// The log.
+    #[n(0)]
+    pub log: LogId,
+    /// Its size.
+    #[n(1)]
+    pub size: TreeSize,
+    /// Its root.
+    #[n(2)]
+    pub root: NodeHash,
+    /// When it was signed.
+    #[n(3)]
+    pub time: UnixSeconds,
+}
+
+/// The largest checkpoint of each log of one partner.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Heads(Vec<Head>);
+
+impl Heads {
+    /// The bytes to store.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(&self.0)
+    }
+
+    /// Reads stored bytes.
+    ///
+    /// # Errors
+    /// They are not those of [`Heads::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        // A head is smaller than its log's entry in the roster.
+        codec::decode(bytes, ROSTER_BYTES_MAX).map(Self)
+    }
+
+    /// All heads.
+    pub fn all(&self) -> &[Head] {
+        &self.0
+    }
+
+    /// Forgets a log, so that its next checkpoint is believed: how an operator goes on after two histories.
+    pub fn forget(&mut self, log: &LogId) {
+        self.0.retain(|head| head.log != *log);
+    }
+
+    /// Compares a checkpoint with the known one as far as the proofs allow, and keeps the larger. After a lost file none may fit.
+    pub(crate) fn advance(&mut self, signed: &Signed<'_>, earlier: &[Consistency]) -> Result<(), FileError> {
+        let (tree, log) = (&signed.checkpoint.checkpoint, signed.log.id);
+        let new = Head { log, size: tree.size, root: tree.root, time: signed.checkpoint.timestamp };
+        let mut roots = vec![(new.size, new.root)];
+        for proof in earlier {
+            match explicit_consistency_roots(proof.size, new.size, &proof.hashes) {
+                Ok((old, root)) if root == new.root => roots.push((proof.size, old)),
+                _ => return Err(Damage::Consistency(log).into()),
+            }
+        }
+        let Some(known) = self.0.iter_mut().find(|head| head.log == log) else {
+            self.0.push(new);
+            return Ok(());
+        };
+        // Checked first: a thief of retired keys must not be able to stop the import.
+        let has_retired_keys = !LogKeyPeriod::may_extend(&signed.log.keys, known.time, new.time);
+        if has_retired_keys && new.size > known.size {
+            return Err(Damage::RetiredKeys(log).into());
+        }
+        if roots.iter().any(|(size, root)| *size == known.size && *root != known.root) {
+            return Err(match has_retired_keys {
+                true => Damage::RetiredKeys(log).into(),
+                false => FileError::TwoHistories { log, origin: signed.log.origin.clone(), size: known.size },
+            });
+        }
+        if (new.size, new.time) > (known.size, known.time) {
+            *known = new;
+        }
+        Ok(())
+    }
+}

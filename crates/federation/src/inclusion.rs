@@ -1,0 +1,117 @@
+//! Opened leaves and signed checkpoints of another consortium's logs.
+
+use cresset_protocol::ids::{ConsortiumId, LeafIndex, LogId, NodeHash};
+use cresset_protocol::log::checkpoint::{NoteError, Origin, SignedCheckpoint};
+use cresset_protocol::log::leaf::Leaf;
+use cresset_protocol::log::merkle::{MerkleError, verify_inclusion};
+use cresset_protocol::log::record::{Opening, OpeningError};
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::roster::{HubEntry, LogEntry};
+use cresset_protocol::object::publish_share::ParentRef;
+use cresset_protocol::signing::SignatureVerifier;
+use minicbor::{Decode, Encode};
+use thiserror::Error;
+
+/// A leaf with its place and its opening.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Logged {
+    /// The log.
+    #[n(0)]
+    pub log: LogId,
+    /// Index in it.
+    #[n(1)]
+    pub index: LeafIndex,
+    /// The leaf.
+    #[n(2)]
+    pub leaf: Leaf,
+    /// What it says.
+    #[n(3)]
+    pub opening: Opening,
+}
+
+impl Logged {
+    pub(crate) fn reference(&self) -> ParentRef {
+        ParentRef { log: self.log, leaf: self.leaf.hash() }
+    }
+}
+
+/// An opened leaf with its path to a checkpoint that travels beside it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Included {
+    #[n(0)]
+    pub(crate) logged: Logged,
+    #[n(1)]
+    pub(crate) path: Vec<NodeHash>,
+}
+
+/// A checkpoint whose signatures are those of a log of the roster.
+pub(crate) struct Signed<'r> {
+    pub(crate) consortium: ConsortiumId,
+    pub(crate) hub: &'r HubEntry,
+    pub(crate) log: &'r LogEntry,
+    pub(crate) checkpoint: SignedCheckpoint,
+    /// The note without the lines of any other key.
+    pub(crate) note: String,
+}
+
+impl<'r> Signed<'r> {
+    pub(crate) fn open(
+        log: &LogId,
+        note: &str,
+        roster: &'r VerifiedRoster,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<Self, ProofError> {
+        let (hub, log) = roster.log(log).ok_or(ProofError::UnknownLog(*log))?;
+        let (_, time) = SignedCheckpoint::claims(note)?;
+        let keys = log.keys_at(time).ok_or(ProofError::UnknownKeys(log.id))?;
+        let origin = Origin::parse(&log.origin).map_err(NoteError::from)?;
+        let checkpoint = SignedCheckpoint::open(note, &origin, keys, verifier).map_err(|error| match error {
+            NoteError::MissingLine => ProofError::UnknownKeys(log.id),
+            other => other.into(),
+        })?;
+        Ok(Self { consortium: roster.consortium(), hub, log, note: checkpoint.to_note(keys), checkpoint })
+    }
+
+    /// Checks that the leaf is under this checkpoint and says what its opening says, and gives its share.
+    pub(crate) fn share_of<'i>(&self, included: &'i Included) -> Result<&'i [u8], ProofError> {
+        let (Included { logged, path }, tree) = (included, &self.checkpoint.checkpoint);
+        if logged.log != self.log.id {
+            return Err(ProofError::OtherLog(logged.log));
+        }
+        verify_inclusion(&logged.leaf.hash(), logged.index, tree.size, path, &tree.root)?;
+        logged.opening.check(&self.consortium, &logged.log, &logged.leaf)?;
+        Ok(&logged.opening.share)
+    }
+}
+
+/// Why a leaf is not shown to be in a log of the partner.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ProofError {
+    /// The roster has no such log.
+    #[error("the partner's roster lists no log {0}")]
+    UnknownLog(LogId),
+    /// The roster has other keys for the time of the checkpoint.
+    #[error("the checkpoint of log {0} is not signed with the keys that the partner's roster lists")]
+    UnknownKeys(LogId),
+    /// The checkpoint is malformed or forged.
+    #[error(transparent)]
+    Note(#[from] NoteError),
+    /// The leaf is of a log whose checkpoint is not there.
+    #[error("there is no checkpoint of log {0}")]
+    OtherLog(LogId),
+    /// The path leads elsewhere.
+    #[error("the leaf is not under the checkpoint: {0}")]
+    Path(#[from] MerkleError),
+    /// The opening of another leaf.
+    #[error(transparent)]
+    Opening(#[from] OpeningError),
+}
+
+impl ProofError {
+    /// Whether a later roster version could make the proof valid.
+    pub const fn needs_newer_roster(&self) -> bool {
+        matches!(self, Self::UnknownLog(_) | Self::UnknownKeys(_))
+    }
+}

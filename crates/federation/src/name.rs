@@ -1,0 +1,22 @@
+//! Names of transfer files. They sort by number, and tell the importer nothing that it relies on.
+
+use cresset_protocol::ids::HubId;
+
+use crate::record::Receiver;
+
+const ENDING: &str = ".transfer";
+
+/// `<sender>-<receiver>-<number>.transfer`, with the first eight digits of each hub id.
+pub fn file_name(sender: &HubId, receiver: &Receiver, number: u64) -> String {
+    format!("{:.8}-{:.8}-{number:012}{ENDING}", sender.to_string(), receiver.hub.to_string())
+}
+
+/// The name of the same file while it is written. Importers pass over it.
+pub fn partial_file_name(sender: &HubId, receiver: &Receiver, number: u64) -> String {
+    format!(".{}.part", file_name(sender, receiver, number))
+}
+
+/// Whether an importer reads a file of this name. Programs that move files may add to the front of a name, and hide a file until it is whole.
+pub fn is_file_name(name: &str) -> bool {
+    name.ends_with(ENDING) && !name.starts_with('.')
+}

@@ -1,0 +1,194 @@
+//! The proof that a hub of another consortium stands behind an object's root (18.3).
+
+use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, LeafIndex, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare, PublishShareError};
+use cresset_protocol::signing::SignatureVerifier;
+use minicbor::{Decode, Encode};
+use thiserror::Error;
+
+use crate::inclusion::{Included, ProofError, Signed};
+use crate::limits::ORIGIN_PROOF_BYTES_MAX;
+use crate::record::{Item, ObjectItem, ProvenItem, Receiver, RecordError, TransferShare};
+
+/// The origin's PUBLISH, or one item of the origin's Transfer record, under a signed checkpoint. Nothing in it is verified yet.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct OriginProof {
+    #[n(0)]
+    pub(crate) consortium: ConsortiumId,
+    #[n(1)]
+    pub(crate) included: Included,
+    #[n(2)]
+    pub(crate) note: String,
+    #[n(3)]
+    pub(crate) item: Option<ProvenItem>,
+}
+
+/// Who stands behind an object that came by transfer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The hub's consortium.
+    pub consortium: ConsortiumId,
+    /// The hub.
+    pub hub: HubId,
+    /// Its country.
+    pub country: Country,
+    /// Its jurisdiction.
+    pub jurisdiction: Country,
+    /// Its DNS name.
+    pub domain: String,
+    /// Log and hash of its leaf, as `parents` names them.
+    pub leaf: ParentRef,
+    /// Index of that leaf.
+    pub index: LeafIndex,
+    /// Time of that leaf.
+    pub time: UnixSeconds,
+    /// Where the leaf is a Transfer record: whom its file was for.
+    pub sent_to: Option<Receiver>,
+    /// Where the leaf is a PUBLISH of an imported object: the consortium that the hub says it came from. That is not verified.
+    pub imported_from: Option<ConsortiumId>,
+}
+
+impl OriginProof {
+    /// The canonical bytes.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes a proof.
+    ///
+    /// # Errors
+    /// Not canonical, or over the limit.
+    pub fn decode(bytes: &[u8]) -> Result<Self, OriginError> {
+        Ok(codec::decode(bytes, ORIGIN_PROOF_BYTES_MAX)?)
+    }
+
+    /// The proof in a share, if it has one.
+    ///
+    /// # Errors
+    /// As [`OriginProof::decode`].
+    pub fn of_share(share: &PublishShare) -> Result<Option<Self>, OriginError> {
+        share.origin_proof.as_ref().map(|bytes| Self::decode(bytes)).transpose()
+    }
+
+    /// The consortium that it claims, by which to find the partner and its roster chain.
+    pub const fn consortium(&self) -> ConsortiumId {
+        self.consortium
+    }
+
+    /// The leaf that it claims.
+    pub fn leaf(&self) -> ParentRef {
+        self.included.logged.reference()
+    }
+
+    /// The importer's share with this proof, and with the origin's leaf as its only parent.
+    ///
+    /// # Errors
+    /// [`OriginError::NoRoom`].
+    pub fn attach(&self, mut share: PublishShare) -> Result<PublishShare, OriginError> {
+        share.parents = Some(vec![self.leaf()]);
+        share.origin_proof = Some(self.to_bytes().into());
+        match share.to_bytes().len() {
+            len if len > SHARE_BYTES_MAX => Err(OriginError::NoRoom(len)),
+            _ => Ok(share),
+        }
+    }
+
+    /// Verifies that a hub of the partner's chain logged the object that `share` describes.
+    ///
+    /// # Errors
+    /// The first check of 18.3 that fails.
+    pub fn verify(
+        &self,
+        share: &PublishShare,
+        chain: &RosterChain,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<Origin, OriginError> {
+        let roster = chain.effective();
+        if self.consortium != roster.consortium() {
+            return Err(OriginError::Consortium(self.consortium));
+        }
+        let signed = Signed::open(&self.included.logged.log, &self.note, &roster, verifier)?;
+        origin_of(share, &signed, &self.included, self.item.as_ref())
+    }
+}
+
+/// The checks of a proof whose checkpoint is verified.
+pub(crate) fn origin_of(
+    share: &PublishShare,
+    signed: &Signed<'_>,
+    included: &Included,
+    item: Option<&ProvenItem>,
+) -> Result<Origin, OriginError> {
+    let (opened, logged) = (signed.share_of(included)?, &included.logged);
+    let (is_described, sent_to, imported_from) = match (item, logged.leaf.kind) {
+        (None, LeafKind::Publish | LeafKind::Private) => {
+            let published = PublishShare::from_bytes(opened)?;
+            let imported_from = OriginProof::of_share(&published)?.map(|proof| proof.consortium);
+            (ObjectItem::new(&published, [0; 32], None).describes(share), None, imported_from)
+        }
+        (Some(item), LeafKind::Private) => {
+            let record = TransferShare::decode(opened)?;
+            match item.verify(&record)? {
+                Item::Object(own) if own.origin.is_none() => (own.describes(share), Some(record.receiver), None),
+                _ => return Err(OriginError::NoOrigin),
+            }
+        }
+        _ => return Err(OriginError::NoOrigin),
+    };
+    if !is_described {
+        return Err(OriginError::OtherObject);
+    }
+    Ok(Origin {
+        consortium: signed.consortium,
+        hub: signed.hub.id,
+        country: signed.hub.country,
+        jurisdiction: signed.hub.jurisdiction,
+        domain: signed.hub.domain.clone(),
+        leaf: logged.reference(),
+        index: logged.index,
+        time: logged.leaf.time,
+        sent_to,
+        imported_from,
+    })
+}
+
+/// Why a proof shows no origin.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum OriginError {
+    /// Not canonical, of another shape or too large.
+    #[error("the origin proof cannot be read: {0}")]
+    Codec(#[from] CodecError),
+    /// The chain is another consortium's.
+    #[error("the origin proof is of another consortium, {0}")]
+    Consortium(ConsortiumId),
+    /// The leaf is not in a log of the partner.
+    #[error(transparent)]
+    Proof(#[from] ProofError),
+    /// The leaf opens to no PUBLISH.
+    #[error(transparent)]
+    Share(#[from] PublishShareError),
+    /// The leaf opens to no Transfer record with this item.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// The leaf or item does not claim an object for its hub.
+    #[error("the leaf in the origin proof publishes no object of its hub")]
+    NoOrigin,
+    /// UUID, version, root, padded count or media type differ.
+    #[error("the origin published another object, version or root")]
+    OtherObject,
+    /// Marking and proof together are too large.
+    #[error("with its origin proof the share has {0} bytes where at most {SHARE_BYTES_MAX} are allowed")]
+    NoRoom(usize),
+}
+
+impl OriginError {
+    /// Whether a later roster version of the partner could make the proof valid.
+    pub const fn needs_newer_roster(&self) -> bool {
+        matches!(self, Self::Proof(error) if error.needs_newer_roster())
+    }
+}

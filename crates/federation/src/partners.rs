@@ -1,0 +1,346 @@
+//! The partners of a consortium: an extension of the roster body (18.1).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::ids::{ConsortiumId, HubId, UnixSeconds};
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody};
+use cresset_protocol::membership::syntax::is_role;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use minicbor::{Decode, Decoder, Encode, Encoder};
+use thiserror::Error;
+
+use crate::limits::{PARTNERS_BYTES_MAX, PARTNERS_MAX};
+
+/// The roster role of a hub that exchanges files with other consortia.
+pub const BRIDGE_ROLE: &str = "bridge";
+/// Key of the partners in the map of a roster body.
+const EXTENSION_KEY: u64 = 1000;
+
+/// What joins two consortia.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Link {
+    /// Two hubs with the role `bridge`, under an agreement.
+    #[n(0)]
+    Bridge,
+    /// One way, from a hub to an isolated network of its own organisation.
+    #[n(1)]
+    AirGap,
+}
+
+impl Link {
+    /// The only kind of link that this hub may be an end of.
+    pub fn of(hub: &HubEntry) -> Self {
+        if hub.roles.contains(BRIDGE_ROLE) { Self::Bridge } else { Self::AirGap }
+    }
+
+    /// The highest label that may cross.
+    pub const fn ceiling_max(self) -> Tlp {
+        match self {
+            Self::Bridge => Tlp::Amber,
+            Self::AirGap => Tlp::AmberStrict,
+        }
+    }
+
+    /// Lower-case words for people.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Bridge => "bridge",
+            Self::AirGap => "air gap",
+        }
+    }
+}
+
+impl fmt::Display for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.word())
+    }
+}
+
+/// Another consortium, and the terms on which objects cross.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Partner {
+    /// Our name for it, of the syntax of a role.
+    #[n(0)]
+    pub name: String,
+    /// Its consortium id.
+    #[n(1)]
+    pub consortium: ConsortiumId,
+    /// Our hub that exchanges files with it.
+    #[n(2)]
+    pub hub: HubId,
+    /// Stated, so that a hub that loses the role `bridge` does not become the end of an air gap.
+    #[n(3)]
+    pub link: Link,
+    /// SHA-256 of the agreement.
+    #[cbor(n(4), with = "minicbor::bytes")]
+    pub agreement: [u8; 32],
+    /// The highest label that crosses.
+    #[n(5)]
+    pub ceiling: Tlp,
+    /// The first second at which no object crosses. Withdrawals still do.
+    #[n(6)]
+    pub until: UnixSeconds,
+    /// The only hub of the partner whose files count, if the officers name one.
+    #[n(7)]
+    pub sender: Option<HubId>,
+}
+
+impl Partner {
+    /// Whether objects still cross.
+    pub fn is_in_force(&self, now: UnixSeconds) -> bool {
+        now < self.until
+    }
+
+    /// Checks that the roster lets the entry be used: our hub is active, and has the role that the link needs.
+    ///
+    /// # Errors
+    /// What does not fit.
+    pub fn check(&self, body: &RosterBody) -> Result<(), PartnersError> {
+        if body.consortium == Some(self.consortium) {
+            return Err(PartnersError::Ourselves(self.name.clone()));
+        }
+        match body.hubs.iter().find(|hub| hub.id == self.hub && hub.status == HubStatus::Active) {
+            None => Err(PartnersError::HubNotActive { name: self.name.clone(), hub: self.hub }),
+            Some(hub) if Link::of(hub) != self.link => {
+                Err(PartnersError::Role { name: self.name.clone(), link: self.link, domain: hub.domain.clone() })
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Why the agreement keeps a unit or view with this marking from crossing now, if it does.
+    pub fn bars(&self, marking: &Marking, now: UnixSeconds) -> Option<Barred> {
+        let ceiling = self.ceiling.min(self.link.ceiling_max());
+        let names_members = marking.groups.is_some() || !marking.not_releasable_to_hubs.is_empty();
+        if !self.is_in_force(now) {
+            Some(Barred::Ended)
+        } else if marking.tlp > ceiling {
+            Some(Barred::AboveCeiling { tlp: marking.tlp, ceiling })
+        } else {
+            (self.link == Link::Bridge && names_members).then_some(Barred::NamesMembers)
+        }
+    }
+}
+
+/// Why an object may not cross, although its file is sound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Barred {
+    /// The agreement has ended.
+    #[error("the agreement with the partner has ended")]
+    Ended,
+    /// Its label is too high.
+    #[error("{tlp} is above the partner's ceiling, {ceiling}")]
+    AboveCeiling {
+        /// Its label.
+        tlp: Tlp,
+        /// The ceiling.
+        ceiling: Tlp,
+    },
+    /// Ids of hubs and groups mean nothing across a bridge.
+    #[error("its marking names hubs or groups of another consortium")]
+    NamesMembers,
+    /// It came by transfer before, and a bridge is one hop.
+    #[error("it came from a third consortium")]
+    SecondHop,
+    /// The partner's newest known roster expired more than 14 days ago.
+    #[error("the partner's roster has expired")]
+    RosterExpired,
+}
+
+/// The partners of one roster version, in ascending name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Partners(Vec<Partner>);
+
+impl Partners {
+    /// A list from entries in any order.
+    ///
+    /// # Errors
+    /// The first rule of 18.1 that is broken.
+    pub fn new(mut partners: Vec<Partner>) -> Result<Self, PartnersError> {
+        partners.sort_by(|a, b| a.name.cmp(&b.name));
+        Self::checked(partners)
+    }
+
+    /// The partners in the bytes of a roster body.
+    ///
+    /// # Errors
+    /// Why the extension is malformed. The roster is valid all the same, and has no partners.
+    pub fn of(body: &[u8]) -> Result<Self, PartnersError> {
+        match entries(body)?.get(&EXTENSION_KEY) {
+            Some(value) => Self::checked(codec::decode(value, PARTNERS_BYTES_MAX)?),
+            None => Ok(Self::default()),
+        }
+    }
+
+    /// The partners of one version.
+    ///
+    /// # Errors
+    /// As [`Partners::of`].
+    pub fn of_roster(roster: &VerifiedRoster) -> Result<Self, PartnersError> {
+        Self::of(&roster.signed().body)
+    }
+
+    /// The partners in force. While twins are unresolved, those that the version before and all twins state alike.
+    ///
+    /// # Errors
+    /// As [`Partners::of`].
+    pub fn of_chain(chain: &RosterChain) -> Result<Self, PartnersError> {
+        let mut agreed = Self::of_roster(&chain.effective())?;
+        if chain.is_disputed() {
+            for twin in chain.newest() {
+                let stated = Self::of_roster(&twin).unwrap_or_default();
+                agreed.0.retain(|partner| stated.0.contains(partner) && partner.check(twin.body()).is_ok());
+            }
+        }
+        Ok(agreed)
+    }
+
+    /// The entry in force under which `hub` may exchange files with the partner of this name, also after the agreement's end.
+    ///
+    /// # Errors
+    /// There is no such entry, it is another hub's, or it fails [`Partner::check`].
+    pub fn entry_for(chain: &RosterChain, name: &str, hub: &HubId) -> Result<Partner, PartnersError> {
+        let partners = Self::of_chain(chain)?;
+        let partner = partners.named(name).ok_or_else(|| PartnersError::Unknown(name.to_owned()))?;
+        if partner.hub != *hub {
+            return Err(PartnersError::OtherHub { name: name.to_owned(), hub: partner.hub });
+        }
+        partner.check(chain.effective().body())?;
+        Ok(partner.clone())
+    }
+
+    /// The bytes of a roster body with these partners in place of any that it had. Without partners it has no such extension.
+    ///
+    /// # Errors
+    /// `body` is no CBOR map.
+    pub fn append_to(&self, body: &[u8]) -> Result<Vec<u8>, PartnersError> {
+        let own = codec::encode(&self.0);
+        let mut entries = entries(body)?;
+        entries.remove(&EXTENSION_KEY);
+        if !self.0.is_empty() {
+            entries.insert(EXTENSION_KEY, &own);
+        }
+        let mut out = Vec::with_capacity(body.len() + own.len() + 4);
+        Encoder::new(&mut out).map(entries.len() as u64).expect("writing to a Vec cannot fail");
+        for (key, value) in entries {
+            out.extend_from_slice(&codec::encode(&key));
+            out.extend_from_slice(value);
+        }
+        Ok(out)
+    }
+
+    /// The partner of this name.
+    pub fn named(&self, name: &str) -> Option<&Partner> {
+        self.0.iter().find(|partner| partner.name == name)
+    }
+
+    /// The partner with this consortium id.
+    pub fn of_consortium(&self, consortium: &ConsortiumId) -> Option<&Partner> {
+        self.0.iter().find(|partner| partner.consortium == *consortium)
+    }
+
+    /// All, in ascending name.
+    pub fn all(&self) -> &[Partner] {
+        &self.0
+    }
+
+    fn checked(partners: Vec<Partner>) -> Result<Self, PartnersError> {
+        if partners.len() > PARTNERS_MAX {
+            return Err(PartnersError::TooMany(partners.len()));
+        }
+        let mut consortia = BTreeSet::new();
+        for Partner { name, consortium, link, ceiling, .. } in &partners {
+            if !is_role(name) {
+                return Err(PartnersError::Name(name.clone()));
+            }
+            if *ceiling > link.ceiling_max() {
+                return Err(PartnersError::Ceiling { name: name.clone(), link: *link });
+            }
+            if !consortia.insert(*consortium) {
+                return Err(PartnersError::Twice(*consortium));
+            }
+        }
+        if partners.is_sorted_by(|a, b| a.name < b.name) { Ok(Self(partners)) } else { Err(PartnersError::Order) }
+    }
+}
+
+/// The encoded values of a map, by key.
+fn entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
+    codec::check_canonical(map)?;
+    let shape = |error: minicbor::decode::Error| CodecError::Shape(error.to_string());
+    let (mut decoder, mut entries) = (Decoder::new(map), BTreeMap::new());
+    for _ in 0..decoder.map().map_err(shape)?.unwrap_or_default() {
+        let key = decoder.u64().map_err(shape)?;
+        let start = decoder.position();
+        decoder.skip().map_err(shape)?;
+        entries.insert(key, map.get(start..decoder.position()).unwrap_or_default());
+    }
+    Ok(entries)
+}
+
+/// Why a roster has no partners, or an entry cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum PartnersError {
+    /// Not a list of partners.
+    #[error("the roster's list of partners cannot be read: {0}")]
+    Codec(#[from] CodecError),
+    /// Over the limit.
+    #[error("{0} partners where at most {PARTNERS_MAX} are allowed")]
+    TooMany(usize),
+    /// A malformed name.
+    #[error("{0:?} is no name for a partner: use at most 32 lower-case letters, digits and inner hyphens")]
+    Name(String),
+    /// Names repeat or are out of order.
+    #[error("the names of the partners repeat or do not ascend")]
+    Order,
+    /// Two entries for one consortium.
+    #[error("consortium {0} is listed as a partner twice")]
+    Twice(ConsortiumId),
+    /// A ceiling above what the link allows.
+    #[error("the ceiling of partner `{name}` is above {}, the highest for its {link}", .link.ceiling_max())]
+    Ceiling {
+        /// The partner.
+        name: String,
+        /// Its link.
+        link: Link,
+    },
+    /// The entry names our own consortium.
+    #[error("partner `{0}` has the id of this consortium")]
+    Ourselves(String),
+    /// No entry has this name.
+    #[error("the roster in force lists no partner `{0}`")]
+    Unknown(String),
+    /// The entry is for another of our hubs.
+    #[error("the roster names another hub, {hub}, for partner `{name}`")]
+    OtherHub {
+        /// The partner.
+        name: String,
+        /// The hub that the entry names.
+        hub: HubId,
+    },
+    /// Our hub for it is unknown, suspended or gone.
+    #[error("hub {hub}, which the roster names for partner `{name}`, is not active")]
+    HubNotActive {
+        /// The partner.
+        name: String,
+        /// The hub that the entry names.
+        hub: HubId,
+    },
+    /// Our hub's role contradicts the link.
+    #[error(
+        "`{domain}` cannot serve the {link} to partner `{name}`: a hub has the role `bridge` for bridges, and only for them"
+    )]
+    Role {
+        /// The partner.
+        name: String,
+        /// Its link.
+        link: Link,
+        /// Our hub.
+        domain: String,
+    },
+}

@@ -1,0 +1,283 @@
+//! The Transfer record: what a hub logs about a file before it writes it (18.2).
+//!
+//! The share has a root over salted items and the audit part has the items, so that one item can be shown without the others.
+
+use aws_lc_rs::hmac;
+use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::domain;
+use cresset_protocol::ids::{
+    ConsortiumId, HubId, LeafIndex, NodeHash, ObjectRoot, ObjectUuid, ObjectVersion, TreeSize, UnixSeconds,
+};
+use cresset_protocol::limits::{AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::log::kinds::{KindTag, RecordKind};
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_protocol::log::merkle::{MemoryTree, leaf_hash, prove_inclusion, verify_inclusion};
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_protocol::log::record::Blinding;
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
+use cresset_protocol::suite::Suite;
+use minicbor::{Decode, Encode};
+use thiserror::Error;
+
+use crate::limits::RECORD_ITEMS_MAX;
+use crate::partners::Link;
+
+/// Leaves of every record's tree, so that a path does not tell the number of items.
+const TREE_LEAVES: u64 = 128;
+
+/// The hub that a file is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(map)]
+pub struct Receiver {
+    /// Its consortium.
+    #[n(0)]
+    pub consortium: ConsortiumId,
+    /// Its id there.
+    #[n(1)]
+    pub hub: HubId,
+}
+
+/// Share of a Transfer record. The records of one file differ in `part` and `root` only.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct TransferShare {
+    /// Kind.
+    #[n(0)]
+    pub kind: KindTag<{ RecordKind::Transfer.code() }>,
+    /// Suite.
+    #[n(1)]
+    pub suite: Suite,
+    /// Whom the file is for.
+    #[n(2)]
+    pub receiver: Receiver,
+    /// What the sender takes the link for.
+    #[n(3)]
+    pub link: Link,
+    /// Number of the file among those from this sender to this receiver, from 1.
+    #[n(4)]
+    pub number: u64,
+    /// When the file was closed.
+    #[n(5)]
+    pub time: UnixSeconds,
+    /// Number of this record in the file, from 0.
+    #[n(6)]
+    pub part: u32,
+    /// Records of the file.
+    #[n(7)]
+    pub parts: u32,
+    /// Digest of the file's manifest.
+    #[cbor(n(8), with = "minicbor::bytes")]
+    pub manifest: [u8; 32],
+    /// Root over the items.
+    #[n(9)]
+    pub root: NodeHash,
+}
+
+impl TransferShare {
+    /// The canonical bytes.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes canonical bytes.
+    ///
+    /// # Errors
+    /// Anything but the one encoding of a part of a numbered file.
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let share: Self = codec::decode(bytes, SHARE_BYTES_MAX)?;
+        if share.number > 0 && share.part < share.parts { Ok(share) } else { Err(RecordError::Numbers) }
+    }
+}
+
+/// One thing that crosses.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(flat)]
+pub enum Item {
+    /// A view of an object.
+    #[n(0)]
+    Object(#[n(0)] ObjectItem),
+    /// A withdrawal.
+    #[n(1)]
+    Withdrawal(#[n(0)] Withdrawal),
+}
+
+/// An object that crosses.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ObjectItem {
+    /// The object.
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// Its version.
+    #[n(1)]
+    pub version: ObjectVersion,
+    /// Root of its attribute tree.
+    #[n(2)]
+    pub object_root: ObjectRoot,
+    /// Leaves of that tree.
+    #[n(3)]
+    pub padded_count: u64,
+    /// Media type of the native document.
+    #[n(4)]
+    pub media_type: String,
+    /// Digest of exactly the share and the view that cross.
+    #[cbor(n(5), with = "minicbor::bytes")]
+    pub view: [u8; 32],
+    /// The origin's PUBLISH; absent where the sender is the origin.
+    #[n(6)]
+    pub origin: Option<ParentRef>,
+}
+
+impl ObjectItem {
+    pub(crate) fn new(share: &PublishShare, view: [u8; 32], origin: Option<ParentRef>) -> Self {
+        let PublishShare { uuid, version, object_root, padded_count, .. } = *share;
+        Self { uuid, version, object_root, padded_count, media_type: share.media_type.clone(), view, origin }
+    }
+
+    /// Whether a share is of this version of this object: UUID, version, root, padded count and media type.
+    pub fn describes(&self, share: &PublishShare) -> bool {
+        *self == Self::new(share, self.view, self.origin)
+    }
+}
+
+/// Takes back an object, up to and including a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Withdrawal {
+    /// The object.
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// The highest version that is withdrawn.
+    #[n(1)]
+    pub version: ObjectVersion,
+    /// The class.
+    #[n(2)]
+    pub class: WithdrawCode,
+}
+
+impl Withdrawal {
+    /// A withdrawal of all versions up to this one.
+    pub const fn new(uuid: ObjectUuid, version: ObjectVersion, class: WithdrawReason) -> Self {
+        Self { uuid, version, class: WithdrawCode(class) }
+    }
+}
+
+/// Audit part of a Transfer record.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct TransferAudit {
+    /// Seed of the salts.
+    #[n(0)]
+    pub seed: Blinding,
+    /// The items; none in a heartbeat.
+    #[n(1)]
+    pub items: Vec<Item>,
+}
+
+impl TransferAudit {
+    /// The canonical bytes.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes an audit part, and checks that it has the items that the share commits to.
+    ///
+    /// # Errors
+    /// Anything but the one encoding of those items.
+    pub fn open(bytes: &[u8], share: &TransferShare) -> Result<Self, RecordError> {
+        let audit: Self = codec::decode(bytes, AUDIT_BYTES_MAX)?;
+        if audit.root()? == share.root { Ok(audit) } else { Err(RecordError::Root) }
+    }
+
+    /// The root that the share names.
+    ///
+    /// # Errors
+    /// [`RecordError::Items`].
+    pub fn root(&self) -> Result<NodeHash, RecordError> {
+        self.tree().map(|tree| tree.root())
+    }
+
+    pub(crate) fn tree(&self) -> Result<ItemTree, RecordError> {
+        if self.items.len() > RECORD_ITEMS_MAX {
+            return Err(RecordError::Items(self.items.len()));
+        }
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.seed.as_bytes());
+        let salted = |number: u64| {
+            let mac = hmac::sign(&key, &domain::TRANSFER_ITEM.message(&[&number.to_be_bytes()]));
+            let salt: [u8; 32] = mac.as_ref().try_into().expect("SHA-256 has 32 bytes of output");
+            (salt, item_hash(&salt, self.items.get(number as usize)))
+        };
+        let salted: Vec<([u8; 32], NodeHash)> = (0..TREE_LEAVES).map(salted).collect();
+        let mut sorted: Vec<NodeHash> = salted.iter().map(|(_, hash)| *hash).collect();
+        sorted.sort_unstable();
+        let place = |hash: NodeHash| LeafIndex(sorted.partition_point(|other| *other < hash) as u64);
+        let places = salted.into_iter().take(self.items.len()).map(|(salt, hash)| (salt, place(hash))).collect();
+        Ok(ItemTree { tree: sorted.into_iter().collect(), places })
+    }
+}
+
+/// The tree of one record, in ascending hash.
+pub(crate) struct ItemTree {
+    tree: MemoryTree,
+    /// Salt and place of each item.
+    places: Vec<([u8; 32], LeafIndex)>,
+}
+
+impl ItemTree {
+    pub(crate) fn root(&self) -> NodeHash {
+        self.tree.root()
+    }
+
+    /// The record's items, each with its path.
+    pub(crate) fn prove(&self, items: Vec<Item>) -> impl Iterator<Item = ProvenItem> {
+        self.places.iter().zip(items).map(|(&(salt, index), item)| {
+            let path = prove_inclusion(&self.tree, index, TreeSize(TREE_LEAVES)).expect("the tree has all its leaves");
+            ProvenItem { index, salt, item, path }
+        })
+    }
+}
+
+/// One item with its way to the root of its record.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct ProvenItem {
+    #[n(0)]
+    index: LeafIndex,
+    #[cbor(n(1), with = "minicbor::bytes")]
+    salt: [u8; 32],
+    #[n(2)]
+    pub(crate) item: Item,
+    #[n(3)]
+    path: Vec<NodeHash>,
+}
+
+impl ProvenItem {
+    pub(crate) fn verify(&self, share: &TransferShare) -> Result<&Item, RecordError> {
+        let hash = item_hash(&self.salt, Some(&self.item));
+        verify_inclusion(&hash, self.index, TreeSize(TREE_LEAVES), &self.path, &share.root)
+            .map_err(|_| RecordError::Root)?;
+        Ok(&self.item)
+    }
+}
+
+/// Padding has no item.
+fn item_hash(salt: &[u8; 32], item: Option<&Item>) -> NodeHash {
+    leaf_hash(&domain::TRANSFER_ITEM.message(&[salt, &item.map(codec::encode).unwrap_or_default()]))
+}
+
+/// Why bytes are no Transfer record.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum RecordError {
+    /// Not canonical, or of another shape.
+    #[error("the Transfer record cannot be read: {0}")]
+    Codec(#[from] CodecError),
+    /// File number 0, or a part beyond the last.
+    #[error("the Transfer record names no part of a numbered file")]
+    Numbers,
+    /// Over the limit.
+    #[error("a Transfer record has {0} items where at most {RECORD_ITEMS_MAX} are allowed")]
+    Items(usize),
+    /// Other items than the share commits to.
+    #[error("the items are not those of the Transfer record")]
+    Root,
+}

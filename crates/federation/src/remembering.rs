@@ -1,0 +1,53 @@
+//! Verifies each signature once: the thousands of objects of one file have the same checkpoint in their origin proofs.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use cresset_crypto::Verifier;
+use cresset_protocol::hash::sha256;
+use cresset_protocol::signing::{
+    MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey, P384Signature,
+    SignatureVerifier,
+};
+
+/// Signatures that are remembered; then all are forgotten.
+const REMEMBERED_MAX: usize = 4_096;
+
+/// The product's verifier, with a memory of the log signatures that it found valid.
+#[derive(Debug, Default)]
+pub struct RememberingVerifier(Mutex<BTreeSet<[u8; 32]>>);
+
+impl RememberingVerifier {
+    /// Keys and signatures have one length for each algorithm, so the parts cannot be cut in two ways.
+    fn once(&self, algorithm: u8, [key, signature, message]: [&[u8]; 3], verify: impl FnOnce() -> bool) -> bool {
+        let digest = sha256(&[&[algorithm], key, signature, message]);
+        let valid = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if valid().contains(&digest) {
+            return true;
+        }
+        if !verify() {
+            return false;
+        }
+        let mut valid = valid();
+        if valid.len() >= REMEMBERED_MAX {
+            valid.clear();
+        }
+        valid.insert(digest);
+        true
+    }
+}
+
+impl SignatureVerifier for RememberingVerifier {
+    fn verify_p384(&self, key: &P384PublicKey, message: &[u8], signature: &P384Signature) -> bool {
+        self.once(0, [key.as_bytes(), signature.as_bytes(), message], || Verifier.verify_p384(key, message, signature))
+    }
+
+    fn verify_ml_dsa_65(&self, key: &MlDsa65PublicKey, message: &[u8], signature: &MlDsa65Signature) -> bool {
+        let verify = || Verifier.verify_ml_dsa_65(key, message, signature);
+        self.once(1, [key.as_bytes(), signature.as_bytes(), message], verify)
+    }
+
+    fn verify_ml_dsa_87(&self, key: &MlDsa87PublicKey, message: &[u8], signature: &MlDsa87Signature) -> bool {
+        Verifier.verify_ml_dsa_87(key, message, signature)
+    }
+}

@@ -1,0 +1,345 @@
+//! A file on its way in: all of it is verified before any of it is given out (18.8).
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::sync::Arc;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{Country, HubId, LogId, RosterVersion, UnixSeconds};
+use cresset_protocol::limits::{OBJECT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_CHAIN_MAX, ROSTER_FRAME_BYTES_MAX};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::membership::chain::Accepted;
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
+use cresset_protocol::membership::snapshot::Validity;
+use cresset_protocol::membership::verify::RosterError;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
+use cresset_protocol::signing::SignatureVerifier;
+
+use crate::cipher::Decrypted;
+use crate::contents::{Manifest, Numbers, ObjectFront, Parts, Proofs, manifest_digest, view_digest};
+use crate::error::{Damage, FileError, Foreign};
+use crate::heads::Heads;
+use crate::inclusion::{Included, ProofError, Signed};
+use crate::key::ReceiverKeyPair;
+use crate::limits::{
+    FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_RECORDS_MAX, FILE_REPEATS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX,
+    OBJECT_FRONT_BYTES_MAX, ORIGIN_SHARE_BYTES_MAX, PROOFS_BYTES_MAX,
+};
+use crate::origin::{Origin, OriginProof, origin_of};
+use crate::partners::{Barred, Link, Partner};
+use crate::record::{Item, ItemTree, ObjectItem, ProvenItem, Receiver, TransferShare, Withdrawal};
+
+/// What the importer knows before it reads a file.
+#[derive(Clone, Copy)]
+pub struct Known<'a> {
+    /// Our roster's entry, from `Partners::entry_for`.
+    pub partner: &'a Partner,
+    /// The partner's roster chain, once a file has brought it.
+    pub chain: Option<&'a RosterChain>,
+    /// The heads of the partner's logs.
+    pub heads: &'a Heads,
+    /// Now.
+    pub now: UnixSeconds,
+    /// Verifies signatures.
+    pub verifier: &'a dyn SignatureVerifier,
+}
+
+/// The hub that wrote a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sender {
+    /// Its id in the partner's consortium.
+    pub hub: HubId,
+    /// Its country.
+    pub country: Country,
+    /// Its DNS name.
+    pub domain: String,
+}
+
+/// A file that its sender's log vouches for in full.
+#[derive(Debug)]
+pub struct Transfer {
+    /// Who wrote it.
+    pub sender: Sender,
+    /// Its number, from 1.
+    pub number: u64,
+    /// When it was closed, by the sender's clock.
+    pub time: UnixSeconds,
+    /// Digest of its manifest: the same only for a copy of this file.
+    pub digest: [u8; 32],
+    /// Earlier files that are no longer needed.
+    pub fills: Option<Numbers>,
+    /// The partner's chain with what the file added.
+    pub chain: RosterChain,
+    /// Whether the file added to the chain, which is then to be stored.
+    pub chain_changed: bool,
+    /// A version in force at the sender that has not arrived. The file did not need it.
+    pub missing_roster: Option<RosterVersion>,
+    /// The heads to store.
+    pub heads: Heads,
+    /// Withdrawals, new and repeated. They come before the objects.
+    pub withdrawals: Vec<Withdrawal>,
+    /// Objects, in the sender's order.
+    pub objects: Vec<Arrived>,
+}
+
+/// An object of a verified file.
+pub struct Arrived {
+    /// Describes the view as it crossed; it has neither parents nor proof.
+    pub share: PublishShare,
+    /// Exactly the payload that the sender logged. `object::view::verify` with the share reads it, and may refuse it.
+    pub view: Vec<u8>,
+    /// Who stands behind its root.
+    pub origin: Origin,
+    /// The sender's Transfer record that lists it.
+    pub record: ParentRef,
+    /// Why it must not be imported, if so.
+    pub barred: Option<Barred>,
+    included: Included,
+    note: Arc<str>,
+    item: Option<ProvenItem>,
+}
+
+impl Arrived {
+    /// The proof for the importer's shares. It is made on demand: the objects of a file share their checkpoints.
+    pub fn origin_proof(&self) -> OriginProof {
+        let (included, item) = (self.included.clone(), self.item.clone());
+        OriginProof { consortium: self.origin.consortium, included, note: self.note.to_string(), item }
+    }
+}
+
+impl std::fmt::Debug for Arrived {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Arrived({}, version {})", self.share.uuid, self.share.version)
+    }
+}
+
+/// Decrypts and verifies a file. Its views are then in memory: at most 64 MiB, or one object.
+///
+/// # Errors
+/// The first check of 18.8 that fails.
+pub fn verify(file: impl Read, key: &ReceiverKeyPair, known: &Known<'_>) -> Result<Transfer, FileError> {
+    verify_plaintext(Decrypted::open(file, key)?, &key.receiver, known)
+}
+
+/// [`verify`] for what [`Decrypted`] gives.
+///
+/// # Errors
+/// As [`verify`].
+pub fn verify_plaintext(plaintext: impl Read, receiver: &Receiver, known: &Known<'_>) -> Result<Transfer, FileError> {
+    let mut parts = Parts(plaintext);
+    let (manifest, digest) = read_manifest(&mut parts, known.partner)?;
+    let proofs: Proofs = parts.item("the list of proofs", PROOFS_BYTES_MAX)?;
+    check_counts(&manifest, &proofs)?;
+    let (chain, chain_changed) = read_rosters(&mut parts, &manifest, known)?;
+    let roster = chain.effective();
+    let missing_roster = (manifest.roster > roster.version()).then_some(manifest.roster);
+    let logs = Logs::open(&proofs, &roster, missing_roster, known.verifier)?;
+    let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &logs)?;
+    check_ends(sender, &share, receiver, &chain, known.partner)?;
+    let mut heads = known.heads.clone();
+    for proof in &proofs.logs {
+        heads.advance(&logs.of(&proof.log)?.0, &proof.earlier)?;
+    }
+
+    let has_expired = roster.validity(known.now) == Validity::Expired;
+    let (mut withdrawals, mut objects) = (manifest.repeated, Vec::new());
+    for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
+        for proven in tree.prove(audit.items) {
+            match &proven.item {
+                Item::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
+                Item::Object(item) => {
+                    let object = read_object(&mut parts, item, (record, &proven), &logs)?;
+                    objects.push(Arrived { barred: barred(&object, has_expired, known), ..object });
+                }
+            }
+        }
+    }
+    parts.end()?;
+    Ok(Transfer {
+        sender: Sender { hub: sender.id, country: sender.country, domain: sender.domain.clone() },
+        number: share.number,
+        time: share.time,
+        digest,
+        fills: manifest.fills,
+        chain,
+        chain_changed,
+        missing_roster,
+        heads,
+        withdrawals,
+        objects,
+    })
+}
+
+fn read_manifest(parts: &mut Parts<impl Read>, partner: &Partner) -> Result<(Manifest, [u8; 32]), FileError> {
+    const WHAT: &str = "the manifest";
+    let bytes = parts.bytes(WHAT, MANIFEST_BYTES_MAX)?;
+    let manifest: Manifest = codec::decode(&bytes, MANIFEST_BYTES_MAX).map_err(|error| Damage::Codec(WHAT, error))?;
+    if manifest.consortium != partner.consortium {
+        return Err(Foreign::Consortium(manifest.consortium).into());
+    }
+    Ok((manifest, manifest_digest(&bytes)))
+}
+
+fn check_counts(manifest: &Manifest, proofs: &Proofs) -> Result<(), FileError> {
+    let items: usize = manifest.records.iter().map(|audit| audit.items.len()).sum();
+    let earlier = proofs.logs.iter().map(|log| log.earlier.len()).max().unwrap_or(0);
+    let counts = [
+        ("roster versions", manifest.rosters.len(), ROSTER_CHAIN_MAX),
+        ("records", manifest.records.len(), FILE_RECORDS_MAX),
+        ("items", items, FILE_ITEMS_MAX),
+        ("repeated withdrawals", manifest.repeated.len(), FILE_REPEATS_MAX),
+        ("logs", proofs.logs.len(), FILE_LOGS_MAX),
+        ("consistency proofs of one log", earlier, LOG_EARLIER_MAX),
+    ];
+    counts.into_iter().try_for_each(|(what, len, max)| FileError::at_most(what, len as u64, max as u64))
+}
+
+/// The known chain with the versions of the file that continue it, and whether there were any.
+fn read_rosters(
+    parts: &mut Parts<impl Read>,
+    manifest: &Manifest,
+    known: &Known<'_>,
+) -> Result<(RosterChain, bool), FileError> {
+    let (mut chain, mut changed) = (known.chain.cloned(), false);
+    for digest in &manifest.rosters {
+        let signed: SignedRoster = parts.item("a roster version", ROSTER_FRAME_BYTES_MAX)?;
+        if roster_digest(&signed.body) != *digest {
+            return Err(Damage::NotLogged("a roster version").into());
+        }
+        changed |= accept_roster(&mut chain, &signed, known)?;
+    }
+    Ok((chain.ok_or(FileError::MissingRoster(RosterVersion(0)))?, changed))
+}
+
+/// Passes over a version whose predecessors were in a lost file: the rest of the file may not need it.
+fn accept_roster(chain: &mut Option<RosterChain>, signed: &SignedRoster, known: &Known<'_>) -> Result<bool, FileError> {
+    let accepted = match chain {
+        Some(chain) => {
+            chain.accept(signed, known.now, known.verifier).map(|accepted| !matches!(accepted, Accepted::Known))
+        }
+        None => RosterChain::found(&known.partner.consortium, signed, known.verifier).map(|founded| {
+            *chain = Some(founded);
+            true
+        }),
+    };
+    match accepted {
+        Ok(changed) => Ok(changed),
+        Err(RosterError::Version { expected, found }) if found > expected => Ok(false),
+        Err(RosterError::Predecessor) => Ok(false),
+        Err(RosterError::FromTheFuture { .. }) => {
+            let body = codec::decode::<RosterBody>(&signed.body, ROSTER_BYTES_MAX);
+            Err(FileError::EarlyRoster(body.map(|body| body.version).unwrap_or_default()))
+        }
+        Err(error) => Err(Damage::Roster(error).into()),
+    }
+}
+
+/// The verified checkpoints of a file, each with its note.
+struct Logs<'r>(BTreeMap<LogId, (Signed<'r>, Arc<str>)>);
+
+impl<'r> Logs<'r> {
+    fn open(
+        proofs: &Proofs,
+        roster: &'r VerifiedRoster,
+        missing_roster: Option<RosterVersion>,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<Self, FileError> {
+        let mut logs = BTreeMap::new();
+        for proof in &proofs.logs {
+            let signed =
+                Signed::open(&proof.log, &proof.note, roster, verifier).map_err(|error| match missing_roster {
+                    Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
+                    _ => Damage::Proof(error).into(),
+                })?;
+            let note = Arc::from(signed.note.as_str());
+            if logs.insert(proof.log, (signed, note)).is_some() {
+                return Err(Damage::Consistency(proof.log).into());
+            }
+        }
+        Ok(Self(logs))
+    }
+
+    fn of(&self, log: &LogId) -> Result<&(Signed<'r>, Arc<str>), Damage> {
+        self.0.get(log).ok_or(Damage::Proof(ProofError::OtherLog(*log)))
+    }
+}
+
+/// Checks that one log has a record for each part of exactly this manifest. Gives its hub, the first share and the trees.
+fn check_records<'r>(
+    proofs: &Proofs,
+    manifest: &Manifest,
+    digest: &[u8; 32],
+    logs: &Logs<'r>,
+) -> Result<(&'r HubEntry, TransferShare, Vec<ItemTree>), Damage> {
+    let first = proofs.records.first().ok_or(Damage::Missing("the Transfer record"))?;
+    let (signed, _) = logs.of(&first.logged.log)?;
+    let first = TransferShare::decode(signed.share_of(first)?)?;
+    let parts = first.parts as usize;
+    if first.manifest != *digest || parts != manifest.records.len() || parts != proofs.records.len() {
+        return Err(Damage::NotLogged("the manifest"));
+    }
+    let mut trees = Vec::with_capacity(parts);
+    for ((part, record), audit) in (0..).zip(&proofs.records).zip(&manifest.records) {
+        let (share, tree) = (TransferShare::decode(signed.share_of(record)?)?, audit.tree()?);
+        let expected = TransferShare { part, root: tree.root(), ..first.clone() };
+        if record.logged.leaf.kind != LeafKind::Private || share != expected {
+            return Err(Damage::NotLogged("a Transfer record"));
+        }
+        trees.push(tree);
+    }
+    Ok((signed.hub, first, trees))
+}
+
+/// Checks that the file is for us, and that both rosters and the sender agree about the link.
+fn check_ends(
+    sender: &HubEntry,
+    share: &TransferShare,
+    receiver: &Receiver,
+    chain: &RosterChain,
+    partner: &Partner,
+) -> Result<(), Foreign> {
+    if share.receiver != *receiver || partner.hub != receiver.hub {
+        return Err(Foreign::Receiver(share.receiver));
+    }
+    if share.link != partner.link {
+        return Err(Foreign::Link(share.link));
+    }
+    let is_active = sender.status == HubStatus::Active && !chain.taken_out_by_twins().contains(&sender.id);
+    let is_named = partner.sender.is_none_or(|named| named == sender.id);
+    if is_active && is_named && Link::of(sender) == share.link { Ok(()) } else { Err(Foreign::Sender(sender.id)) }
+}
+
+fn read_object(
+    parts: &mut Parts<impl Read>,
+    item: &ObjectItem,
+    (record, proven): (&Included, &ProvenItem),
+    logs: &Logs<'_>,
+) -> Result<Arrived, FileError> {
+    let front: ObjectFront = parts.item("an object's share", OBJECT_FRONT_BYTES_MAX)?;
+    let view = parts.bytes("an object's view", OBJECT_BYTES_MAX as usize)?;
+    let is_logged = view_digest(&front.share, &view) == item.view
+        && front.origin.as_ref().map(|origin| origin.logged.reference()) == item.origin;
+    let is_bare = |share: &PublishShare| share.parents.is_none() && share.origin_proof.is_none();
+    let share = PublishShare::from_bytes(&front.share).ok();
+    let share = share.filter(|share| is_logged && item.describes(share) && is_bare(share));
+    let share = share.ok_or(Damage::Object(item.uuid))?;
+    let (included, proven) = match front.origin {
+        Some(origin) => (origin, None),
+        None => (record.clone(), Some(proven.clone())),
+    };
+    let origin_len = included.logged.opening.share.len() as u64;
+    FileError::at_most("bytes of an origin's share", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
+    let (signed, note) = logs.of(&included.logged.log)?;
+    let origin =
+        origin_of(&share, signed, &included, proven.as_ref()).map_err(|error| Damage::Origin(item.uuid, error))?;
+    let record = record.logged.reference();
+    Ok(Arrived { share, view, origin, record, barred: None, included, note: Arc::clone(note), item: proven })
+}
+
+fn barred(object: &Arrived, roster_has_expired: bool, known: &Known<'_>) -> Option<Barred> {
+    let is_second_hop = known.partner.link == Link::Bridge && object.origin.imported_from.is_some();
+    let by_agreement = known.partner.bars(&object.share.marking, known.now);
+    by_agreement.or(is_second_hop.then_some(Barred::SecondHop)).or(roster_has_expired.then_some(Barred::RosterExpired))
+}
