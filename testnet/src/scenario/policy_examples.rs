@@ -41,7 +41,8 @@ macro_rules! example {
 }
 
 /// Name, rules, and the check of their effect.
-const EXAMPLES: [(&str, &str, Check); 8] = [
+const EXAMPLES: [(&str, &str, Check); 9] = [
+    example!("bridge", bridge),
     example!("contribution", contribution),
     example!("country-caveat", country_caveat),
     example!("embargo", embargo),
@@ -73,11 +74,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
     network.wait_until_connected()?;
     let (hub, peer) = (network.hub(AUSTRIA), network.hub(LUXEMBOURG));
-    story.step("Luxembourg contributes nothing, and Estonia's hub is under Swiss law", || {
+    story.step("Luxembourg contributes nothing, and Estonia's hub is a bridge under Swiss law", || {
         let office = Office { programs: &programs, topology: &topology };
         let body = directory.join("roster-2.body.cbor");
         let mut next = programs.command("cresset-pki");
         next.args(["roster", "next", "--roles", "LU=contribution-0", "--jurisdiction", "EE=CH", "--out"]).arg(&body);
+        next.args(["--roles", "EE=bridge"]);
         next.arg("--officer").arg(founding::keyholder(&topology.officers[0]));
         run_program(office.with_chain(&mut next, 1, &founded.consortium), &[0])?;
         office.sign_and_assemble(&body, 2, &founded.consortium)?;
@@ -184,6 +186,12 @@ impl Examples<'_> {
 
 const GREEN: &str = "tlp:green";
 const BOTH: &[&str] = &["EE", "LU"];
+
+fn bridge(at: &Examples<'_>) -> Result<()> {
+    let telemetry = [GREEN, r#"cresset:information="telemetry""#];
+    at.releases(&telemetry, &["--to", "EE,LU"], &["LU"], Some("bridge-no-telemetry"))?;
+    at.releases(&[GREEN], &[], BOTH, None)
+}
 
 fn contribution(at: &Examples<'_>) -> Result<()> {
     at.releases(&["tlp:amber"], &["--group", GROUP.name], &[], Some("contributors-first"))?;
