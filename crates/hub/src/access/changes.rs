@@ -52,7 +52,7 @@ pub struct VisibleChanges {
 pub struct Checkpoint {
     feed: Cursor,
     sightings: u64,
-    basis: Vec<u8>,
+    pub(super) basis: Vec<u8>,
     taken: UnixSeconds,
     /// Shared with the reader, which lowers it with every embargo and retention limit that it meets.
     expires: Arc<AtomicU64>,

@@ -17,6 +17,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::ObjectRef;
 
+use super::boundary::Boundary;
 use super::cache::{Memo, Profile, Verdict};
 use super::handle::ObjectHandle;
 use super::narrowing::{Narrowing, VictimIndex};
@@ -26,6 +27,9 @@ use crate::log::anchoring::Confirmations;
 
 /// The strictest TLP that an assistant reads, whatever policy says: what it reads goes to whoever runs its model.
 const ASSISTANT_TLP_MAX: Tlp = Tlp::Amber;
+
+/// Says whether a field of the unit at a position of a whole view is shown.
+pub(super) type Filter<'a> = &'a dyn Fn(usize, &Unit, &Attribute) -> bool;
 
 /// Whether a principal sees an object.
 pub enum Visibility {
@@ -60,6 +64,8 @@ pub(crate) struct Decider<'a> {
     pub(super) is_training: bool,
     /// Whether an export to [`Surface::Assistant`] has to be permitted, too.
     pub(super) is_assistant: bool,
+    /// What the units also have to cross, in a transfer.
+    pub(super) boundary: Option<Boundary>,
     /// Each log is looked up once for a request.
     pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
     /// The earliest time at which one of its decisions may turn.
@@ -186,6 +192,18 @@ impl Grant {
         Some(view.only(stays))
     }
 
+    /// Works with the filter for a whole view. `None` if the view is not the one that was decided on.
+    pub(super) fn with_filter<T>(
+        &self,
+        view: &VerifiedView,
+        schema: &dyn Schema,
+        work: impl FnOnce(Filter<'_>) -> T,
+    ) -> Option<T> {
+        let by_unit = self.classes_by_unit(view, schema)?;
+        let stays = self.filter(view, schema, &by_unit)?;
+        Some(work(&stays))
+    }
+
     /// Says whether a field of the unit at a position of a whole view is shown.
     fn filter<'a>(
         &'a self,
@@ -204,7 +222,7 @@ impl Grant {
         })
     }
 
-    fn narrowing_digest(&self) -> Option<[u8; 32]> {
+    pub(super) fn narrowing_digest(&self) -> Option<[u8; 32]> {
         self.narrowing.as_ref().map(|narrowing| narrowing.digest)
     }
 
@@ -227,7 +245,11 @@ impl Decider<'_> {
         let mut situation = self.situation(&handle.origin, handle.stored)?;
         situation.object.kind = profile.kind;
         situation.object.anchoring = self.anchoring(handle);
-        let decide = |class| self.decide_with_pap(class, profile.default_pap, &situation);
+        let decide = |class| {
+            let obligations = self.decide_with_pap(class, profile.default_pap, &situation)?;
+            let passes = self.boundary.is_none_or(|it| it.passes(class, &obligations, &self.client, &situation));
+            passes.then_some(obligations)
+        };
         let verdict: Verdict = profile.summary.classes.iter().map(decide).collect();
         verdict.get(profile.summary.container)?.as_ref()?;
         let mut grant = Grant { profile, verdict, narrowing: None };

@@ -40,6 +40,14 @@ impl Access {
         Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
     }
 
+    /// [`Self::changed_objects`] for withdrawals and erasures only. `limit` counts all changes, but the others cost little.
+    pub fn removed_objects(&self, cursor: &str, limit: usize) -> Result<ChangedObjects, StoreError> {
+        let after = self.catalog.decode_cursor(cursor)?.unwrap_or(Cursor::START);
+        let page = self.catalog.store.catalog.removals(after, limit)?;
+        let objects = page.items.iter().map(|change| change.record.object.uuid).collect();
+        Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
+    }
+
     /// The cursor for [`Self::changed_objects`] that precedes every version stored at or after a time.
     pub fn cursor_at(&self, time: UnixSeconds) -> Result<String, StoreError> {
         self.catalog.encode_cursor(self.catalog.cursor_at(time)?)

@@ -9,6 +9,7 @@
 mod account_id;
 mod audit;
 mod batch;
+mod boundary;
 mod cache;
 mod changes;
 mod contacts;
@@ -26,9 +27,11 @@ mod reach;
 mod reader;
 mod service;
 mod timeline;
+mod transfer;
 
 pub use account_id::AccountId;
 pub use audit::{AccessRecord, Action};
+pub use boundary::Boundary;
 pub use cache::Memo;
 pub use changes::{Checkpoint, VisibleChange, VisibleChanges};
 pub use correlation::{COMMON_ABOVE, Correlation, FEATURES_MAX, Hit, RELATED_MAX, Shared};
@@ -41,5 +44,6 @@ pub use list::{Description, Listed};
 pub use principal::Principal;
 pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, Step};
 pub use service::{Access, AnchoringSummary, READERS_MAX};
+pub use transfer::{Delivered, Disclosure, Examined, Offer, Opened, Publication, TransferReader, VerifiableView};
 
 pub use crate::catalog::{Direction, Follower, Found, Matcher, Position, Query, Removal, Term, Timeline};

@@ -87,6 +87,7 @@ impl Access {
             hides_embargoed: false,
             is_training: false,
             is_assistant: surface == Surface::Assistant,
+            boundary: None,
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),
         };

@@ -49,7 +49,7 @@ pub struct Case {
 }
 
 impl Case {
-    pub(super) fn get(store: &Store, log: &LogId, index: LeafIndex) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn get(store: &Store, log: &LogId, index: LeafIndex) -> Result<Option<Self>, StoreError> {
         rows::get(store, &rows::of_leaf(CASE, log, index))
     }
 

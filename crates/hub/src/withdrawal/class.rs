@@ -22,7 +22,7 @@ pub fn parse_class(name: &str) -> Result<Class, String> {
 }
 
 /// Whether a second withdrawal of a view asks more of its holders than the first. Otherwise it changes nothing.
-pub(super) fn asks_more(second: Class, first: Class) -> bool {
+pub fn asks_more(second: Class, first: Class) -> bool {
     let rank = |class| match class {
         Class::Error => 0,
         Class::LegalOrder => 1,

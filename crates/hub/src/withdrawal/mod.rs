@@ -34,7 +34,7 @@ use crate::review::ReviewQueue;
 
 pub use cascade::withdraw_derived;
 pub use case::{Case, is_withdrawn};
-pub use class::{CLASSES, Class, class_name, parse_class};
+pub use class::{CLASSES, Class, asks_more, class_name, parse_class};
 pub use destruction::{Destruction, Selection, destroy_when_due};
 pub(crate) use direct::expect_direct;
 pub use legal_hold::LegalHold;

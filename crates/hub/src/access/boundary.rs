@@ -1,0 +1,128 @@
+//! What never leaves the consortium by a transfer, whatever policy says.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::{Client, MarkingClass, Obligation, Situation};
+use cresset_protocol::object::cti::ObjectKind;
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use minicbor::{Decode, Encode};
+
+/// Where a transfer leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Boundary {
+    /// To an isolated network, which gets what its account may export.
+    #[n(0)]
+    AirGap,
+    /// To another consortium, under an agreement with this ceiling.
+    #[n(1)]
+    Bridge(#[n(0)] Tlp),
+    /// Nowhere any more: the account is revoked.
+    #[n(2)]
+    Closed,
+}
+
+impl Boundary {
+    /// The strictest TLP that crosses; `None` if nothing does.
+    pub fn ceiling(self) -> Option<Tlp> {
+        match self {
+            Self::AirGap => Some(Tlp::AmberStrict),
+            Self::Bridge(ceiling) => Some(ceiling.min(Tlp::Amber)),
+            Self::Closed => None,
+        }
+    }
+
+    /// Whether the receiver belongs to this hub's own organisation.
+    pub(super) fn stays_within_organisation(self, client: &Client) -> bool {
+        self == Self::AirGap && client.kind.is_own()
+    }
+
+    /// Whether units cross that policy gives to the client under these obligations. Their marking crosses with them, so the receiver
+    /// applies PAP, retention, licences and the separation of exercises itself.
+    pub(super) fn passes(
+        self,
+        class: &MarkingClass,
+        obligations: &BTreeSet<Obligation>,
+        client: &Client,
+        situation: &Situation,
+    ) -> bool {
+        // The proof names the origin. Only the own organisation may know it, and only the marking makes the far hub hide it.
+        let names_origin = obligations.contains(&Obligation::StripAttribution)
+            && !(class.strip_attribution && self.stays_within_organisation(client));
+        let is_within_ceiling = self.ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
+        is_within_ceiling && !names_origin && (self == Self::AirGap || may_go_abroad(class, situation))
+    }
+}
+
+fn may_go_abroad(class: &MarkingClass, situation: &Situation) -> bool {
+    // The ids of hubs and groups mean nothing there.
+    let names_members =
+        class.groups.is_some() || class.releasable_to_hubs.is_some() || !class.not_releasable_to_hubs.is_empty();
+    // The agreement does not say in which country the files arrive.
+    let names_countries = class.releasable_to.is_some() || !class.not_releasable_to.is_empty();
+    let waits = class.held.is_some() || class.classified || class.not_before.is_some_and(|end| end > situation.now);
+    situation.object.kind == ObjectKind::Intelligence
+        && class.identifier_role == IdentifierRole::Attacker
+        && !(names_members || names_countries || waits)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_policy::ClientKind;
+    use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
+    use cresset_protocol::object::marking::{HeldReason, Marking, Pap};
+
+    use super::*;
+
+    const BRIDGE: Boundary = Boundary::Bridge(Tlp::Green);
+
+    fn austria() -> Country {
+        Country::parse("AT").unwrap()
+    }
+
+    fn passes(boundary: Boundary, change: impl FnOnce(&mut MarkingClass)) -> bool {
+        let mut class = MarkingClass::from(&Marking::new(Tlp::Green));
+        change(&mut class);
+        boundary.passes(&class, &BTreeSet::new(), &Client::ORGANISATION, &Situation::new(UnixSeconds(100), austria()))
+    }
+
+    #[test]
+    fn no_ceiling_is_above_that_of_its_kind() {
+        let strictest = |boundary| Tlp::ALL.into_iter().rfind(|tlp| passes(boundary, |class| class.tlp = *tlp));
+        assert_eq!(strictest(BRIDGE), Some(Tlp::Green));
+        assert_eq!(strictest(Boundary::Bridge(Tlp::Red)), Some(Tlp::Amber));
+        assert_eq!(strictest(Boundary::AirGap), Some(Tlp::AmberStrict));
+        assert_eq!(strictest(Boundary::Closed), None);
+    }
+
+    #[test]
+    fn limits_that_a_partner_cannot_apply_stop_at_a_bridge_only() {
+        let limits: [fn(&mut MarkingClass); 10] = [
+            |class| class.identifier_role = IdentifierRole::Victim,
+            |class| class.identifier_role = IdentifierRole::Bystander,
+            |class| class.identifier_role = IdentifierRole::Unknown,
+            |class| class.groups = Some([GroupId([1; 16])].into()),
+            |class| class.releasable_to_hubs = Some([HubId([1; 16])].into()),
+            |class| class.not_releasable_to_hubs = [HubId([1; 16])].into(),
+            |class| class.releasable_to = Some([austria()].into()),
+            |class| class.not_releasable_to = [austria()].into(),
+            |class| class.not_before = Some(UnixSeconds(101)),
+            |class| class.held = Some(HeldReason::UnknownRole),
+        ];
+        for (number, limit) in limits.into_iter().enumerate() {
+            assert_eq!((passes(BRIDGE, limit), passes(Boundary::AirGap, limit)), (false, true), "{number}");
+        }
+        assert!(passes(BRIDGE, |class| (class.pap, class.exercise) = (Pap::Red, true)));
+        assert!(passes(BRIDGE, |class| class.not_before = Some(UnixSeconds(100))));
+    }
+
+    #[test]
+    fn an_origin_that_must_not_be_named_stays_within_the_organisation() {
+        let (strip, now) = (BTreeSet::from([Obligation::StripAttribution]), Situation::new(UnixSeconds(1), austria()));
+        let plain = MarkingClass::from(&Marking::new(Tlp::Green));
+        let marked = MarkingClass { strip_attribution: true, ..plain.clone() };
+        assert!(Boundary::AirGap.passes(&marked, &strip, &Client::ORGANISATION, &now));
+        assert!(!Boundary::AirGap.passes(&plain, &strip, &Client::ORGANISATION, &now));
+        assert!(!Boundary::AirGap.passes(&marked, &strip, &Client::new(ClientKind::Constituent), &now));
+        assert!(!BRIDGE.passes(&marked, &strip, &Client::ORGANISATION, &now));
+    }
+}

@@ -1,0 +1,106 @@
+//! What a receiver was given of one object. A transfer stores it, and it holds no content.
+
+use cresset_policy::Obligation;
+use cresset_protocol::domain;
+use cresset_protocol::ids::ObjectVersion;
+use minicbor::{Decode, Encode};
+
+use crate::access::decision::Grant;
+use crate::access::handle::ObjectHandle;
+
+/// Versions of one object that are remembered one by one.
+const VERSIONS_MAX: usize = 32;
+
+/// How much of a version crosses. Equal disclosures have equal content.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Disclosure {
+    /// The version.
+    #[n(0)]
+    pub version: ObjectVersion,
+    /// The digest of each class that is shown, with one bit for each of its obligations. Ascending.
+    #[n(1)]
+    classes: Vec<(u64, u32)>,
+    /// The digest of what the account's assets leave of the victims, unless they leave all.
+    #[n(2)]
+    victims: Option<u64>,
+    /// Tells apart the copies that erasures have made of the version.
+    #[n(3)]
+    pub(super) redaction: Option<u64>,
+    /// Units of this hub's copy. A fuller one may arrive later.
+    #[n(4)]
+    units: u64,
+}
+
+/// The versions of an object that crossed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Delivered {
+    /// The newest ones, ascending.
+    #[n(0)]
+    versions: Vec<ObjectVersion>,
+    /// What crossed last, unless it was withdrawn since.
+    #[n(1)]
+    pub live: Option<Disclosure>,
+}
+
+impl Disclosure {
+    pub(super) fn of(handle: &ObjectHandle, grant: &Grant) -> Self {
+        let bit = |duty: &Obligation| 1_u32 << (*duty as u32);
+        let shown = grant.profile.summary.classes.iter().zip(&grant.verdict).filter_map(|(class, duties)| {
+            Some((short(domain::NATIVE.digest(&[&class.to_bytes()])), duties.as_ref()?.iter().map(bit).sum::<u32>()))
+        });
+        let mut classes = Vec::from_iter(shown);
+        classes.sort_unstable();
+        Self {
+            version: handle.object.version,
+            classes,
+            victims: grant.narrowing_digest().map(short),
+            redaction: handle.redaction(),
+            units: handle.units,
+        }
+    }
+
+    /// Of a version of which only the log still knows that it crossed. It equals no offer.
+    pub fn unknown(version: ObjectVersion) -> Self {
+        Self { version, ..Self::default() }
+    }
+
+    /// Whether it may lack something that an earlier disclosure of the same version had.
+    pub(super) fn is_narrower_than(&self, earlier: &Self) -> bool {
+        let stays = |(class, before): &(u64, u32)| {
+            let position = self.classes.binary_search_by_key(class, |(class, _)| *class).ok();
+            position.and_then(|at| self.classes.get(at)).is_some_and(|(_, now)| now & !before == 0)
+        };
+        let has_other_victims = self.victims.is_some() && self.victims != earlier.victims;
+        has_other_victims || self.units < earlier.units || !earlier.classes.iter().all(stays)
+    }
+}
+
+impl Delivered {
+    /// Notes that a version crosses.
+    pub fn add(&mut self, disclosure: Disclosure) {
+        if let Err(position) = self.versions.binary_search(&disclosure.version) {
+            self.versions.insert(position, disclosure.version);
+        }
+        if self.versions.len() > VERSIONS_MAX {
+            self.versions.remove(0);
+        }
+        self.live = Some(disclosure);
+    }
+
+    /// Whether nothing ever crossed.
+    pub fn is_empty(&self) -> bool {
+        self.versions.is_empty()
+    }
+
+    /// Whether a version crossed. One that is too old to be remembered counts.
+    pub(super) fn includes(&self, version: ObjectVersion) -> bool {
+        let is_forgotten = self.versions.len() == VERSIONS_MAX && self.versions.first() > Some(&version);
+        is_forgotten || self.versions.contains(&version)
+    }
+}
+
+fn short(digest: [u8; 32]) -> u64 {
+    digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
+}

@@ -1,0 +1,118 @@
+//! Reads for a transfer out of the consortium: what may cross, in a form that the receiver can verify, and what has to be taken back.
+
+mod delivered;
+mod retraction;
+mod verifiable;
+
+use cresset_interop::TransferScope;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
+
+use super::boundary::Boundary;
+use super::decision::{Grant, Visibility};
+use super::handle::ObjectHandle;
+use super::reader::Reader;
+use crate::withdrawal::Class;
+
+pub use delivered::{Delivered, Disclosure};
+pub use verifiable::{Opened, Publication, VerifiableView};
+
+/// For so long after its arrival an object is examined again, if rules read its anchoring or the clock.
+const YOUNG_S: u64 = 3_600;
+
+/// Reads what one principal may take across one boundary. Every call blocks.
+pub struct TransferReader<'a> {
+    reader: Reader<'a>,
+    boundary: Boundary,
+}
+
+/// The current version of an object, as far as its summary lets it cross.
+pub struct Offer {
+    /// The version.
+    pub handle: ObjectHandle,
+    /// How much of it.
+    pub disclosure: Disclosure,
+    grant: Grant,
+}
+
+/// What a receiver should have of an object now. It tells about hidden objects too, so only the offer may be passed on.
+#[derive(Default)]
+pub struct Examined {
+    /// What may cross.
+    pub offer: Option<Offer>,
+    /// What the receiver was given and must give up: the versions up to this one, with this class. Earlier answers are repeated.
+    pub withdrawals: Vec<(ObjectVersion, Class)>,
+    /// When the answer may turn without a change in the feed, as at the end of an embargo.
+    pub again_at: Option<UnixSeconds>,
+}
+
+impl<'a> Reader<'a> {
+    /// Reads only what may also cross a boundary, whatever policy says.
+    pub fn across(mut self, boundary: Boundary) -> TransferReader<'a> {
+        self.decider.boundary = Some(boundary);
+        TransferReader { reader: self, boundary }
+    }
+}
+
+impl TransferReader<'_> {
+    /// Compares an object with what the receiver was given of it.
+    pub fn examine(&self, uuid: &ObjectUuid, delivered: &Delivered) -> Result<Examined, StoreError> {
+        let mut examined = Examined::default();
+        let mut is_hidden = false;
+        if let Some(handle) = self.reader.current(uuid)? {
+            let (visibility, again_at) = self.decide(&handle)?;
+            (is_hidden, examined.again_at) = (matches!(visibility, Visibility::Hidden), again_at);
+            let offer =
+                |grant: Grant| Offer { disclosure: Disclosure::of(&handle, &grant), handle: handle.clone(), grant };
+            examined.offer = visibility.grant().map(offer);
+        }
+        examined.withdrawals = self.retractions(uuid, delivered, examined.offer.as_ref(), is_hidden)?;
+        Ok(examined)
+    }
+
+    /// Changes with everything that answers depend on, other than the object and the time.
+    pub fn basis(&self) -> Result<[u8; 32], StoreError> {
+        let (checkpoint, boundary) = (self.reader.checkpoint()?, codec::encode(&self.boundary));
+        Ok(domain::NATIVE.digest(&[&checkpoint.basis, &boundary]))
+    }
+
+    /// Whether rules can decide otherwise at any moment.
+    pub fn is_volatile(&self) -> bool {
+        let engine = &self.reader.decider.engine;
+        engine.reads_clock() || engine.reads_anchoring()
+    }
+
+    /// A time to try a version again. The pause grows with its age, so that one which never gets ready costs little.
+    pub fn retry_at(&self, handle: &ObjectHandle) -> UnixSeconds {
+        let now = self.reader.access.log.now().0;
+        UnixSeconds(now.saturating_add((now.saturating_sub(handle.stored.0) / 2).clamp(1, YOUNG_S)))
+    }
+
+    /// Decides past the cache, which a first transfer would fill. Also says when the answer may turn.
+    fn decide(&self, handle: &ObjectHandle) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
+        let access = self.reader.access;
+        if !self.carries(handle) {
+            return Ok((Visibility::Hidden, None));
+        }
+        let Some(profile) = access.uncached_profile(handle)? else { return Ok((Visibility::Unreadable, None)) };
+        let now = access.log.now();
+        let turns = profile.summary.classes.iter().flat_map(|class| [class.not_before, class.destroy_by]).flatten();
+        let turn = turns.filter(|time| *time > now).min();
+        let visibility = self.reader.decide(handle, profile, None)?;
+        let is_whole = matches!(&visibility, Visibility::Visible(grant) if grant.shows_all());
+        let may_widen = !is_whole && self.is_volatile() && now.0.saturating_sub(handle.stored.0) < YOUNG_S;
+        Ok((visibility, turn.into_iter().chain(may_widen.then(|| self.retry_at(handle))).min()))
+    }
+
+    /// Whether objects of its format cross here. Those of an unknown format do not.
+    fn carries(&self, handle: &ObjectHandle) -> bool {
+        let format = handle.media_type().and_then(|media_type| self.reader.access.formats().get(media_type).ok());
+        match format.map(|format| format.transfer_scope()) {
+            Some(TransferScope::Anywhere) => true,
+            // They are about other objects, and only the own organisation sees them without regard to those.
+            Some(TransferScope::AirGaps) => self.boundary.stays_within_organisation(&self.reader.decider.client),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Finds what a receiver was given and must give up.
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+
+use super::{Delivered, Disclosure, Offer, TransferReader};
+use crate::access::decision::{Grant, Visibility};
+use crate::access::handle::ObjectHandle;
+use crate::withdrawal::{Case, Class};
+
+/// For what this hub's policy or account hides. The copies are no longer served, and the same content may cross again.
+const HIDDEN: Class = Class::Error;
+/// For what a later version marks more strictly, as within the consortium.
+const STRICTER: Class = Class::SourceProtection;
+
+impl TransferReader<'_> {
+    /// `is_hidden` says that there is a current version, and that it may not cross.
+    pub(super) fn retractions(
+        &self,
+        uuid: &ObjectUuid,
+        delivered: &Delivered,
+        offer: Option<&Offer>,
+        is_hidden: bool,
+    ) -> Result<Vec<(ObjectVersion, Class)>, StoreError> {
+        if delivered.is_empty() {
+            return Ok(Vec::new());
+        }
+        let records = self.reader.access.log.store.catalog.object_records(uuid)?;
+        let mut newest = BTreeMap::<Class, ObjectVersion>::new();
+        let mut note = |version: ObjectVersion, class: Class| {
+            newest.entry(class).and_modify(|known| *known = version.max(*known)).or_insert(version);
+        };
+        let is_gone = |record: &&ObjectRecord| record.standing == ObjectStatus::Withdrawn;
+        for record in records.iter().filter(is_gone).filter(|record| delivered.includes(record.object.version)) {
+            note(record.object.version, self.class_of(record)?);
+        }
+        if let Some(sent) = &delivered.live
+            && let Some(class) = self.objection(sent, &records, offer, is_hidden)?
+        {
+            note(sent.version, class);
+        }
+        Ok(newest.into_iter().map(|(class, version)| (version, class)).collect())
+    }
+
+    /// The owner's class, if it withdrew the version. Otherwise this hub destroyed its copy.
+    fn class_of(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
+        let log = &self.reader.access.log;
+        let has_expired = record.retain_until.is_some_and(|time| time <= log.now());
+        let without_case = if has_expired || log.leaving.is_ordered() { HIDDEN } else { Class::PersonalData };
+        Ok(Case::get(&log.store, &record.object.log, record.object.index)?.map_or(without_case, |case| case.class.0))
+    }
+
+    /// Why the version that crossed last may not stay there, although it is not withdrawn. What is damaged here, or has not come back
+    /// after a restore, stays.
+    fn objection(
+        &self,
+        sent: &Disclosure,
+        records: &[ObjectRecord],
+        offer: Option<&Offer>,
+        is_hidden: bool,
+    ) -> Result<Option<Class>, StoreError> {
+        let copies = records.iter().filter(|record| record.object.version == sent.version);
+        if copies.clone().any(|record| record.standing == ObjectStatus::Withdrawn) {
+            return Ok(None);
+        }
+        let served = copies.clone().filter(|it| matches!(it.standing, ObjectStatus::Own | ObjectStatus::Admitted));
+        let Some(record) = served.max_by_key(|record| (record.units, record.object.index)) else {
+            // Its log has forked since.
+            return Ok((copies.count() > 0).then_some(HIDDEN));
+        };
+        let handle = ObjectHandle::from(record.clone());
+        let grant = match offer.filter(|offer| offer.handle.object == handle.object) {
+            Some(offer) => offer.grant.clone(),
+            None => match self.decide(&handle)?.0 {
+                Visibility::Visible(grant) => grant,
+                Visibility::Hidden => return Ok(Some(HIDDEN)),
+                Visibility::Unreadable => return Ok(None),
+            },
+        };
+        let now = Disclosure::of(&handle, &grant);
+        if now.redaction.is_some() && now.redaction != sent.redaction {
+            return Ok(Some(Class::PersonalData));
+        }
+        let later = offer.filter(|offer| offer.handle.object.version > sent.version);
+        if is_hidden || later.map_or(Ok(false), |later| self.withholds_more(later, &handle, &grant))? {
+            return Ok(Some(STRICTER));
+        }
+        // No earlier version takes the place of a withdrawn one.
+        let is_ended =
+            |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn && record.object.version > sent.version;
+        let is_replaced = offer.is_none() && records.iter().any(is_ended);
+        Ok((is_replaced || now.is_narrower_than(sent)).then_some(HIDDEN))
+    }
+
+    /// Whether a later version still has a field that an earlier one showed, and withholds it.
+    fn withholds_more(&self, later: &Offer, earlier: &ObjectHandle, grant: &Grant) -> Result<bool, StoreError> {
+        if later.grant.shows_all() {
+            return Ok(false);
+        }
+        // One version at a time, since either may be large.
+        let (hasher, mut withheld, mut shown) = (RandomState::new(), HashSet::new(), HashSet::new());
+        self.visit_fields(&later.handle, &later.grant, &hasher, |field, is_shown| {
+            if is_shown {
+                shown.insert(field)
+            } else {
+                withheld.insert(field)
+            };
+        })?;
+        let mut is_narrower = false;
+        self.visit_fields(earlier, grant, &hasher, |field, was_shown| {
+            is_narrower |= was_shown && withheld.contains(&field) && !shown.contains(&field);
+        })?;
+        Ok(is_narrower)
+    }
+
+    /// Gives each field as it is recognised in another version, and whether it is shown. Paths shift when a marking changes, so a field
+    /// is its value, in a unit that is known by its UUID or else by all its values.
+    fn visit_fields(
+        &self,
+        handle: &ObjectHandle,
+        grant: &Grant,
+        hasher: &RandomState,
+        mut visit: impl FnMut(u64, bool),
+    ) -> Result<(), StoreError> {
+        let Some(whole) = self.reader.access.verified(handle)? else { return Ok(()) };
+        grant.with_filter(&whole, self.reader.access.schema_of(&whole), |stays| {
+            for (number, unit) in whole.units().iter().enumerate() {
+                let is_named = unit.uuid.is_some() || unit.kind == UnitKind::Container;
+                let values = (!is_named).then(|| Vec::from_iter(unit.attributes.iter().map(|field| &field.value)));
+                let identity = hasher.hash_one((unit.uuid, values));
+                for field in &unit.attributes {
+                    visit(hasher.hash_one((identity, &field.value)), stays(number, &unit, field));
+                }
+            }
+        });
+        Ok(())
+    }
+}

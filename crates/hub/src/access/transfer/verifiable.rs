@@ -1,0 +1,172 @@
+//! Cuts a stored view to what may cross, so that it still verifies against the object's root.
+
+use std::cell::Cell;
+use std::io::Read;
+
+use cresset_protocol::ids::{LeafIndex, LogId};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::object::attribute_tree::AttributeTree;
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::redact::redact_attributes;
+use cresset_protocol::object::view::{VerifiedView, verify};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectStatus;
+
+use super::{Offer, TransferReader};
+use crate::access::boundary::Boundary;
+use crate::access::decision::{Filter, Grant};
+use crate::catalog::ownership::release_table;
+use crate::catalog::stored_view::{self, StoredViewError};
+
+/// A view with its salts, cut to what may cross. Only a [`TransferReader`] makes one.
+#[non_exhaustive]
+pub struct VerifiableView {
+    /// What the payload verifies against. It is marked as the payload is, and names no parents.
+    pub share: PublishShare,
+    /// The view. It has the version's seed and the digest of the native document only if nothing is cut.
+    pub payload: Vec<u8>,
+    /// Where its origin published this root; `None` if that is this hub.
+    pub publication: Option<Publication>,
+}
+
+/// A leaf of another hub that publishes a view.
+pub struct Publication {
+    /// The log.
+    pub log: LogId,
+    /// The leaf.
+    pub index: LeafIndex,
+    /// What it commits to. Its share tells the strictest marking of the view that this hub got, and the leaves of the inputs.
+    pub opening: Opening,
+}
+
+/// The result of opening an offer.
+pub enum Opened {
+    /// It may cross.
+    View(Box<VerifiableView>),
+    /// It may not, for a reason that its summary does not show.
+    Withheld,
+    /// The copy or its opening is damaged, or has just been erased.
+    Unreadable,
+}
+
+impl TransferReader<'_> {
+    /// Opens an offer of this reader.
+    pub fn open(&self, offer: &Offer) -> Result<Opened, StoreError> {
+        match self.try_open(offer) {
+            Ok(opened) => Ok(opened),
+            Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => Err(error),
+            Err(error) => {
+                tracing::warn!(object = %offer.handle.object.uuid.hyphenated(), %error, "an object cannot be transferred");
+                Ok(Opened::Unreadable)
+            }
+        }
+    }
+
+    fn try_open(&self, offer: &Offer) -> Result<Opened, StoredViewError> {
+        let (access, Offer { handle, grant, .. }) = (self.reader.access, offer);
+        let Some(stored) = access.log.store.objects.read_payload(&handle.object)? else {
+            return Ok(Opened::Unreadable);
+        };
+        let ((share, mut rest), mut payload) = (stored_view::split(stored)?, Vec::new());
+        // One hop means no loops.
+        if self.boundary != Boundary::AirGap && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
+            return Ok(Opened::Withheld);
+        }
+        rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
+        let mut marking = share.marking.clone();
+        if !grant.shows_all() || Some(marking.tlp) > self.boundary.ceiling() {
+            let Some(whole) = access.verified(handle)? else { return Ok(Opened::Unreadable) };
+            let Some(cut) = self.cut(whole, payload, grant) else { return Ok(Opened::Withheld) };
+            (payload, marking) = cut;
+        }
+        let mut publication = None;
+        if handle.origin != access.log.me {
+            let Some((tlp, found)) = self.publication(&share, &marking)? else { return Ok(Opened::Unreadable) };
+            // The opening would tell of a direct delivery, and that the object has a part under TLP:RED.
+            if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
+                return Ok(Opened::Withheld);
+            }
+            publication = Some(found);
+        }
+        let PublishShare { suite, uuid, version, object_root, padded_count, media_type, origin_proof, .. } = share;
+        let object = PublishedObject { uuid, version, object_root, padded_count, media_type };
+        let mut share = PublishShare::new(suite, object, marking);
+        share.origin_proof = origin_proof;
+        Ok(Opened::View(Box::new(VerifiableView { share, payload, publication })))
+    }
+
+    /// Whether it is an own object that its release kept at this hub, or limited to the hubs that it names.
+    fn is_kept_here(&self, offer: &Offer) -> Result<bool, StoreError> {
+        let access = self.reader.access;
+        let Some(record) = offer.handle.record.as_deref().filter(|record| record.origin == access.log.me) else {
+            return Ok(false);
+        };
+        Ok(release_table(&access.catalog, record)?.is_some_and(|table| {
+            let has_peers = table.recipients.iter().any(|hub| hub.hub != access.log.me);
+            table.situation.only || (has_peers && table.groups_of_recipients().is_empty())
+        }))
+    }
+
+    /// The payload of what a grant shows, and its strictest marking. `None` if that makes no document.
+    fn cut(&self, whole: VerifiedView, payload: Vec<u8>, grant: &Grant) -> Option<(Vec<u8>, Marking)> {
+        let access = self.reader.access;
+        let schema = access.schema_of(&whole);
+        let payload = match grant.shows_all() {
+            true => payload,
+            false => grant.with_filter(&whole, schema, |stays| redact(&whole, payload, stays))??,
+        };
+        let cut = verify(&payload, whole.share()).ok()?;
+        // What leaves is compared with what any other read would show. Only a redacted copy keeps its order of units.
+        let (was_full, shown) = (whole.is_full(), grant.redact(whole, schema)?);
+        let size = |view: &VerifiedView| (view.units().len(), view.units().values());
+        let is_exact = if was_full { size(&cut) == size(&shown) } else { cut.units() == shown.units() };
+        let has_container = cut.units().of_kind(UnitKind::Container).next().is_some();
+        if !is_exact || !has_container || access.formats().check(&cut).is_err() {
+            let object = cut.share().uuid.hyphenated();
+            tracing::warn!(%object, "what may be transferred of an object makes no document, so all of it stays");
+            return None;
+        }
+        let marking = cut.units().markings().cloned().reduce(|all, marking| all.merge(&marking))?;
+        Some((payload, marking))
+    }
+
+    /// Of the views that this hub got of a version, the one whose share tells least and still covers a marking. All have the same root.
+    fn publication(&self, stored: &PublishShare, marking: &Marking) -> Result<Option<(Tlp, Publication)>, StoreError> {
+        let (store, mut found) = (&self.reader.access.log.store, Vec::new());
+        for record in store.catalog.object_records(&stored.uuid)? {
+            let (log, index) = (record.object.log, record.object.index);
+            if (record.object.version, record.object_root) == (stored.version, stored.object_root)
+                && record.standing == ObjectStatus::Admitted
+                && let Some(opening) = store.logs.opening(&log, index)?
+                && let Ok(share) = PublishShare::from_bytes(&opening.share)
+                && share.marking.at_least_as_strict_as(marking)
+            {
+                found.push((share.marking.tlp, record.units, Publication { log, index, opening }));
+            }
+        }
+        let least = found.into_iter().min_by_key(|(tlp, units, _)| (*tlp, *units));
+        Ok(least.map(|(tlp, _, publication)| (tlp, publication)))
+    }
+}
+
+/// Leaves hashes in place of the fields that do not stay, and of the units that have none left.
+fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: Filter<'_>) -> Option<Vec<u8>> {
+    let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
+        Some(field) => stays(number, unit, field),
+        None => unit.attributes.iter().any(|field| stays(number, unit, field)),
+    };
+    if let (Some(digest), Some(seed)) = (whole.native_digest(), whole.seed()) {
+        drop(payload);
+        let tree = AttributeTree::from_units(whole.units(), *digest, seed.clone()).ok()?;
+        return Some(tree.view_attributes(&keep).ok()?.to_bytes());
+    }
+    // Each unit is asked about once, in order and before its fields.
+    let seen = Cell::new(0_usize);
+    let numbered = |unit: &Unit, field: Option<&Attribute>| {
+        seen.set(seen.get() + usize::from(field.is_none()));
+        keep(seen.get().saturating_sub(1), unit, field)
+    };
+    redact_attributes(&payload, whole.share(), &numbered).ok()
+}
