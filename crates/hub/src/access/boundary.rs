@@ -10,9 +10,9 @@ use minicbor::{Decode, Encode};
 /// Where a transfer leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Boundary {
-    /// To an isolated network, which gets what its account may export.
+    /// To an isolated network, which gets what its account may export, up to this ceiling.
     #[n(0)]
-    AirGap,
+    AirGap(#[n(0)] Tlp),
     /// To another consortium, under an agreement with this ceiling.
     #[n(1)]
     Bridge(#[n(0)] Tlp),
@@ -25,15 +25,20 @@ impl Boundary {
     /// The strictest TLP that crosses; `None` if nothing does.
     pub fn ceiling(self) -> Option<Tlp> {
         match self {
-            Self::AirGap => Some(Tlp::AmberStrict),
+            Self::AirGap(ceiling) => Some(ceiling.min(Tlp::AmberStrict)),
             Self::Bridge(ceiling) => Some(ceiling.min(Tlp::Amber)),
             Self::Closed => None,
         }
     }
 
+    /// Whether it leads to an isolated network.
+    pub fn is_air_gap(self) -> bool {
+        matches!(self, Self::AirGap(_))
+    }
+
     /// Whether the receiver belongs to this hub's own organisation.
     pub(super) fn stays_within_organisation(self, client: &Client) -> bool {
-        self == Self::AirGap && client.kind.is_own()
+        self.is_air_gap() && client.kind.is_own()
     }
 
     /// Whether units cross that policy gives to the client under these obligations. Their marking crosses with them, so the receiver
@@ -49,7 +54,7 @@ impl Boundary {
         let names_origin = obligations.contains(&Obligation::StripAttribution)
             && !(class.strip_attribution && self.stays_within_organisation(client));
         let is_within_ceiling = self.ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
-        is_within_ceiling && !names_origin && (self == Self::AirGap || may_go_abroad(class, situation))
+        is_within_ceiling && !names_origin && (self.is_air_gap() || may_go_abroad(class, situation))
     }
 }
 
@@ -73,6 +78,7 @@ mod tests {
 
     use super::*;
 
+    const AIR_GAP: Boundary = Boundary::AirGap(Tlp::AmberStrict);
     const BRIDGE: Boundary = Boundary::Bridge(Tlp::Green);
 
     fn austria() -> Country {
@@ -90,7 +96,7 @@ mod tests {
         let strictest = |boundary| Tlp::ALL.into_iter().rfind(|tlp| passes(boundary, |class| class.tlp = *tlp));
         assert_eq!(strictest(BRIDGE), Some(Tlp::Green));
         assert_eq!(strictest(Boundary::Bridge(Tlp::Red)), Some(Tlp::Amber));
-        assert_eq!(strictest(Boundary::AirGap), Some(Tlp::AmberStrict));
+        assert_eq!(strictest(Boundary::AirGap(Tlp::Red)), Some(Tlp::AmberStrict));
         assert_eq!(strictest(Boundary::Closed), None);
     }
 
@@ -109,7 +115,7 @@ mod tests {
             |class| class.held = Some(HeldReason::UnknownRole),
         ];
         for (number, limit) in limits.into_iter().enumerate() {
-            assert_eq!((passes(BRIDGE, limit), passes(Boundary::AirGap, limit)), (false, true), "{number}");
+            assert_eq!((passes(BRIDGE, limit), passes(AIR_GAP, limit)), (false, true), "{number}");
         }
         assert!(passes(BRIDGE, |class| (class.pap, class.exercise) = (Pap::Red, true)));
         assert!(passes(BRIDGE, |class| class.not_before = Some(UnixSeconds(100))));
@@ -120,9 +126,9 @@ mod tests {
         let (strip, now) = (BTreeSet::from([Obligation::StripAttribution]), Situation::new(UnixSeconds(1), austria()));
         let plain = MarkingClass::from(&Marking::new(Tlp::Green));
         let marked = MarkingClass { strip_attribution: true, ..plain.clone() };
-        assert!(Boundary::AirGap.passes(&marked, &strip, &Client::ORGANISATION, &now));
-        assert!(!Boundary::AirGap.passes(&plain, &strip, &Client::ORGANISATION, &now));
-        assert!(!Boundary::AirGap.passes(&marked, &strip, &Client::new(ClientKind::Constituent), &now));
+        assert!(AIR_GAP.passes(&marked, &strip, &Client::ORGANISATION, &now));
+        assert!(!AIR_GAP.passes(&plain, &strip, &Client::ORGANISATION, &now));
+        assert!(!AIR_GAP.passes(&marked, &strip, &Client::new(ClientKind::Constituent), &now));
         assert!(!BRIDGE.passes(&marked, &strip, &Client::ORGANISATION, &now));
     }
 }

@@ -7,6 +7,7 @@ pub mod erasures;
 pub mod log_keys;
 pub mod opening_backup;
 mod private;
+pub mod proofs;
 pub mod records;
 pub mod relay;
 pub mod status;

@@ -252,6 +252,11 @@ impl Membership {
         self.state.lock().chain.current().version()
     }
 
+    /// The chain of rosters as it is now.
+    pub fn chain(&self) -> RosterChain {
+        self.state.lock().chain.clone()
+    }
+
     /// All rosters with their versions, conflicting ones included, for audit bundles.
     pub fn all_rosters(&self) -> Vec<(RosterVersion, SignedRoster)> {
         self.state.lock().chain.iter().map(|roster| (roster.version(), roster.signed().clone())).collect()

@@ -86,7 +86,7 @@ impl TransferReader<'_> {
     /// A time to try a version again. The pause grows with its age, so that one which never gets ready costs little.
     pub fn retry_at(&self, handle: &ObjectHandle) -> UnixSeconds {
         let now = self.reader.access.log.now().0;
-        UnixSeconds(now.saturating_add((now.saturating_sub(handle.stored.0) / 2).clamp(1, YOUNG_S)))
+        UnixSeconds(now.saturating_add(now.saturating_sub(handle.stored.0).clamp(1, YOUNG_S)))
     }
 
     /// Decides past the cache, which a first transfer would fill. Also says when the answer may turn.

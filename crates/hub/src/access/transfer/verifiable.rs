@@ -15,7 +15,6 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
 use super::{Offer, TransferReader};
-use crate::access::boundary::Boundary;
 use crate::access::decision::{Filter, Grant};
 use crate::catalog::ownership::release_table;
 use crate::catalog::stored_view::{self, StoredViewError};
@@ -71,7 +70,7 @@ impl TransferReader<'_> {
         };
         let ((share, mut rest), mut payload) = (stored_view::split(stored)?, Vec::new());
         // One hop means no loops.
-        if self.boundary != Boundary::AirGap && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
+        if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
             return Ok(Opened::Withheld);
         }
         rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;

@@ -1,0 +1,90 @@
+//! Leaves as a transfer shows them to another consortium: opened, and under a signed checkpoint.
+
+use std::collections::BTreeMap;
+
+use cresset_crypto::random_bytes;
+use cresset_federation::{Logged, Record};
+use cresset_protocol::ids::{Binding, LeafIndex, LogId, TreeSize};
+use cresset_protocol::log::record::Opening;
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::logs::StoredHead;
+use cresset_provenance::{AppendAnswer, StoreError};
+
+use super::LocalLog;
+use super::records::record;
+use crate::error::ServiceError;
+
+/// One checkpoint for each log, which covers all leaves that were proven of it.
+pub struct Checkpoints<'a> {
+    local: &'a LocalLog,
+    heads: BTreeMap<LogId, StoredHead>,
+}
+
+impl<'a> Checkpoints<'a> {
+    /// None yet.
+    pub fn new(local: &'a LocalLog) -> Self {
+        Self { local, heads: BTreeMap::new() }
+    }
+
+    /// The checkpoint of each log.
+    pub fn heads(&self) -> &BTreeMap<LogId, StoredHead> {
+        &self.heads
+    }
+
+    /// A leaf with its opening. `None` while this hub cannot prove it: a direct delivery can arrive before its leaf, and a mirror can
+    /// be behind its checkpoint.
+    pub fn cover(&mut self, log: LogId, index: LeafIndex, opening: Opening) -> Result<Option<Logged>, StoreError> {
+        let leaf = match self.local.store.logs.entry(&log, index) {
+            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
+            entry => entry?.leaf,
+        };
+        if opening.check(&self.local.consortium, &log, &leaf).is_err() {
+            return Ok(None);
+        }
+        if self.heads.get(&log).is_none_or(|known| known.head.size.0 <= index.0) {
+            let Some(head) = self.head_over(&log, index)? else { return Ok(None) };
+            self.heads.insert(log, head);
+        }
+        Ok(Some(Logged { log, index, leaf, opening }))
+    }
+
+    /// Appends the Transfer records of one file to the own log, and waits until they are signed. After an error they may be logged all
+    /// the same.
+    pub fn log(&mut self, records: &[Record]) -> Result<Vec<Logged>, ServiceError> {
+        let (local, mut leaves, mut openings) = (self.local, Vec::new(), Vec::new());
+        // An urgent flag would tell every member that something is crossing.
+        let maker = local.maker(false);
+        for Record { share, audit } in records {
+            let record = record(share.clone(), audit.clone()).map_err(ServiceError::internal)?;
+            openings.push(record.opening.clone());
+            leaves.push(maker.private(record, Binding(random_bytes().map_err(ServiceError::internal)?)));
+        }
+        let unsigned =
+            || ServiceError::not_yet("the log is not signed at the moment").hint("`cresset status` says why");
+        let first = match local.writer.append_and_wait(leaves, Lane::Urgent) {
+            AppendAnswer::Signed { first, .. } => first,
+            AppendAnswer::Busy => return Err(ServiceError::busy()),
+            AppendAnswer::Refused(error) => return Err((&*error).into()),
+            _ => return Err(unsigned()),
+        };
+        let mut logged = Vec::new();
+        for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
+            logged.push(self.cover(local.id, index, opening)?.ok_or_else(unsigned)?);
+        }
+        Ok(logged)
+    }
+
+    /// The newest checkpoint, or else the first one over a leaf, if the stored leaves lead to its root.
+    fn head_over(&self, log: &LogId, index: LeafIndex) -> Result<Option<StoredHead>, StoreError> {
+        let logs = &self.local.store.logs;
+        let (newest, first) = (logs.head(log)?, logs.checkpoints(log, TreeSize(index.0 + 1), 1)?);
+        let tree = logs.tree(log)?;
+        for stored in newest.into_iter().chain(first) {
+            let size = stored.head.size;
+            if index.0 < size.0 && size <= tree.size() && tree.frontier_at(size)?.root() == stored.head.root {
+                return Ok(Some(stored));
+            }
+        }
+        Ok(None)
+    }
+}
