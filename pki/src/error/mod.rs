@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use cresset_crypto::group::GroupError;
 use cresset_crypto::{HpkeError, RandomnessError};
+use cresset_federation::PartnersError;
 use cresset_policy::{EngineError, SourceError};
 use cresset_protocol::codec::CodecError;
 use cresset_protocol::ids::{RosterDigest, RosterVersion};
@@ -87,6 +88,10 @@ pub(crate) enum PkiError {
     UnknownGroup(String),
     #[error("no associate `{0}`")]
     UnknownAssociate(String),
+    #[error("the new partner `{name}` needs `{option} {name}=...`")]
+    PartnerTerm { name: String, option: &'static str },
+    #[error(transparent)]
+    Partners(#[from] PartnersError),
     #[error("only `{role}`, who suspended the hub, can lift that")]
     OthersSuspension { role: String },
     #[error("`{role}` is not an officer in this roster, or the roster lists other keys for this role")]
@@ -204,6 +209,7 @@ impl PkiError {
             Self::FindHub(_)
             | Self::UnknownGroup(_)
             | Self::UnknownAssociate(_)
+            | Self::Partners(PartnersError::Unknown(_))
             | Self::NoBackups { .. }
             | Self::NoSeat(_)
             | Self::NoVersion(_)
@@ -218,6 +224,8 @@ impl PkiError {
             | Self::NoRole { .. }
             | Self::BadValue { .. }
             | Self::Needs(_)
+            | Self::PartnerTerm { .. }
+            | Self::Partners(_)
             | Self::Source(_)
             | Self::Policies(_)
             | Self::NotConfirmed => USAGE,
@@ -289,6 +297,7 @@ impl PkiError {
             Self::NoBackups { .. } => Some(
                 "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
             ),
+            Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower one with `--ceiling`"),
             Self::Seated(_) => Some("`--replace-officer` gives it other keys"),
             Self::Group(GroupError::Fault(GroupFault::RefusedMember(_))) => {
                 Some("leave it out with `--group NAME=HUBS`, or let such hubs in with `--accept-software-keys NAME`")

@@ -103,6 +103,8 @@ pub(crate) struct NextArguments {
     pub(crate) groups: GroupChanges,
     #[command(flatten)]
     pub(crate) officers: OfficerChanges,
+    #[command(flatten)]
+    pub(crate) partners: PartnerChanges,
 }
 
 #[derive(Debug, Args)]
@@ -212,6 +214,32 @@ pub(crate) struct GroupChanges {
     /// Dissolve all sharing groups, when no remaining officer can read them.
     #[arg(long)]
     pub(crate) dissolve_unread: bool,
+}
+
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Partners")]
+pub(crate) struct PartnerChanges {
+    /// Add another consortium as a partner, by the id that its `roster show` prints. It needs the next four options.
+    #[arg(long, value_name = "NAME=ID")]
+    pub(crate) partner: Vec<String>,
+    /// Our hub for a partner. With the role `bridge` it is a bridge; without it, the isolated end of an air gap.
+    #[arg(long, value_name = "NAME=HUB")]
+    pub(crate) partner_hub: Vec<String>,
+    /// The agreement with a partner. The roster lists its SHA-256.
+    #[arg(long, value_name = "NAME=FILE")]
+    pub(crate) agreement: Vec<String>,
+    /// Highest label that crosses: clear, green or amber; over an air gap also amber+strict.
+    #[arg(long, value_name = "NAME=TLP")]
+    pub(crate) ceiling: Vec<String>,
+    /// Last day on which objects cross, in UTC. Withdrawals go on crossing.
+    #[arg(long, value_name = "NAME=DATE")]
+    pub(crate) until: Vec<String>,
+    /// Accept files from only this hub of a partner: its hub id, or `any`.
+    #[arg(long, value_name = "NAME=ID")]
+    pub(crate) partner_sender: Vec<String>,
+    /// Remove a partner. Its withdrawals then no longer cross; to keep them crossing, set `--until` instead.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) remove_partner: Vec<String>,
 }
 
 #[derive(Debug, Args)]

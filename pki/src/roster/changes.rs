@@ -5,7 +5,9 @@
 
 use std::fmt::Write;
 
+use cresset_federation::{Partner, Partners};
 use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{GroupEntry, HubEntry, LogEntry, Officer, RosterBody};
@@ -13,6 +15,7 @@ use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
+use super::partners::last_moment;
 use crate::clock;
 use crate::request::custody;
 
@@ -23,11 +26,14 @@ const NOTHING: &str = "none";
 type Field = (&'static str, String);
 
 /// What the new body changes. Version, predecessors and times always change and are not listed; the nonce never does.
-pub(crate) fn changes(old: &RosterBody, new: &RosterBody) -> Vec<String> {
+/// `bytes` are those of `new`, which have its partners.
+pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
+    let old = before.body();
     let mut lines = hub_lines(&old.hubs, &new.hubs);
     lines.extend(associate_lines(&old.associates, &new.associates));
     lines.extend(group_lines(&old.groups, &new.groups));
     lines.extend(officer_lines(&old.officers, &new.officers));
+    lines.extend(partner_lines(before, new, bytes));
     lines.extend(differences(&whole(old), &whole(new)).map(|difference| format!("~ {difference}")));
     lines
 }
@@ -130,6 +136,37 @@ fn officer_lines(old: &[Officer], new: &[Officer]) -> Vec<String> {
     lines
 }
 
+fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Vec<String> {
+    let (old, new) = (Partners::of_roster(before).unwrap_or_default(), Partners::of(bytes));
+    let mut lines: Vec<String> =
+        new.as_ref().err().map(|error| format!("! no partners: {error}")).into_iter().collect();
+    let new = new.unwrap_or_default();
+    for partner in new.all() {
+        let (known, is) = (old.named(&partner.name), partner_fields(partner, body));
+        match known {
+            None => {
+                lines.push(format!("+ partner {}", partner.name));
+                lines.extend(is.into_iter().map(|(what, value)| format!("    {what}: {value}")));
+            }
+            Some(known) if known != partner => {
+                lines.push(format!("~ partner {}", partner.name));
+                lines.extend(
+                    differences(&partner_fields(known, body), &is).map(|difference| format!("    {difference}")),
+                );
+            }
+            Some(_) => {}
+        }
+        // Also the effect of another change, such as a role that its hub loses.
+        let fault = partner.check(body).err();
+        if fault != known.and_then(|known| known.check(before.body()).err()) {
+            lines.extend(fault.map(|fault| format!("! {fault}")));
+        }
+    }
+    let gone = old.all().iter().filter(|partner| new.named(&partner.name).is_none());
+    lines.extend(gone.map(|partner| format!("- partner {}", partner.name)));
+    lines
+}
+
 /// Both lists name the same fields in the same order.
 fn differences<'a>(old: &'a [Field], new: &'a [Field]) -> impl Iterator<Item = String> + 'a {
     let pairs = old.iter().zip(new).filter(|(was, is)| was != is);
@@ -187,6 +224,20 @@ fn associate_fields(associate: &Associate) -> Vec<Field> {
         ("jurisdiction", jurisdiction.to_string()),
         ("encryption key", key(encryption.as_bytes())),
         ("to be vetted again", clock::words(*vet_again)),
+    ]
+}
+
+fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<Field> {
+    let Partner { name: _, consortium, hub, link, agreement, ceiling, until: _, sender } = partner;
+    let domain = body.hubs.iter().find(|entry| entry.id == *hub).map_or("unknown", |entry| entry.domain.as_str());
+    vec![
+        ("consortium id", consortium.to_string()),
+        ("our hub", format!("{domain} ({hub})")),
+        ("link", link.to_string()),
+        ("agreement", HEXLOWER.encode(agreement)),
+        ("ceiling", ceiling.to_string()),
+        ("until", last_moment(partner)),
+        ("sender", sender.map_or_else(|| "any".to_owned(), |sender| sender.to_string())),
     ]
 }
 

@@ -23,7 +23,7 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
     let from = arguments.from.map_or(RosterVersion(to.0.saturating_sub(1)), RosterVersion);
     let find = |version| chain.version(version).ok_or(PkiError::NoVersion(version));
     let newer = find(to)?;
-    let changes = changes(find(from)?.body(), newer.body());
+    let changes = changes(find(from)?, newer.body(), &newer.signed().body);
     let mut lines = vec![format!("Version {from} to {to}")];
     lines.extend(words(&changes));
     Ok(Report::new(lines, json!({ "from": from.0, "to": to.0, "changes": changes })))
@@ -33,7 +33,7 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
 fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<Report, PkiError> {
     let body = chain.check_unsigned(bytes, clock::now())?;
     let (before, digest) = (chain.effective(), roster_digest(bytes));
-    let changes = changes(before.body(), &body);
+    let changes = changes(&before, &body, bytes);
     let mut lines = vec![format!("Version {} to {}, which nobody has signed yet", before.version(), body.version)];
     lines.push(format!("  digest {digest}"));
     lines.extend(words(&changes));
@@ -50,7 +50,7 @@ pub(super) fn all(arguments: &ShowArguments) -> Result<Report, PkiError> {
     let mut versions = Vec::new();
     for roster in chain.iter() {
         let before = chain.before(roster);
-        let changes = before.map_or_else(Vec::new, |before| changes(before.body(), roster.body()));
+        let changes = before.map_or_else(Vec::new, |before| changes(before, roster.body(), &roster.signed().body));
         let has_twin = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
         let agreed_by = agreed_by(&chain, roster);
         lines.push(format!(

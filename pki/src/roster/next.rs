@@ -19,7 +19,7 @@ use serde_json::json;
 
 use super::arguments::{GroupChanges, NextArguments};
 use super::inspect::destruction_words;
-use super::{changes, groups, officers, place};
+use super::{changes, groups, officers, partners, place};
 use crate::applicant::Applicant;
 use crate::clock::{self, DAY};
 use crate::error::PkiError;
@@ -68,12 +68,12 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
     let officer = arguments.officer.as_deref().filter(|_| needs_officer).map(Keyholder::open).transpose()?;
     groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
 
-    let mut changes = changes::changes(prev.body(), &body);
+    let bytes = partners::encode_changed(&chain, &body, &arguments.partners)?;
+    let mut changes = changes::changes(&prev, &body, &bytes);
     changes.extend(notes);
     if changes.is_empty() && !arguments.renew && !chain.is_disputed() {
         return Err(PkiError::NoChange);
     }
-    let bytes = codec::encode(&body);
     chain.check_unsigned(&bytes, now)?;
     files::write(&arguments.out, &bytes)?;
     let digest = roster_digest(&bytes);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::arguments::{MembersArguments, ShowArguments, VerifyArguments};
 use super::suspended::Suspended;
-use super::words;
+use super::{partners, words};
 use crate::error::PkiError;
 use crate::report::Report;
 use crate::{clock, files, membership};
@@ -80,6 +80,7 @@ pub(crate) fn to_json(chain: &RosterChain, suspended: &Suspended, now: UnixSecon
         "officers": roster.body().officers.iter().map(|officer| &officer.role).collect::<Vec<_>>(),
         "hubs": roster.hubs().iter().map(hub).collect::<Vec<_>>(), "groups": roster.body().groups.len(),
         "associates": roster.body().associates.iter().map(associate).collect::<Vec<_>>(),
+        "partners": partners::to_json(roster),
         "warnings": roster.warnings(now).iter().map(ToString::to_string).collect::<Vec<_>>(),
     })
 }

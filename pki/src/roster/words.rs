@@ -4,6 +4,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::snapshot::Validity;
 
+use super::partners;
 use super::suspended::Suspended;
 use crate::clock;
 use crate::request::custody;
@@ -48,6 +49,7 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &Suspended, now: UnixSeco
             associate.role.rights()
         ));
     }
+    lines.extend(partners::describe(&roster, now));
     if chain.is_disputed() {
         lines.push("  warning: a conflicting roster has the same version; neither is in force".to_owned());
     }

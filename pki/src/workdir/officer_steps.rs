@@ -108,7 +108,7 @@ impl OfficerSteps<'_> {
             let mut with = body.clone();
             request.admit(&roster, &mut with)?;
             roster::encrypt_groups(self.chain, &mut with, self.holder)?;
-            match self.chain.check_unsigned(&codec::encode(&with), clock::now()) {
+            match self.chain.check_unsigned(&roster::encode_next(self.chain, &with)?, clock::now()) {
                 Ok(_) => (body, is_changed) = (with, true),
                 Err(error) => self.done.push(format!(
                     "Not proposed: {}: {error}. See `cresset-pki roster next --help`.",
@@ -116,7 +116,7 @@ impl OfficerSteps<'_> {
                 )),
             }
         }
-        let bytes = codec::encode(&body);
+        let bytes = roster::encode_next(self.chain, &body)?;
         Ok(is_changed.then(|| Proposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
     }
 

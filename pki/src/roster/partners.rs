@@ -1,0 +1,169 @@
+//! Partners: the other consortia with which a hub exchanges files. They are an extension of a body's bytes, not a field of it.
+
+use std::path::Path;
+
+use cresset_federation::{Link, Partner, Partners, PartnersError};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::membership::roster::RosterBody;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::object::marking::Tlp;
+use data_encoding::HEXLOWER;
+use serde_json::{Value, json};
+
+use super::arguments::PartnerChanges;
+use super::next::find;
+use crate::clock::{self, DAY};
+use crate::error::PkiError;
+use crate::{files, membership};
+
+/// The bytes of the next version, with the partners in force. Encoding the body alone would end every agreement.
+pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>, PkiError> {
+    encode_changed(chain, body, &PartnerChanges::default())
+}
+
+/// The same, with changes to the partners.
+pub(super) fn encode_changed(
+    chain: &RosterChain,
+    body: &RosterBody,
+    changes: &PartnerChanges,
+) -> Result<Vec<u8>, PkiError> {
+    let mut partners = Partners::of_chain(chain).unwrap_or_default().all().to_vec();
+    for name in &changes.remove_partner {
+        let at = partners.iter().position(|partner| partner.name == *name);
+        partners.remove(at.ok_or_else(|| PartnersError::Unknown(name.clone()))?);
+    }
+    for name in changes.names()? {
+        let before = partners.iter().position(|partner| partner.name == name).map(|at| partners.remove(at));
+        partners.push(changed(name, before.as_ref(), body, changes)?);
+    }
+    Ok(Partners::new(partners)?.append_to(&codec::encode(body))?)
+}
+
+impl PartnerChanges {
+    /// The partners that are added or changed.
+    fn names(&self) -> Result<Vec<&str>, PkiError> {
+        let options =
+            [&self.partner, &self.partner_hub, &self.partner_sender, &self.agreement, &self.ceiling, &self.until];
+        let mut names = Vec::new();
+        for text in options.into_iter().flatten() {
+            let bad = || PkiError::BadValue { what: "term of a partner (NAME=VALUE)", value: text.clone() };
+            names.push(text.split_once('=').ok_or_else(bad)?.0);
+        }
+        names.sort_unstable();
+        names.dedup();
+        Ok(names)
+    }
+}
+
+/// A new partner needs every term. A known one keeps those that are not given.
+fn changed(
+    name: &str,
+    before: Option<&Partner>,
+    body: &RosterBody,
+    changes: &PartnerChanges,
+) -> Result<Partner, PkiError> {
+    let consortium = term(name, &changes.partner, membership::parse_id)?;
+    let end = term(name, &changes.partner_hub, |text| end_at(body, text))?;
+    let agreement = term(name, &changes.agreement, |path| files::digest(Path::new(path)))?;
+    let ceiling = term(name, &changes.ceiling, parse_ceiling)?;
+    let until = term(name, &changes.until, parse_last_day)?;
+    let sender = term(name, &changes.partner_sender, parse_sender)?;
+    let needs = |option| PkiError::PartnerTerm { name: name.to_owned(), option };
+    let is_moved = consortium.is_some() || end.is_some();
+    let consortium = consortium.or(before.map(|old| old.consortium)).ok_or_else(|| needs("--partner"))?;
+    let (hub, link) = end.or(before.map(|old| (old.hub, old.link))).ok_or_else(|| needs("--partner-hub"))?;
+    let partner = Partner {
+        name: name.to_owned(),
+        consortium,
+        hub,
+        link,
+        agreement: agreement.or(before.map(|old| old.agreement)).ok_or_else(|| needs("--agreement"))?,
+        ceiling: ceiling.or(before.map(|old| old.ceiling)).ok_or_else(|| needs("--ceiling"))?,
+        until: until.or(before.map(|old| old.until)).ok_or_else(|| needs("--until"))?,
+        sender: sender.unwrap_or(before.and_then(|old| old.sender)),
+    };
+    // An agreement can be narrowed or ended while its hub is suspended.
+    if is_moved {
+        partner.check(body)?;
+    }
+    Ok(partner)
+}
+
+/// What an option says about this partner.
+fn term<T>(
+    name: &str,
+    option: &[String],
+    parse: impl FnOnce(&str) -> Result<T, PkiError>,
+) -> Result<Option<T>, PkiError> {
+    let mut values = option.iter().filter_map(|text| text.strip_prefix(name)?.strip_prefix('='));
+    match (values.next(), values.next()) {
+        (_, Some(second)) => Err(PkiError::BadValue { what: "second value for one partner", value: second.to_owned() }),
+        (value, None) => value.map(parse).transpose(),
+    }
+}
+
+/// Our hub, and the link that its roles give.
+fn end_at(body: &RosterBody, text: &str) -> Result<(HubId, Link), PkiError> {
+    let id = find(body, text)?;
+    Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(Link::AirGap, Link::of)))
+}
+
+fn parse_ceiling(text: &str) -> Result<Tlp, PkiError> {
+    let word = text.to_ascii_uppercase().replace('-', "+");
+    let fits = |tlp: &Tlp| tlp.label() == word || tlp.label().strip_prefix("TLP:") == Some(word.as_str());
+    let what = "ceiling (clear, green, amber or amber+strict)";
+    Tlp::ALL.into_iter().find(fits).ok_or_else(|| PkiError::BadValue { what, value: text.to_owned() })
+}
+
+/// The first second after this day.
+fn parse_last_day(text: &str) -> Result<UnixSeconds, PkiError> {
+    let bad = |_| PkiError::BadValue { what: "last day of an agreement (YYYY-MM-DD)", value: text.to_owned() };
+    clock::parse_date(text).map(|start| UnixSeconds(start.0.saturating_add(DAY))).map_err(bad)
+}
+
+fn parse_sender(text: &str) -> Result<Option<HubId>, PkiError> {
+    let bad = |_| PkiError::BadValue { what: "sender (a hub id in hexadecimal, or `any`)", value: text.to_owned() };
+    if text == "any" { Ok(None) } else { HubId::from_hex(text).map(Some).map_err(bad) }
+}
+
+/// The last second at which objects cross.
+pub(super) fn last_moment(partner: &Partner) -> String {
+    clock::words(UnixSeconds(partner.until.0.saturating_sub(1)))
+}
+
+/// The partners of a version, for people, and what keeps any of them from being used.
+pub(super) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String> {
+    let partners = match Partners::of_roster(roster) {
+        Ok(partners) => partners,
+        Err(error) => return vec![format!("  warning: there are no partners: {error}")],
+    };
+    let mut lines = Vec::new();
+    for partner in partners.all() {
+        let Partner { name, consortium, hub, link, ceiling, .. } = partner;
+        let hub = roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
+        lines
+            .push(format!("  partner        {name}: {link} at {hub}, up to {ceiling}, until {}", last_moment(partner)));
+        lines.push(format!("       consortium {consortium}"));
+        lines.push(format!("       agreement  {}", HEXLOWER.encode(&partner.agreement)));
+        lines.extend(partner.sender.map(|sender| format!("       sender     {sender}")));
+        lines.extend(partner.check(roster.body()).err().map(|error| format!("  warning: {error}")));
+        if !partner.is_in_force(now) {
+            lines.push(format!("  warning: the agreement with `{name}` has ended; only withdrawals cross"));
+        }
+    }
+    lines
+}
+
+/// The same for programs.
+pub(super) fn to_json(roster: &VerifiedRoster) -> Vec<Value> {
+    let partner = |partner: &Partner| {
+        json!({
+            "name": partner.name, "consortium": partner.consortium.to_string(), "hub": partner.hub.to_string(),
+            "link": partner.link.word(), "agreement_sha256": HEXLOWER.encode(&partner.agreement),
+            "ceiling": partner.ceiling.label(), "until": partner.until.0,
+            "sender": partner.sender.map(|sender| sender.to_string()),
+        })
+    };
+    Partners::of_roster(roster).unwrap_or_default().all().iter().map(partner).collect()
+}
