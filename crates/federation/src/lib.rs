@@ -36,3 +36,6 @@ pub use partners::{BRIDGE_ROLE, Barred, Link, Partner, Partners, PartnersError};
 pub use record::{Item, ObjectItem, Receiver, RecordError, TransferAudit, TransferShare, Withdrawal};
 pub use remembering::RememberingVerifier;
 pub use verify::{Arrived, Known, Sender, Transfer, verify, verify_plaintext};
+
+#[cfg(test)]
+mod tests;
