@@ -7,5 +7,6 @@ mod formats;
 mod modules;
 mod sync;
 mod text;
+mod transfers;
 mod vectors;
 mod workspace;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const CHAPTERS: [(&str, &[&str]); 16] = [
+const CHAPTERS: [(&str, &[&str]); 17] = [
     ("00-conventions.md", &[]),
     ("01-overview.md", &[]),
     ("02-log.md", &["log.cddl"]),
@@ -22,6 +22,7 @@ const CHAPTERS: [(&str, &[&str]); 16] = [
     ("12-security.md", &[]),
     ("13-withdrawal.md", &["transport.cddl"]),
     ("17-alerts.md", &["log.cddl"]),
+    ("18-transfers.md", &["transfer.cddl"]),
     ("README.md", &[]),
 ];
 
