@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
+use cresset_federation::Partners;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::{Format, Formats};
 use cresset_network::transport::Clock;
@@ -123,6 +124,12 @@ impl TestConsortium {
     /// The file of a roster version, signed by the officer.
     pub fn signed_roster(&self, body: &RosterBody) -> Vec<u8> {
         RosterFile { rosters: vec![sign(&self.officer, &self.founding, body)] }.to_bytes()
+    }
+
+    /// The same with these partners.
+    pub fn signed_roster_with_partners(&self, body: &RosterBody, partners: &Partners) -> Vec<u8> {
+        let bytes = partners.append_to(&codec::encode(body)).unwrap();
+        RosterFile { rosters: vec![sign_bytes(&self.officer, &self.founding, body.version, bytes)] }.to_bytes()
     }
 }
 
@@ -273,9 +280,12 @@ fn officer_of(store: &FileKeyStore) -> Officer {
 }
 
 fn sign(officer: &FileKeyStore, founding: &RosterBody, body: &RosterBody) -> SignedRoster {
-    let bytes = codec::encode(body);
+    sign_bytes(officer, founding, body.version, codec::encode(body))
+}
+
+fn sign_bytes(officer: &FileKeyStore, founding: &RosterBody, version: RosterVersion, bytes: Vec<u8>) -> SignedRoster {
     let consortium = consortium_id(&codec::encode(founding));
-    let message = roster_signing_bytes(&consortium, body.version, &roster_digest(&bytes));
+    let message = roster_signing_bytes(&consortium, version, &roster_digest(&bytes));
     let signatures = OfficerSignatures {
         p384: officer.sign_p384(&name("officer-p384"), &message).unwrap(),
         ml_dsa_87: officer.sign_ml_dsa_87(&name("officer-ml-dsa"), &message).unwrap(),

@@ -1,0 +1,252 @@
+//! Fills one file: compares the objects that may have changed with the ledger.
+
+use std::time::{Duration, Instant};
+
+use cresset_federation::{Draft, DraftError, Numbers, Withdrawal};
+use cresset_hub::access::{Access, ChangedObjects, Offer, Opened, TransferReader, VerifiableView};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::proofs::Checkpoints;
+use cresset_hub::withdrawal::Class;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+
+use super::entry::{Entry, Retraction};
+use super::ledger::{Ledger, Positions};
+
+/// Objects and withdrawals after which a file is closed. The format has room for those of one more object.
+const ITEMS_MAX: usize = 4_096;
+/// Time after which a file is closed, so that what is in it does not wait for the rest.
+const GATHER_MAX: Duration = Duration::from_secs(2);
+/// Objects that are examined between two stored positions.
+const PAGE: usize = 256;
+/// Changes that are searched for removals at a time.
+const REMOVALS_PAGE: usize = 4_096;
+/// All objects are examined this often, for what no change reports, and more often under rules that can turn at any moment.
+const SWEEP_EVERY_S: u64 = 86_400;
+const VOLATILE_SWEEP_EVERY_S: u64 = 600;
+/// More than an object takes of a file beside its view and its origin's share.
+const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
+
+/// The work of one step.
+pub(super) struct Batch<'a, 'l> {
+    pub(super) access: &'a Access,
+    pub(super) reader: &'a TransferReader<'a>,
+    pub(super) ledger: &'a mut Ledger,
+    pub(super) checkpoints: &'a mut Checkpoints<'l>,
+    /// Whether only withdrawals cross.
+    pub(super) is_paused: bool,
+    pub(super) now: UnixSeconds,
+    pub(super) started: Instant,
+    pub(super) gathered: Gathered,
+}
+
+/// What a step has found.
+#[derive(Default)]
+pub(super) struct Gathered {
+    pub(super) draft: Draft,
+    pub(super) objects: usize,
+    pub(super) withdrawals: usize,
+    /// At least those that the objects take of the file.
+    pub(super) bytes: u64,
+    /// The files that need no further replacement after this one.
+    pub(super) fills: Option<Numbers>,
+    /// Whether nothing is left for another step.
+    pub(super) is_complete: bool,
+    /// An object that no file can carry, with the reason.
+    pub(super) refused: Option<String>,
+}
+
+/// What became of an offer.
+enum Outcome {
+    Sent,
+    Withheld,
+    /// It cannot be read or proven yet.
+    NotYet,
+    NoRoom,
+}
+
+impl Batch<'_, '_> {
+    /// Examines what waits, the most urgent first. `sweeps` asks for a pass over all objects, unless one is running.
+    pub(super) fn gather(mut self, sweeps: bool) -> Result<Gathered, ServiceError> {
+        let mut at = self.positions(sweeps)?;
+        let access = self.access;
+        let changes = |cursor: &str| access.changed_objects(cursor, PAGE);
+        let mut is_complete = self.follow(&mut at.removals, |cursor| access.removed_objects(cursor, REMOVALS_PAGE))?
+            && self.follow(&mut at.changes, changes)?
+            && self.resend()?
+            && self.examine_due()?;
+        if let Some(cursor) = at.sweep.as_mut().filter(|_| is_complete) {
+            is_complete = self.follow(cursor, changes)?;
+            if is_complete {
+                (at.sweep, at.swept) = (None, self.now);
+            }
+        }
+        self.ledger.state.positions = Some(at);
+        Ok(Gathered { is_complete, ..self.gathered })
+    }
+
+    /// A new transfer begins at the present, and leaves the past to a sweep: new objects do not wait for old ones.
+    fn positions(&self, sweeps: bool) -> Result<Positions, StoreError> {
+        let mut at = match self.ledger.state.positions.clone() {
+            Some(at) => at,
+            None => {
+                let head = self.access.encode_cursor(self.access.feed_head()?)?;
+                Positions { changes: head.clone(), removals: head, ..Positions::default() }
+            }
+        };
+        let every = if self.reader.is_volatile() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
+        let is_due = at.sweep.is_none() && (sweeps || self.now.0.abs_diff(at.swept.0) >= every);
+        let basis = self.reader.basis()?;
+        if is_due || basis != at.basis {
+            (at.sweep, at.swept, at.basis) = (Some(String::new()), self.now, basis);
+        }
+        Ok(at)
+    }
+
+    /// Advances a position in the feed, page by page. Returns whether it reached the end.
+    fn follow(
+        &mut self,
+        cursor: &mut String,
+        read: impl Fn(&str) -> Result<ChangedObjects, StoreError>,
+    ) -> Result<bool, ServiceError> {
+        loop {
+            let page = read(cursor)?;
+            if !self.examine_all(&page.objects)? {
+                return Ok(false);
+            }
+            *cursor = page.cursor;
+            if !page.more || self.started.elapsed() >= GATHER_MAX {
+                return Ok(!page.more);
+            }
+        }
+    }
+
+    /// Works on the newest resend: it may replace a file that just failed. An examined object leaves the index of these files, so no
+    /// position is needed. Returns whether all resends are done.
+    fn resend(&mut self) -> Result<bool, ServiceError> {
+        let Some(files) = self.ledger.state.resends.last().copied() else { return Ok(true) };
+        let objects = self.ledger.named_in(files, ITEMS_MAX)?;
+        if self.examine_all(&objects)? && objects.len() < ITEMS_MAX {
+            self.gathered.fills = Some(files);
+        }
+        Ok(self.gathered.fills.is_some() && self.ledger.state.resends.len() == 1)
+    }
+
+    fn examine_due(&mut self) -> Result<bool, ServiceError> {
+        let objects = if self.is_paused { Vec::new() } else { self.ledger.due(self.now, ITEMS_MAX)? };
+        Ok(self.examine_all(&objects)? && objects.len() < ITEMS_MAX)
+    }
+
+    /// Returns whether it got through all of them.
+    fn examine_all(&mut self, objects: &[ObjectUuid]) -> Result<bool, ServiceError> {
+        for objects in objects.chunks(PAGE) {
+            let _prefetch = (self.access.prefetch(objects), self.ledger.prefetch(objects));
+            for uuid in objects {
+                let items = self.gathered.objects + self.gathered.withdrawals;
+                let is_closed = items >= ITEMS_MAX || (items > 0 && self.started.elapsed() >= GATHER_MAX);
+                if is_closed || !self.examine(uuid)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds what the receiver has to learn about an object. Returns `false` if some of it must wait for the next file.
+    fn examine(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
+        let (old, number) = (self.ledger.entry(uuid)?, self.number());
+        let examined = self.reader.examine(uuid, &old.delivered)?;
+        let found =
+            examined.withdrawals.iter().map(|&(version, class)| Retraction::new(version, class, number, self.now));
+        let found = Vec::from_iter(found);
+        // The receiver applies a file's withdrawals before its objects, so a file has one state of an object.
+        if old.file == Some(number) {
+            let lacks = examined.offer.as_ref().is_some_and(|offer| old.lacks(&offer.disclosure));
+            return Ok(found.iter().all(|withdrawal| old.knows(withdrawal)) && !lacks);
+        }
+        let mut entry = Entry { due: examined.again_at, ..old.clone() };
+        let mut resends = self.ledger.state.resends.iter();
+        if let Some(&lost) = resends.find(|it| old.file.is_some_and(|file| (it.first..=it.last).contains(&file))) {
+            (entry.file, entry.is_lost) = (None, true);
+            for withdrawal in old.withdrawals.iter().filter(|withdrawal| withdrawal.file >= lost.first) {
+                self.withdraw(uuid, &mut entry, Retraction { file: number, is_overtaken: false, ..*withdrawal })?;
+            }
+        }
+        for withdrawal in found {
+            if !entry.knows(&withdrawal) {
+                self.withdraw(uuid, &mut entry, withdrawal)?;
+            }
+        }
+        let mut has_room = true;
+        if let Some(offer) = examined.offer.filter(|offer| entry.lacks(&offer.disclosure)) {
+            has_room = self.offer(uuid, &mut entry, offer)?;
+        }
+        self.ledger.replace(uuid, &old, &entry);
+        Ok(has_room)
+    }
+
+    /// Returns whether there was room.
+    fn offer(&mut self, uuid: &ObjectUuid, entry: &mut Entry, offer: Offer) -> Result<bool, ServiceError> {
+        if self.is_paused {
+            entry.due = Some(UnixSeconds(0));
+            return Ok(true);
+        }
+        match self.add(&offer)? {
+            Outcome::Sent => entry.deliver(offer.disclosure, self.number()),
+            Outcome::NotYet => entry.due = entry.due.into_iter().chain([self.reader.retry_at(&offer.handle)]).min(),
+            Outcome::NoRoom => {
+                entry.due = Some(UnixSeconds(0));
+                return Ok(false);
+            }
+            // What is there must not go on standing for the object.
+            Outcome::Withheld => {
+                if let Some(version) = entry.delivered.live.as_ref().map(|live| live.version) {
+                    let class = if version < offer.disclosure.version { Class::SourceProtection } else { Class::Error };
+                    self.withdraw(uuid, entry, Retraction::new(version, class, self.number(), self.now))?;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn add(&mut self, offer: &Offer) -> Result<Outcome, ServiceError> {
+        let VerifiableView { share, payload, publication, .. } = match self.reader.open(offer)? {
+            Opened::View(view) => *view,
+            Opened::Withheld => return Ok(Outcome::Withheld),
+            Opened::Unreadable => return Ok(Outcome::NotYet),
+        };
+        let mut origin = None;
+        if let Some(published) = publication {
+            origin = self.checkpoints.cover(published.log, published.index, published.opening)?;
+            if origin.is_none() {
+                return Ok(Outcome::NotYet);
+            }
+        }
+        let bytes = payload.len() + origin.as_ref().map_or(0, |it| it.opening.share.len()) + OBJECT_OVERHEAD_BYTES;
+        match self.gathered.draft.add_object(share, payload, origin) {
+            Ok(()) => {
+                self.gathered.objects += 1;
+                self.gathered.bytes += bytes as u64;
+                Ok(Outcome::Sent)
+            }
+            Err(DraftError::Full) => Ok(Outcome::NoRoom),
+            Err(error) => {
+                self.gathered.refused = Some(format!("object {}: {error}", offer.handle.object.uuid.hyphenated()));
+                Ok(Outcome::Withheld)
+            }
+        }
+    }
+
+    fn withdraw(&mut self, uuid: &ObjectUuid, entry: &mut Entry, withdrawal: Retraction) -> Result<(), ServiceError> {
+        let item = Withdrawal::new(*uuid, withdrawal.version, withdrawal.class.0);
+        self.gathered.draft.add_withdrawal(item).map_err(ServiceError::internal)?;
+        self.gathered.withdrawals += 1;
+        entry.withdraw(withdrawal);
+        Ok(())
+    }
+
+    /// The number of the file that is being filled.
+    fn number(&self) -> u64 {
+        self.ledger.state.number + 1
+    }
+}

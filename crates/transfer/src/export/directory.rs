@@ -1,0 +1,91 @@
+//! The directory that another program takes the files from. They are for the hub's user and group.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read, Seek};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use cresset_federation::{Receiver, file_name, partial_file_name};
+use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::ids::HubId;
+
+const FILE_MODE: u32 = 0o640;
+
+/// The files from this hub to one receiver.
+pub(super) struct Directory<'a> {
+    pub(super) path: &'a Path,
+    pub(super) sender: HubId,
+    pub(super) receiver: Receiver,
+}
+
+/// A file under its hidden name. Dropping it removes what was not finished.
+pub(super) struct Partial {
+    pub(super) file: File,
+    path: PathBuf,
+    target: PathBuf,
+}
+
+impl Directory<'_> {
+    /// It is never created: a missing one may be a mount that is away.
+    pub(super) fn check(&self) -> Result<(), Problem> {
+        let is_directory = fs::metadata(self.path).map_err(|error| self.problem(&error))?.is_dir();
+        if is_directory { Ok(()) } else { Err(self.problem(&io::ErrorKind::NotADirectory.into())) }
+    }
+
+    pub(super) fn has(&self, number: u64) -> bool {
+        self.path.join(file_name(&self.sender, &self.receiver, number)).exists()
+    }
+
+    /// Removes what a crash left of a file.
+    pub(super) fn discard(&self, number: u64) {
+        // If it stays, it is overlooked by its name.
+        let _ = fs::remove_file(self.partial_path(number));
+    }
+
+    /// Begins a file and takes room for it, so that a full directory fails before a number is used and records are logged.
+    pub(super) fn reserve(&self, number: u64, bytes: u64) -> io::Result<Partial> {
+        self.discard(number);
+        let path = self.partial_path(number);
+        let file = File::options().write(true).create_new(true).mode(FILE_MODE).open(&path)?;
+        let mut partial =
+            Partial { file, path, target: self.path.join(file_name(&self.sender, &self.receiver, number)) };
+        // The service's umask would lock the group out. Some network file systems have no modes.
+        let _ = partial.file.set_permissions(Permissions::from_mode(FILE_MODE));
+        io::copy(&mut io::repeat(0).take(bytes), &mut partial.file)?;
+        partial.file.rewind()?;
+        Ok(partial)
+    }
+
+    pub(super) fn problem(&self, error: &io::Error) -> Problem {
+        let hint = match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                "check the program that takes the files away; nothing is lost meanwhile"
+            }
+            _ => "create or mount the directory, and let the hub's user write to it; nothing is lost meanwhile",
+        };
+        Problem::hinted(format!("cannot write to `{}`: {error}", self.path.display()), hint)
+    }
+
+    fn partial_path(&self, number: u64) -> PathBuf {
+        self.path.join(partial_file_name(&self.sender, &self.receiver, number))
+    }
+}
+
+impl Partial {
+    /// Cuts off the room that is left, and gives the file its name once it is on disk. Returns its length.
+    pub(super) fn finish(mut self) -> io::Result<u64> {
+        let length = self.file.stream_position()?;
+        self.file.set_len(length)?;
+        self.file.sync_all()?;
+        fs::rename(&self.path, &self.target)?;
+        self.target.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
+        Ok(length)
+    }
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        // After the rename there is none.
+        let _ = fs::remove_file(&self.path);
+    }
+}

@@ -1,0 +1,311 @@
+//! Runs one `[[transfer_out]]`: each step writes at most one file.
+
+use std::io::BufWriter;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cresset_federation::{Closed, DraftError, Header, Link, LogState, Logged, ReceiverKey};
+use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
+use cresset_gateway::{Direction, GatewayContext};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::proofs::Checkpoints;
+use cresset_policy::Surface;
+use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, TreeSize, UnixSeconds};
+use cresset_protocol::membership::RosterChain;
+use cresset_provenance::StoreError;
+use parking_lot::Mutex;
+use tokio::task::block_in_place;
+
+use super::batch::{Batch, Gathered};
+use super::config::ExportConfig;
+use super::directory::{Directory, Partial};
+use super::ledger::{Ledger, SentRosters, State};
+use super::recovery;
+use super::status::ExportStatus;
+use super::terms::{Parties, Terms, halt};
+
+/// The section of the configuration, and the `kind` in status and metrics.
+pub const KIND: &str = "transfer_out";
+
+/// Seconds between two looks for changes, which so gather into one file, and the longest pause after a failure.
+const POLL_S: u64 = 1;
+const RETRY_MAX_S: u64 = 15;
+/// A file follows the last one after this long, even an empty one. That is within ten minutes.
+pub(super) const HEARTBEAT_S: u64 = 570;
+/// The whole roster chain is repeated about as often as that costs this many bytes a second: hourly at most, and at least daily.
+const ROSTER_BYTES_PER_S: u64 = 256;
+/// More than a file's withdrawals, records and checkpoints usually take.
+const FILE_OVERHEAD_BYTES: u64 = 1 << 20;
+/// The backlog is counted up to this many changes.
+const BACKLOG_MAX: usize = 10_000;
+
+pub(super) struct Job {
+    pub(super) config: ExportConfig,
+    /// Those before it in the configuration.
+    earlier: Vec<ExportConfig>,
+    context: GatewayContext,
+    log: Arc<LocalLog>,
+    pub(super) handle: Handle,
+    /// Held while the ledger is changed.
+    memory: Mutex<Memory>,
+    status: Mutex<ExportStatus>,
+}
+
+/// What a restart may forget.
+#[derive(Default)]
+struct Memory {
+    /// Whether the ledger was compared with the own log.
+    is_recovered: bool,
+    /// Whether a sweep was begun. The program or its settings may be others than before the start.
+    has_swept: bool,
+    /// The size of the own log when records were not signed in time. No more follow until it is signed that far.
+    unsigned: TreeSize,
+    /// The last object that no file could carry, since the start or the last resend.
+    refused: Option<Problem>,
+}
+
+/// The connector of a job.
+pub(super) struct Steps(pub(super) Arc<Job>);
+
+impl Connector for Steps {
+    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+        let permit = self.0.context.access.permit().await.map_err(Problem::new)?;
+        block_in_place(|| self.0.step(permit))
+    }
+}
+
+/// One file on its way out.
+struct Outgoing<'a> {
+    key: &'a ReceiverKey,
+    link: Link,
+    chain: &'a RosterChain,
+    directory: &'a Directory<'a>,
+    checkpoints: Checkpoints<'a>,
+    gathered: Gathered,
+}
+
+impl Job {
+    pub(super) fn new(
+        context: &GatewayContext,
+        log: &Arc<LocalLog>,
+        config: &ExportConfig,
+        earlier: &[ExportConfig],
+    ) -> Self {
+        let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let (account, directory) = (config.account.clone(), config.directory.display().to_string());
+        Self {
+            config: config.clone(),
+            earlier: earlier.to_vec(),
+            context: context.clone(),
+            log: log.clone(),
+            handle: Handle::new(&context.hub, KIND, &config.name, Direction::Push, schedule),
+            memory: Mutex::default(),
+            status: Mutex::new(ExportStatus { account, directory, ..ExportStatus::default() }),
+        }
+    }
+
+    pub(super) fn status(&self) -> ExportStatus {
+        ExportStatus { target: self.handle.status(), ..self.status.lock().clone() }
+    }
+
+    /// Whether a version of an object has ever crossed. It blocks.
+    pub(super) fn has_sent(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        let Ok(key) = self.config.key() else { return Ok(false) };
+        Ok(!Ledger::open(&self.context.storage, &key.receiver)?.entry(uuid)?.delivered.is_empty())
+    }
+
+    /// Stores the order. It blocks.
+    pub(super) fn resend(&self, from: u64) -> Result<(), ServiceError> {
+        let key = self.config.check(&self.earlier).map_err(|problem| ServiceError::of(ErrorKind::Invalid, &problem))?;
+        let mut memory = self.memory.lock();
+        let mut ledger = Ledger::open(&self.context.storage, &key.receiver)?;
+        let last = ledger.state.number;
+        if !(1..=last).contains(&from) {
+            let files = if last == 0 { "none has been written".to_owned() } else { format!("they are 1 to {last}") };
+            return Err(ServiceError::usage(format!("transfer `{}` has no file {from}: {files}", self.config.name))
+                .hint("`cresset transfer status` at the receiver shows the numbers that it lacks"));
+        }
+        ledger.state.resend(from);
+        ledger.commit()?;
+        memory.refused = None;
+        self.show(&ledger.state);
+        self.handle.wake();
+        Ok(())
+    }
+
+    /// One step. `permit` is held while objects are read. It blocks.
+    pub(super) fn step<P>(&self, permit: P) -> Result<Progress, Failure> {
+        let mut memory = self.memory.lock();
+        let key = self.config.check(&self.earlier)?;
+        let open = || Ledger::open(&self.context.storage, &key.receiver);
+        let mut ledger = open()?;
+        let outcome = self.advance(&mut memory, &key, &mut ledger, permit);
+        let (mut state, mut backlog) = (ledger.state, 0);
+        if outcome != Ok(Progress::Idle) {
+            state = open()?.state;
+            let cursor = state.positions.as_ref().map_or("", |at| at.changes.as_str());
+            backlog = self.context.access.changed_objects(cursor, BACKLOG_MAX)?.objects.len();
+        }
+        self.handle.set_backlog(backlog as u64);
+        self.show(&state);
+        outcome
+    }
+
+    fn advance<P>(
+        &self,
+        memory: &mut Memory,
+        key: &ReceiverKey,
+        ledger: &mut Ledger,
+        permit: P,
+    ) -> Result<Progress, Failure> {
+        let (log, access) = (&*self.log, &*self.context.access);
+        let (chain, accounts) = (log.membership.chain(), self.context.accounts.snapshot());
+        let parties =
+            Parties { config: &self.config, receiver: &key.receiver, log, chain: &chain, accounts: &accounts };
+        let terms = parties.terms(&mut ledger.state)?;
+        self.show_terms(&terms, memory);
+        let directory = Directory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
+        directory.check()?;
+        // Behind a closed gate the log may still be coming back from the other hubs.
+        let writer = log.writer.status();
+        if !writer.gate_open {
+            return Ok(Progress::Postponed(Duration::from_secs(POLL_S)));
+        }
+        if writer.signed.is_some_and(|head| head.size < memory.unsigned) {
+            return Err(Problem::hinted("the log is not signed at the moment", "`cresset status` says why").into());
+        }
+        if !memory.is_recovered {
+            memory.is_recovered = recovery::advance(ledger, log, &directory)?;
+            return Ok(Progress::More);
+        }
+        let (request, mut checkpoints, now) = (Arc::new(()), Checkpoints::new(log), log.now());
+        let reader = access.reader(terms.principal, Surface::Feed, Arc::downgrade(&request)).across(terms.boundary);
+        let mut gathered = Gathered::default();
+        let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
+        let (is_paused, started) = (terms.paused.is_some(), Instant::now());
+        let batch =
+            Batch { access, reader: &reader, ledger, checkpoints: &mut checkpoints, is_paused, now, started, gathered };
+        let gathered = batch.gather(!memory.has_swept)?;
+        drop(permit);
+        if let Some(refused) = &gathered.refused {
+            memory.refused = Some(Problem::hinted(refused, "its owner can publish it in smaller parts"));
+        }
+        let progress = if gathered.is_complete { Progress::Idle } else { Progress::More };
+        let is_silent = ledger.state.written.is_none_or(|(_, at)| now.0.abs_diff(at.0) >= HEARTBEAT_S);
+        let has_rosters = ledger.state.rosters != Some(rosters);
+        if is_silent || has_rosters || !gathered.draft.is_empty() || gathered.fills.is_some() {
+            ledger.state.rosters = Some(rosters);
+            let file = Outgoing { key, link: terms.link, chain: &chain, directory: &directory, checkpoints, gathered };
+            self.write(file, ledger, memory)?;
+        }
+        ledger.commit()?;
+        memory.has_swept = true;
+        Ok(progress)
+    }
+
+    /// The ledger is stored first, as if the file were written and lost. Whatever fails afterwards, its number is not used again, what it
+    /// may have brought can be withdrawn, and the next file replaces it. The caller stores the state that says it was written.
+    fn write(&self, file: Outgoing<'_>, ledger: &mut Ledger, memory: &mut Memory) -> Result<(), Failure> {
+        let Outgoing { key, link, chain, directory, mut checkpoints, gathered } = file;
+        let Gathered { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
+        let (number, time) = (ledger.state.number + 1, self.log.now());
+        draft.repeat_withdrawals(ledger.repeats(time)?);
+        let header = Header { to: key, link, roster: &chain.effective(), number, time, fills };
+        let closed = draft.close(&header).map_err(Problem::new)?;
+        // Padding adds less than an eighth.
+        let room = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
+        let partial = directory.reserve(number, room).map_err(|error| directory.problem(&error))?;
+
+        (ledger.state.number, ledger.state.accounted) = (number, number);
+        let mut written = ledger.state.clone();
+        ledger.state.resend(number);
+        ledger.commit()?;
+
+        let records = checkpoints.log(closed.records()).inspect_err(|_| {
+            memory.unsigned = self.log.store.logs.log_size(&self.log.id).unwrap_or_default();
+        })?;
+        self.encrypt(&closed, &records, &checkpoints, &written, &partial).map_err(|error| match error {
+            DraftError::Write(error) => directory.problem(&error),
+            error => Problem::new(error),
+        })?;
+        if let Some(reason) = halt(&self.log).filter(|_| objects > 0) {
+            return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
+        }
+        let length = partial.finish().map_err(|error| directory.problem(&error))?;
+
+        written.resends.retain(|files| Some(*files) != fills);
+        written.written = Some((number, time));
+        written.logged = records.last().map(|record| (record.log, LeafIndex(record.index.0 + 1)));
+        for (log, stored) in checkpoints.heads() {
+            if *log == self.log.id || closed.origin_logs().contains(log) {
+                written.add_checkpoint(*log, stored.head.size);
+            }
+        }
+        let totals = &mut written.totals;
+        (totals.files, totals.bytes) = (totals.files + 1, totals.bytes + length);
+        (totals.sent, totals.withdrawn) = (totals.sent + objects as u64, totals.withdrawn + withdrawals as u64);
+        ledger.state = written;
+        Ok(())
+    }
+
+    fn encrypt(
+        &self,
+        closed: &Closed,
+        records: &[Logged],
+        checkpoints: &Checkpoints<'_>,
+        state: &State,
+        partial: &Partial,
+    ) -> Result<(), DraftError> {
+        let mut trees = Vec::new();
+        for log in checkpoints.heads().keys() {
+            trees.push(self.log.store.logs.tree(log).map_err(|_| DraftError::Log(*log))?);
+        }
+        let logs = checkpoints.heads().iter().zip(&trees).map(|((log, stored), tree)| LogState {
+            log: *log,
+            note: stored.note.clone(),
+            nodes: tree,
+            earlier: state.checkpoints.get(log).map(Vec::as_slice).unwrap_or_default(),
+        });
+        closed.write(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
+    }
+
+    fn show_terms(&self, terms: &Terms, memory: &Memory) {
+        self.handle.set_problem(terms.problem.clone().or_else(|| memory.refused.clone()));
+        let mut status = self.status.lock();
+        let configured = || self.config.partner.clone().unwrap_or_else(|| self.config.name.clone());
+        status.partner = (terms.link == Link::Bridge).then(|| terms.partner.clone().unwrap_or_else(configured));
+        status.ceiling = terms.boundary.ceiling().filter(|_| terms.paused.is_none()).map(|tlp| tlp.to_string());
+        status.paused.clone_from(&terms.paused);
+    }
+
+    fn show(&self, state: &State) {
+        let (mut status, totals) = (self.status.lock(), state.totals);
+        status.last_file = state.written.map(|(number, _)| number);
+        status.last_written = state.written.map(|(_, time)| time.0);
+        status.resending_from = state.resends.first().map(|files| files.first);
+        (status.objects, status.files, status.bytes) = (totals.objects, totals.files, totals.bytes);
+        (status.sent, status.withdrawn) = (totals.sent, totals.withdrawn);
+    }
+}
+
+/// Adds the rosters that the receiver has not been sent, or all from time to time: it can use no file before it has them.
+fn add_rosters(
+    gathered: &mut Gathered,
+    chain: &RosterChain,
+    sent: Option<SentRosters>,
+    now: UnixSeconds,
+) -> Result<SentRosters, DraftError> {
+    let (count, newest) = (chain.iter().count() as u64, chain.current().version());
+    let bytes: u64 = chain.iter().map(|roster| roster.signed().body.len() as u64).sum();
+    let every = (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400);
+    let sent = sent.filter(|sent| now.0.abs_diff(sent.whole_at.0) < every);
+    // A conflicting roster has the version of one that was sent.
+    let new =
+        chain.iter().filter(|roster| sent.is_none_or(|sent| sent.count != count && roster.version() >= sent.newest));
+    let new = Vec::from_iter(new.cloned());
+    gathered.bytes += new.iter().map(|roster| 2 * roster.signed().body.len() as u64).sum::<u64>();
+    gathered.draft.add_rosters(new)?;
+    Ok(SentRosters { count, newest, whole_at: sent.map_or(now, |sent| sent.whole_at) })
+}

@@ -1,0 +1,261 @@
+//! The stored state of the transfer to one receiver. It holds no content.
+
+use std::collections::BTreeMap;
+
+use cresset_federation::limits::{LOG_EARLIER_MAX, REPEAT_SECONDS};
+use cresset_federation::{Numbers, Receiver, Withdrawal};
+use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::access::Boundary;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, RosterVersion, TreeSize, UnixSeconds};
+use cresset_provenance::{Prefetch, StoreError};
+use minicbor::{Decode, Encode};
+
+use super::entry::Entry;
+
+const STATE: &str = "state";
+/// The entry of each object.
+const OBJECT: &str = "object/";
+/// Indexes of the entries. Their names go on with a number in sixteen hexadecimal digits, a slash and the object.
+const BY_FILE: &str = "file/";
+const BY_DUE_TIME: &str = "due/";
+/// The withdrawals that files repeat, by the complement of their time: newest first.
+const REPEATED: &str = "repeat/";
+
+/// Every file repeats this many of the newest withdrawals, and as many of the others in turn.
+pub(super) const REPEATS: usize = 2_048;
+
+/// Everything but the entries.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct State {
+    /// The highest file number that may have been used.
+    #[n(0)]
+    pub(super) number: u64,
+    /// The highest one that the entries account for. It is lower only after a restore.
+    #[n(1)]
+    pub(super) accounted: u64,
+    /// Number and time of the last file that is known to be complete.
+    #[n(2)]
+    pub(super) written: Option<(u64, UnixSeconds)>,
+    /// The own log has no record before this leaf that the ledger does not know.
+    #[n(3)]
+    pub(super) logged: Option<(LogId, LeafIndex)>,
+    /// Files whose objects are being sent again, ascending and apart.
+    #[n(4)]
+    pub(super) resends: Vec<Numbers>,
+    /// `None` before the first step.
+    #[n(5)]
+    pub(super) positions: Option<Positions>,
+    /// The setting that chose the account, and its id.
+    #[n(6)]
+    pub(super) account: Option<(String, String)>,
+    /// The last terms that the roster allowed.
+    #[n(7)]
+    pub(super) boundary: Option<Boundary>,
+    /// `None` if the next file needs the whole chain.
+    #[n(8)]
+    pub(super) rosters: Option<SentRosters>,
+    /// Sizes of each log's checkpoints in the last files.
+    #[n(9)]
+    pub(super) checkpoints: BTreeMap<LogId, Vec<TreeSize>>,
+    /// The name at which the next file goes on repeating older withdrawals.
+    #[n(10)]
+    pub(super) repeat_from: String,
+    #[n(11)]
+    pub(super) totals: Totals,
+}
+
+/// Three positions in the change feed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Positions {
+    #[n(0)]
+    pub(super) changes: String,
+    /// Runs ahead, so that a withdrawal does not wait behind a bulk import.
+    #[n(1)]
+    pub(super) removals: String,
+    /// Of a running pass over all objects.
+    #[n(2)]
+    pub(super) sweep: Option<String>,
+    /// When the last pass began or ended.
+    #[n(3)]
+    pub(super) swept: UnixSeconds,
+    /// What its answers depended on.
+    #[cbor(n(4), with = "minicbor::bytes")]
+    pub(super) basis: [u8; 32],
+}
+
+/// How much of the roster chain the receiver was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct SentRosters {
+    /// Rosters, conflicting ones included.
+    #[n(0)]
+    pub(super) count: u64,
+    #[n(1)]
+    pub(super) newest: RosterVersion,
+    /// When a file last had all of them.
+    #[n(2)]
+    pub(super) whole_at: UnixSeconds,
+}
+
+/// As in the status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Totals {
+    #[n(0)]
+    pub(super) objects: u64,
+    #[n(1)]
+    pub(super) files: u64,
+    #[n(2)]
+    pub(super) bytes: u64,
+    #[n(3)]
+    pub(super) sent: u64,
+    #[n(4)]
+    pub(super) withdrawn: u64,
+}
+
+impl State {
+    /// Orders that the files from `first` on are replaced.
+    pub(super) fn resend(&mut self, mut first: u64) {
+        while let Some(earlier) = self.resends.pop_if(|earlier| earlier.last + 1 >= first) {
+            first = first.min(earlier.first);
+        }
+        self.resends.push(Numbers { first, last: self.number });
+        self.rosters = None;
+    }
+
+    /// Notes the checkpoint of a log in a file.
+    pub(super) fn add_checkpoint(&mut self, log: LogId, size: TreeSize) {
+        let sizes = self.checkpoints.entry(log).or_default();
+        if !sizes.contains(&size) {
+            sizes.push(size);
+        }
+        if sizes.len() > LOG_EARLIER_MAX {
+            sizes.remove(0);
+        }
+    }
+}
+
+/// The rows of one receiver, with changes that are not stored yet. Dropping it forgets those.
+pub(super) struct Ledger {
+    rows: KeyValues,
+    pub(super) state: State,
+    stored: State,
+    changes: BTreeMap<String, Option<Vec<u8>>>,
+}
+
+impl Ledger {
+    /// It goes by the receiver, who counts the files, so a section can be renamed.
+    pub(super) fn open(storage: &Storage, receiver: &Receiver) -> Result<Self, StoreError> {
+        let rows = storage.key_values(format!("transfer/out/{}/{}/", receiver.consortium, receiver.hub));
+        let state: State = rows.get(STATE)?.as_deref().map(decode).transpose()?.unwrap_or_default();
+        Ok(Self { rows, stored: state.clone(), state, changes: BTreeMap::new() })
+    }
+
+    /// Stores the state and the changes: durably, and all or none.
+    pub(super) fn commit(&mut self) -> Result<(), StoreError> {
+        if self.state != self.stored || !self.changes.is_empty() {
+            let state = (STATE.to_owned(), Some(codec::encode(&self.state)));
+            self.rows.apply(std::mem::take(&mut self.changes).into_iter().chain([state]))?;
+            self.stored = self.state.clone();
+        }
+        Ok(())
+    }
+
+    /// A hint that these entries are about to be read.
+    pub(super) fn prefetch(&self, objects: &[ObjectUuid]) -> Prefetch {
+        self.rows.prefetch(objects.iter().map(|uuid| format!("{OBJECT}{uuid}")))
+    }
+
+    pub(super) fn entry(&self, uuid: &ObjectUuid) -> Result<Entry, StoreError> {
+        let name = format!("{OBJECT}{uuid}");
+        let bytes = self.changes.get(&name).cloned().map_or_else(|| self.rows.get(&name), Ok)?;
+        Ok(bytes.as_deref().map(decode).transpose()?.unwrap_or_default())
+    }
+
+    /// Replaces an entry, and keeps the indexes in step.
+    pub(super) fn replace(&mut self, uuid: &ObjectUuid, old: &Entry, new: &Entry) {
+        if old == new {
+            return;
+        }
+        let (before, mut after) = (index_rows(uuid, old), index_rows(uuid, new));
+        for name in before.into_keys() {
+            if after.remove(&name).is_none() {
+                self.changes.insert(name, None);
+            }
+        }
+        self.changes.extend(after.into_iter().map(|(name, value)| (name, Some(value))));
+        self.changes.insert(format!("{OBJECT}{uuid}"), (*new != Entry::default()).then(|| codec::encode(new)));
+        let (objects, live) = (&mut self.state.totals.objects, |entry: &Entry| entry.delivered.live.is_some());
+        *objects = (*objects + u64::from(live(new))).saturating_sub(u64::from(live(old)));
+    }
+
+    /// Up to `limit` objects whose last file is one of these, as stored.
+    pub(super) fn named_in(&self, files: Numbers, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
+        self.indexed(BY_FILE, files.first, files.last, limit)
+    }
+
+    /// Up to `limit` objects that are due, as stored.
+    pub(super) fn due(&self, now: UnixSeconds, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
+        self.indexed(BY_DUE_TIME, 0, now.0, limit)
+    }
+
+    fn indexed(&self, index: &str, first: u64, last: u64, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
+        let read = |limit| {
+            let rows = self.rows.range(index, &format!("{first:016x}"), limit)?;
+            let named = rows.iter().filter_map(|(name, _)| parse(name)).take_while(|(number, _)| *number <= last);
+            Ok::<Vec<_>, StoreError>(named.map(|(_, uuid)| uuid).collect())
+        };
+        // Mostly there is none, and the rows that follow are of no interest.
+        if read(1)?.is_empty() { Ok(Vec::new()) } else { read(limit) }
+    }
+
+    /// The earlier withdrawals that the next file repeats. Those that are too old are dropped when their turn comes.
+    pub(super) fn repeats(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
+        let mut rows = self.rows.range(REPEATED, "", REPEATS + 1)?;
+        if rows.len() > REPEATS
+            && let Some((rest, _)) = rows.pop()
+        {
+            let mut older =
+                self.rows.range(REPEATED, self.state.repeat_from.as_str().max(rest.as_str()), REPEATS + 1)?;
+            let next = if older.len() > REPEATS { older.pop() } else { None };
+            self.state.repeat_from = next.map(|(name, _)| name).unwrap_or_default();
+            rows.append(&mut older);
+        }
+        let mut repeats = Vec::new();
+        for (name, value) in rows {
+            let has_expired = parse(&name).is_none_or(|(time, _)| now.0.saturating_sub(!time) > REPEAT_SECONDS);
+            let name = format!("{REPEATED}{name}");
+            if has_expired {
+                self.changes.insert(name, None);
+            } else if !self.changes.contains_key(&name) {
+                repeats.push(decode(&value)?);
+            }
+        }
+        Ok(repeats)
+    }
+}
+
+fn index_rows(uuid: &ObjectUuid, entry: &Entry) -> BTreeMap<String, Vec<u8>> {
+    let name = |index: &str, number: u64| format!("{index}{number:016x}/{uuid}");
+    let mut rows = BTreeMap::new();
+    rows.extend(entry.file.map(|file| (name(BY_FILE, file), Vec::new())));
+    rows.extend(entry.due.map(|time| (name(BY_DUE_TIME, time.0), Vec::new())));
+    for sent in entry.withdrawals.iter().filter(|sent| !sent.is_overtaken) {
+        let name = format!("{}/{}/{}", name(REPEATED, !sent.at.0), sent.version, sent.class.0 as u8);
+        rows.insert(name, codec::encode(&Withdrawal::new(*uuid, sent.version, sent.class.0)));
+    }
+    rows
+}
+
+/// The number and the object in a name of an index.
+fn parse(name: &str) -> Option<(u64, ObjectUuid)> {
+    let mut parts = name.split('/');
+    Some((u64::from_str_radix(parts.next()?, 16).ok()?, ObjectUuid::from_hex(parts.next()?).ok()?))
+}
+
+fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, StoreError> {
+    minicbor::decode(bytes).map_err(|_| StoreError::Inconsistent { what: "ledger of a transfer" })
+}

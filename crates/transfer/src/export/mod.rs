@@ -1,0 +1,89 @@
+//! The sending side: one connector for each `[[transfer_out]]`, which writes what changes for its account into numbered files.
+//!
+//! The ledger says what the receiver was given of each object. A step compares it with the objects that may have changed, and the
+//! difference becomes a file. Comparing twice does no harm, so a step can end anywhere.
+
+mod batch;
+mod config;
+mod directory;
+mod entry;
+mod job;
+mod ledger;
+mod recovery;
+mod status;
+mod terms;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
+use cresset_protocol::ids::ObjectUuid;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use self::job::{Job, Steps};
+pub use config::{ConfigError, ExportConfig, check_config};
+pub use job::KIND;
+pub use status::ExportStatus;
+
+/// Writes the outgoing transfers. It has no HTTPS routes, and only the writer runs it.
+pub struct Exports {
+    jobs: Vec<Arc<Job>>,
+}
+
+impl Exports {
+    /// Nothing is written before [`Gateway::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
+    pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[ExportConfig]) -> Self {
+        let job =
+            |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
+        Self { jobs: configs.iter().enumerate().map(job).collect() }
+    }
+
+    /// The state of each configured transfer. It does not block.
+    pub fn status(&self) -> Vec<ExportStatus> {
+        self.jobs.iter().map(|job| job.status()).collect()
+    }
+
+    /// Orders that today's state of everything in the files from number `from` on is sent again. It returns when the order is stored; the
+    /// files follow, also after a restart. It blocks.
+    pub fn resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
+        let job = self.jobs.iter().find(|job| job.config.name == name).ok_or_else(|| {
+            ServiceError::not_found_text(format!("no [[transfer_out]] has the name `{}`", name.escape_debug()))
+                .hint("`cresset transfer status` lists them")
+        })?;
+        job.resend(from)?;
+        Ok(job.status())
+    }
+}
+
+impl Gateway for Exports {
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.jobs.iter().map(|job| job.handle.status()).collect()
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        let steps = self.jobs.iter().map(|job| (job.handle.clone(), Steps(job.clone())));
+        Box::pin(connector::run(steps.collect(), stop))
+    }
+}
+
+impl GatewayData for Exports {
+    /// The ledger has no content, and the files are encrypted to the receiver.
+    fn search(&self, _: &Needle, _: Visit<'_>) -> Result<(), ServiceError> {
+        Ok(())
+    }
+
+    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
+        let mut recipients = Vec::new();
+        for job in &self.jobs {
+            if job.has_sent(object)? {
+                recipients.push(Recipient { name: format!("transfer {}", job.config.name), how: "pushed".to_owned() });
+            }
+        }
+        Ok(recipients)
+    }
+}

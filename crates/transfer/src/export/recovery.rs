@@ -1,0 +1,98 @@
+//! Brings the ledger up to the own log after a restore, so that no file number is used twice.
+//!
+//! The ledger goes back with the disk, and the log comes back from the other hubs. Each file has a private leaf there. Where its opening
+//! was recovered, it says what crossed; any other private leaf without an opening may have been a file, and uses a number up.
+
+use std::collections::BTreeMap;
+
+use cresset_federation::{Item, Receiver, TransferAudit, TransferShare};
+use cresset_hub::access::Disclosure;
+use cresset_hub::log::LocalLog;
+use cresset_protocol::ids::{LeafIndex, LogId};
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::record::Opening;
+use cresset_provenance::StoreError;
+
+use super::directory::Directory;
+use super::entry::Retraction;
+use super::ledger::Ledger;
+
+/// Leaves that are read at a time.
+const PAGE: usize = 4_096;
+
+/// Reads the next leaves that the ledger has not seen. Returns whether it has seen all. The log's gate must be open.
+pub(super) fn advance(ledger: &mut Ledger, local: &LocalLog, directory: &Directory<'_>) -> Result<bool, StoreError> {
+    let snapshot = local.membership.snapshot();
+    let own = snapshot.roster.hub(&local.me).into_iter().flat_map(|hub| &hub.logs);
+    let generations = Vec::from_iter(own.map(|log| log.id));
+    let first = (generations.first().copied().unwrap_or(local.id), LeafIndex(0));
+    let (log, from) = ledger.state.logged.unwrap_or(first);
+    let read = match read_page(ledger, local, &directory.receiver, &log, from) {
+        Err(StoreError::UnknownLog { .. }) => 0,
+        read => read?,
+    };
+    let next = generations.iter().skip_while(|id| **id != log).nth(1).copied().unwrap_or(local.id);
+    let (is_end, state) = (read < PAGE, &mut ledger.state);
+    let is_done = is_end && log == local.id;
+    state.logged = Some(if is_end && !is_done { (next, LeafIndex(0)) } else { (log, LeafIndex(from.0 + read as u64)) });
+    if is_done {
+        // A hub without peers gets no log back, but may still have the files.
+        while directory.has(state.number + 1) {
+            state.number += 1;
+        }
+        if state.accounted < state.number {
+            state.resend(state.accounted + 1);
+        }
+        directory.discard(state.accounted);
+        state.accounted = state.number;
+    }
+    ledger.commit()?;
+    Ok(is_done)
+}
+
+/// Returns the number of leaves.
+fn read_page(
+    ledger: &mut Ledger,
+    local: &LocalLog,
+    receiver: &Receiver,
+    log: &LogId,
+    from: LeafIndex,
+) -> Result<usize, StoreError> {
+    let logs = &local.store.logs;
+    let entries = logs.entries(log, from.0..from.0 + PAGE as u64)?;
+    let openings = BTreeMap::from_iter(logs.openings(log, from, entries.len())?);
+    let leaves = (from.0..).map(LeafIndex).zip(&entries);
+    for (index, _) in leaves.filter(|(_, entry)| entry.leaf.kind == LeafKind::Private) {
+        let Some(opening) = openings.get(&index) else {
+            ledger.state.number += 1;
+            continue;
+        };
+        let is_forgotten = |share: &TransferShare| share.receiver == *receiver && share.number > ledger.state.accounted;
+        let Some(share) = transfer_share(opening).filter(is_forgotten) else { continue };
+        ledger.state.number = ledger.state.number.max(share.number);
+        let audit = logs.audit_part(log, index)?.and_then(|part| TransferAudit::open(&part.audit, &share).ok());
+        audit.iter().flat_map(|audit| &audit.items).try_for_each(|item| replay(ledger, &share, item))?;
+    }
+    Ok(entries.len())
+}
+
+fn transfer_share(opening: &Opening) -> Option<TransferShare> {
+    let is_transfer = RecordKind::of_share(&opening.share) == Some(RecordKind::Transfer);
+    is_transfer.then(|| TransferShare::decode(&opening.share).ok()).flatten()
+}
+
+fn replay(ledger: &mut Ledger, share: &TransferShare, item: &Item) -> Result<(), StoreError> {
+    let uuid = match item {
+        Item::Object(object) => object.uuid,
+        Item::Withdrawal(withdrawal) => withdrawal.uuid,
+    };
+    let old = ledger.entry(&uuid)?;
+    let mut new = old.clone();
+    match item {
+        Item::Object(object) => new.deliver(Disclosure::unknown(object.version), share.number),
+        Item::Withdrawal(it) => new.withdraw(Retraction::new(it.version, it.class.0, share.number, share.time)),
+    }
+    ledger.replace(&uuid, &old, &new);
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! What may cross at the moment, by the roster, the account and the operators' orders.
+
+use cresset_federation::{Link, Partner, Partners, Receiver};
+use cresset_gateway::accounts::AccountIndex;
+use cresset_gateway::connector::{AccountPin, PinError};
+use cresset_hub::access::{AccountId, Boundary, Principal};
+use cresset_hub::log::LocalLog;
+use cresset_hub::text::time;
+use cresset_policy::{Client, ClientKind};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::membership::RosterChain;
+
+use super::config::ExportConfig;
+use super::ledger::State;
+
+/// The terms of one step.
+pub(super) struct Terms {
+    pub(super) principal: Principal,
+    pub(super) boundary: Boundary,
+    pub(super) link: Link,
+    /// The roster's name for the receiver's consortium.
+    pub(super) partner: Option<String>,
+    /// Why only withdrawals cross.
+    pub(super) paused: Option<String>,
+    /// What an operator has to repair.
+    pub(super) problem: Option<Problem>,
+}
+
+/// What the terms are made from.
+pub(super) struct Parties<'a> {
+    pub(super) config: &'a ExportConfig,
+    pub(super) receiver: &'a Receiver,
+    pub(super) log: &'a LocalLog,
+    pub(super) chain: &'a RosterChain,
+    pub(super) accounts: &'a AccountIndex,
+}
+
+impl Parties<'_> {
+    /// Fails only if the transfer never had terms. Otherwise the last ones stay for the withdrawals, which nothing may stop.
+    pub(super) fn terms(&self, state: &mut State) -> Result<Terms, Problem> {
+        let roster = self.chain.effective();
+        let link =
+            roster.hub(&self.log.me).map(Link::of).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
+        let (partner, roster_problem) = match self.partner(link, state) {
+            Ok(partner) => {
+                let ceiling = partner.as_ref().map_or(link.ceiling_max(), |partner| partner.ceiling);
+                let boundary = if link == Link::Bridge { Boundary::Bridge(ceiling) } else { Boundary::AirGap(ceiling) };
+                state.boundary = Some(boundary);
+                (partner, None)
+            }
+            Err(problem) => (None, Some(problem)),
+        };
+        let boundary = state.boundary.ok_or_else(|| roster_problem.clone().unwrap_or_default())?;
+        let (principal, account_problem) = self.principal(state)?;
+        let problem = roster_problem.or(account_problem);
+        let ended = partner.as_ref().filter(|partner| !partner.is_in_force(self.log.now()));
+        let reasons = [
+            problem.as_ref().map(|problem| problem.message.clone()),
+            ended.map(|partner| format!("the agreement ended at {}", time(partner.until.0))),
+            halt(self.log).map(str::to_owned),
+        ];
+        Ok(Terms {
+            boundary: if principal.is_some() { boundary } else { Boundary::Closed },
+            principal: principal.unwrap_or_else(nobody),
+            link,
+            partner: partner.map(|partner| partner.name),
+            paused: reasons.into_iter().flatten().next(),
+            problem,
+        })
+    }
+
+    /// The roster's entry. The hub's role decides whether one is needed, and no setting does: a bridge has no air gap. Nor does a
+    /// transfer become one when its hub loses the role, or leads to a partner that another hub serves.
+    fn partner(&self, link: Link, state: &State) -> Result<Option<Partner>, Problem> {
+        if self.receiver.consortium == self.log.consortium {
+            return Err(Problem::hinted("the key is of a hub of this consortium", "use the receiver's key file"));
+        }
+        let invalid = |error| {
+            Problem::hinted(
+                error,
+                "the officers list partners with `cresset-pki roster next --partner`; check `partner`",
+            )
+        };
+        let partners = Partners::of_chain(self.chain).map_err(invalid)?;
+        let is_needed = link == Link::Bridge || matches!(state.boundary, Some(Boundary::Bridge(_)));
+        let listed = partners.of_consortium(&self.receiver.consortium).map(|partner| &partner.name);
+        let name = self.config.partner.as_ref().or(is_needed.then_some(&self.config.name)).or(listed);
+        let Some(name) = name else { return Ok(None) };
+        let partner = Partners::entry_for(self.chain, name, &self.log.me).map_err(invalid)?;
+        if partner.consortium != self.receiver.consortium {
+            let message =
+                format!("the key is of consortium {}, which is not partner `{name}`", self.receiver.consortium);
+            return Err(Problem::hinted(message, "use the key file of that partner's hub"));
+        }
+        Ok(Some(partner))
+    }
+
+    /// `None` if the account is revoked. A setting that names no account revokes nothing: it may be a typing error.
+    fn principal(&self, state: &mut State) -> Result<(Option<Principal>, Option<Problem>), Problem> {
+        let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
+        let mut pin = pinned.unwrap_or_default();
+        let problem = pin.resolve(self.accounts, &self.config.account).err().as_ref().map(PinError::problem);
+        let Some(id) = pin.id else { return Err(problem.unwrap_or_default()) };
+        let account = AccountId::parse(&id).and_then(|id| self.accounts.get(&id)).filter(|it| it.is_enabled());
+        state.account = Some((pin.setting, id));
+        let disabled = || {
+            let message = format!("the account `{}` is disabled, so what it had is withdrawn", self.config.account);
+            Problem::hinted(message, "`cresset account enable` sends it again")
+        };
+        Ok((account.map(|account| account.principal()), problem.or_else(|| account.is_none().then(disabled))))
+    }
+}
+
+/// Why this hub releases nothing.
+pub(super) fn halt(log: &LocalLog) -> Option<&'static str> {
+    let snapshot = log.membership.snapshot();
+    let reasons = [
+        (snapshot.stopped.is_some(), "releases are stopped"),
+        (log.leaving.is_ordered(), "this hub is leaving the consortium"),
+        (!snapshot.roster.is_active(&log.me), "this hub is not an active member"),
+    ];
+    reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
+}
+
+/// Stands in for a revoked account.
+fn nobody() -> Principal {
+    let (account, client) = (AccountId::of_connector("a transfer"), Client::new(ClientKind::Anyone));
+    Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }
+}

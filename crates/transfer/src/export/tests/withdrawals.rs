@@ -1,0 +1,138 @@
+//! What is taken back, and what comes back.
+
+use cresset_federation::limits::REPEAT_SECONDS;
+use cresset_hub::state::orders;
+
+use super::*;
+use crate::export::entry::{Entry, Retraction};
+use crate::export::job::HEARTBEAT_S;
+use crate::export::ledger::{Ledger, REPEATS};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_crosses_with_its_class_and_is_repeated() {
+    let mut fixture = Fixture::start(AccountKind::Organisation).await;
+    fixture.publish(1, &[GREEN], &[domain("one.example", &[])]).await;
+    fixture.publish(2, &["tlp:red"], &[domain("two.example", &[])]).await;
+    let job = fixture.job();
+    fixture.run(&job);
+    // Neither the hidden one nor the one that is gone before the next file has ever crossed.
+    fixture.publish(3, &[GREEN], &[domain("three.example", &[])]).await;
+    (1..=3).for_each(|number| fixture.withdraw(number, Class::PersonalData));
+    let expected = [withdrawal(1, Class::PersonalData)];
+    assert_eq!(withdrawals(&fixture.run(&job)), expected);
+    assert!(fixture.run(&job).is_empty());
+
+    fixture.hub.hub.pass(HEARTBEAT_S);
+    assert_eq!(withdrawals(&fixture.run(&job)), expected);
+    assert!(!fixture.far.has_seen(uuid(2)) && !fixture.far.has_seen(uuid(3)));
+    assert_eq!((job.status().objects, job.status().withdrawn), (0, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_narrows_what_was_sent_and_widens_it_again() {
+    let mut fixture = Fixture::start(AccountKind::Organisation).await;
+    fixture.publish(1, &[GREEN], &[domain("open.example", &[]), domain("narrow.example", &[AMBER])]).await;
+    fixture.publish(2, &[AMBER], &[domain("hidden.example", &[])]).await;
+    fixture.publish(3, &[GREEN], &[domain("same.example", &[])]).await;
+    let job = fixture.job();
+    fixture.run(&job);
+
+    fixture.forbid_export("AMBER");
+    let files = fixture.run(&job);
+    assert_eq!(withdrawals(&files), [withdrawal(1, Class::Error), withdrawal(2, Class::Error)]);
+    assert_eq!(objects(&files), [1]);
+    assert!(shows(&files, "open.example") && !shows(&files, "narrow.example"));
+    // A repetition would take the narrower view back too.
+    fixture.hub.hub.pass(HEARTBEAT_S);
+    assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(2, Class::Error)]);
+
+    fixture.forbid_export("CLEAR");
+    let files = fixture.run(&job);
+    assert_eq!((objects(&files), withdrawals(&files)), (vec![1, 2], Vec::new()));
+    // The owner's withdrawal is a new one, although the receiver had the same before.
+    fixture.withdraw(2, Class::Error);
+    assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(2, Class::Error)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_stricter_version_withdraws_the_one_before() {
+    let mut fixture = Fixture::bridge(Tlp::Green).await;
+    let (open, turns) = (domain("open.example", &[]), domain("turns.example", &[]));
+    for number in 1..=3 {
+        fixture.publish(number, &[GREEN], &[open.clone(), turns.clone()]).await;
+    }
+    let job = fixture.job();
+    fixture.run(&job);
+    fixture.publish_version(1, 5, &[GREEN], &[open.clone(), domain("turns.example", &[AMBER])]).await;
+    fixture.publish_version(2, 5, &[AMBER], &[open.clone(), turns.clone()]).await;
+    fixture.publish_version(3, 5, &[GREEN], &[open, turns, domain("new.example", &[AMBER])]).await;
+    let files = fixture.run(&job);
+    assert_eq!(withdrawals(&files), [1, 2].map(|number| withdrawal(number, Class::SourceProtection)));
+    assert_eq!(objects(&files), [1, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_account_loses_everything_and_a_mistyped_one_nothing() {
+    let mut fixture = Fixture::start(AccountKind::Organisation).await;
+    fixture.publish(1, &[GREEN], &[domain("one.example", &[])]).await;
+    let job = fixture.job();
+    fixture.run(&job);
+    let config = ExportConfig { account: "a clinet".into(), ..fixture.far.config() };
+    let mistyped = Job::new(&fixture.hub.context, fixture.log(), &config, &[]);
+    assert!(fixture.run(&mistyped).is_empty());
+    assert!(mistyped.status().target.error.unwrap().message.contains("a clinet"));
+
+    let (accounts, now) = (fixture.hub.context.accounts.clone(), fixture.log().now());
+    let id = accounts.snapshot().all().next().unwrap().id;
+    accounts.change(&id, |account| account.disabled = Some(now)).unwrap();
+    assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(1, Class::Error)]);
+    accounts.change(&id, |account| account.disabled = None).unwrap();
+    let files = fixture.run(&job);
+    assert_eq!((objects(&files), withdrawals(&files)), (vec![1], Vec::new()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_withdrawals_cross_during_a_stop_and_after_the_agreement() {
+    let mut fixture = Fixture::bridge(Tlp::Green).await;
+    let (job, log) = (fixture.job(), fixture.log().clone());
+    fixture.publish(1, &[GREEN], &[domain("one.example", &[])]).await;
+    fixture.run(&job);
+    fixture.publish(2, &[GREEN], &[domain("two.example", &[])]).await;
+    let order = orders::Order { uid: 1_001, at: log.now(), reason: "a wrong label".into() };
+    log.membership.order(log.now(), |orders| orders.releases = Some(order)).unwrap();
+    fixture.withdraw(1, Class::Error);
+    let files = fixture.run(&job);
+    assert_eq!((objects(&files), withdrawals(&files)), (Vec::new(), vec![withdrawal(1, Class::Error)]));
+    assert_eq!(job.status().paused.as_deref(), Some("releases are stopped"));
+    log.membership.order(log.now(), |orders| orders.releases = None).unwrap();
+    assert_eq!(objects(&fixture.run(&job)), [2]);
+
+    fixture.hub.hub.pass(86_400);
+    fixture.publish(3, &[GREEN], &[domain("three.example", &[])]).await;
+    fixture.withdraw(2, Class::Error);
+    let files = fixture.run(&job);
+    assert_eq!(withdrawals(&files), [1, 2].map(|number| withdrawal(number, Class::Error)));
+    assert!(objects(&files).is_empty() && job.status().paused.unwrap().contains("agreement ended"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_withdrawals_are_repeated_in_turn_and_for_thirty_days() {
+    let hub = TestGateway::start().await;
+    let (mut ledger, count) = (Ledger::open(&hub.context.storage, &RECEIVER).unwrap(), 3 * REPEATS as u64);
+    let object = |number: u64| ObjectUuid(u128::from(number).to_be_bytes());
+    for number in 0..count {
+        let mut entry = Entry::default();
+        entry.withdraw(Retraction::new(version(0), Class::Error, 1, UnixSeconds(number)));
+        ledger.replace(&object(number), &Entry::default(), &entry);
+    }
+    ledger.commit().unwrap();
+    let mut repeats = |now: u64| {
+        let repeats = ledger.repeats(UnixSeconds(now)).unwrap();
+        ledger.commit().unwrap();
+        BTreeSet::from_iter(repeats.into_iter().map(|withdrawal| withdrawal.uuid))
+    };
+    let (first, second) = (repeats(count), repeats(count));
+    assert_eq!((first.len(), (&first | &second).len()), (2 * REPEATS, 3 * REPEATS));
+    assert!(first.contains(&object(count - 1)) && second.contains(&object(count - 1)));
+    assert_eq!(repeats(count - 1 + REPEAT_SECONDS), BTreeSet::from([object(count - 1)]));
+}
