@@ -7,6 +7,7 @@
 //! A principal with assets is the exception: which victims it sees depends on their values.
 
 mod account_id;
+mod attachment;
 mod audit;
 mod batch;
 mod boundary;
@@ -30,6 +31,7 @@ mod timeline;
 mod transfer;
 
 pub use account_id::AccountId;
+pub use attachment::AuthorisedManifest;
 pub use audit::{AccessRecord, Action};
 pub use boundary::Boundary;
 pub use cache::Memo;

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
 use cresset_interop::Category;
+use cresset_interop::attachment::without_key;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -348,9 +349,10 @@ impl Reader<'_> {
         if is_red { self.record(Action::Read, &handle.object.uuid) } else { Ok(()) }
     }
 
+    /// Every view that a principal gets passes here, so none has the key of an attachment.
     pub(super) fn authorise(&self, handle: &ObjectHandle, grant: Grant, whole: VerifiedView) -> Option<AuthorisedView> {
         let schema = self.access.schema_of(&whole);
-        Some(AuthorisedView { handle: handle.clone(), view: grant.redact(whole, schema)?, grant })
+        Some(AuthorisedView { handle: handle.clone(), view: without_key(grant.redact(whole, schema)?), grant })
     }
 
     fn logged(&self, authorised: Option<AuthorisedView>) -> Result<Option<AuthorisedView>, StoreError> {

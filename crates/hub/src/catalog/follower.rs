@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::objects::ObjectRecord;
 
 use super::{Catalog, Change, ChangeKind, Cursor};
 use crate::error::{ErrorKind, ServiceError};
@@ -86,6 +87,15 @@ impl Follower {
                 }
             }
         }
+    }
+
+    /// Passes every stored version of a format to `handle`, which may block, until this is dropped. After an error, some are passed again.
+    pub async fn arrivals(&self, media_type: &str, handle: impl Fn(&ObjectRecord) -> Result<(), ServiceError>) {
+        let handle = |changes: &[Change]| {
+            let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+            stored.filter(|record| record.format == media_type).try_for_each(&handle)
+        };
+        self.changes(handle).await;
     }
 
     /// Passes every withdrawal and erasure to `handle`, which may block, until this is dropped. After an error, the same ones are passed

@@ -2,6 +2,7 @@
 
 mod again;
 pub mod approvals;
+mod attachment;
 pub(crate) mod derived;
 mod destroy_by;
 mod document;

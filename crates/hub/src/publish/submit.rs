@@ -265,7 +265,11 @@ pub(super) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, Ser
     Ok(std::mem::replace(body, document))
 }
 
-fn write_down(service: &Publisher, plans: &[Planned], order: &PublishOrder) -> Result<PlanOut, ServiceError> {
+pub(super) fn write_down(
+    service: &Publisher,
+    plans: &[Planned],
+    order: &PublishOrder,
+) -> Result<PlanOut, ServiceError> {
     let file = publish::write_down(service, plans, order)?;
     let bytes = file.to_bytes().map_err(ServiceError::usage)?;
     Ok(PlanOut { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cresset_interop::Category;
+use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::{FindRequest, Findings, FoundObject, Needle, Recipient, Rest, Subjects};
 use crate::access::{AccessRecord, Action};
+use crate::catalog::Query;
 use crate::error::ServiceError;
 use crate::publish::history::Release;
 
@@ -16,6 +18,8 @@ use crate::publish::history::Release;
 const STEP_TIME: Duration = Duration::from_secs(2);
 /// Entries of the access log that are read at a time.
 const ACCESS_PAGE: usize = 10_000;
+/// Attachments that the report names one by one.
+const ATTACHMENTS_NAMED_MAX: usize = 20;
 
 const UNSEEN: [&str; 6] = [
     "accounts that searched, exported or polled it: only reads of TLP:RED and synchronising MISP servers are recorded",
@@ -68,8 +72,19 @@ impl Subjects {
                 Ok(false)
             })?;
             findings.unseen = UNSEEN.map(str::to_owned).into();
+            findings.unseen.extend(self.unsearched_attachments()?);
         }
         Ok(findings)
+    }
+
+    /// Names the attachments: only their manifests were searched.
+    fn unsearched_attachments(&self) -> Result<Option<String>, ServiceError> {
+        let query = Query { format: Some(ATTACHMENT_MEDIA_TYPE.to_owned()), ..Query::default() };
+        let records = self.publisher.catalog.scan(&query).collect::<Result<Vec<_>, _>>()?;
+        let named = records.iter().take(ATTACHMENTS_NAMED_MAX).map(|record| record.object.uuid.hyphenated());
+        let (count, named) = (records.len(), Vec::from_iter(named).join(", "));
+        let rest = if count > ATTACHMENTS_NAMED_MAX { ", and the others in `cresset attachment list`" } else { "" };
+        Ok((count > 0).then(|| format!("the content of {count} attachment(s), which is not searched: {named}{rest}")))
     }
 
     /// The copies of an object that have the value, whatever their standing.

@@ -1,0 +1,176 @@
+//! Publishes the manifests of attachments. Intake refuses them, so this is the only way: its caller has the content and has made the root.
+//!
+//! Every call blocks.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
+use cresset_policy::{Obligation, ReleaseAudit};
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid};
+use cresset_protocol::limits::HUBS_MAX;
+use cresset_protocol::log::private::ReleaseShare;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::hold::{self, HOLD_SECONDS_MAX};
+use super::report::{hold_answer, planned_answer};
+use super::request::PublishQuery;
+use super::response::PublishAnswer;
+use super::submit::{self, Request, Terms};
+use super::{Planned, PublishError, Publisher, check_quality, check_second_person, derived, returning};
+use crate::catalog::ownership::own_versions;
+use crate::error::ServiceError;
+use crate::order::PublishOrder;
+
+/// A view follows its RELEASE within this many leaves: each hub has at most one view and one grant.
+const VIEW_DISTANCE_MAX: u64 = 2 * HUBS_MAX as u64;
+
+impl Publisher {
+    /// Plans a manifest, with the plan as a file if `plan_out` asks for it. Unless it is a dry run, it fails where a release would, or
+    /// would be useless; with `plan_out`, a second person may still be missing.
+    pub fn plan_manifest(
+        &self,
+        user: Option<u32>,
+        document: &[u8],
+        query: &PublishQuery,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let order = self.manifest_order(query)?;
+        let planned = self.plan_one(user, document, &order)?;
+        if !query.dry_run {
+            self.check_release(&planned, query, query.plan_out)?;
+        }
+        let mut object = planned_answer(self, &planned, Vec::new(), None);
+        object.warnings.extend(keyless(&planned));
+        let plan = query.plan_out.then(|| submit::write_down(self, &[planned], &order)).transpose()?;
+        Ok(PublishAnswer { objects: vec![object], plan, hold: None })
+    }
+
+    /// Releases a manifest or puts it on hold, as `query` or else an approved plan says. `prepare` runs once the release is expected to
+    /// succeed. Repeating the call changes nothing.
+    pub fn release_manifest(
+        &self,
+        user: Option<u32>,
+        document: Vec<u8>,
+        query: &PublishQuery,
+        plan: Option<&[u8]>,
+        prepare: impl FnOnce() -> Result<(), ServiceError>,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let order = self.manifest_order(query)?;
+        let planned = self.plan_one(user, &document, &order)?;
+        let id = planned.plan.object;
+        let is_it = |held: &hold::HeldPublish| held.refused.is_none() && held.objects.iter().any(|(it, _)| *it == id);
+        if let Some((number, held)) = hold::list(self)?.into_iter().find(|(_, held)| is_it(held)) {
+            let objects = vec![planned_answer(self, &planned, Vec::new(), None)];
+            return Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
+        }
+        self.check_release(&planned, query, plan.is_some())?;
+        let terms = match plan {
+            Some(file) => Terms::Plan(Box::new(self.approved(user, file)?)),
+            None => Terms::Order(order),
+        };
+        prepare()?;
+        let request =
+            Request { native: document.into(), terms, publisher: user, hold_s: query.hold_s, keep_at_home: false };
+        let mut answer = submit::release(self, &request)?;
+        answer.objects.iter_mut().for_each(|object| object.warnings.extend(keyless(&planned)));
+        Ok(answer)
+    }
+
+    /// The hubs to which a RELEASE of an own manifest gave the key. Where that record is lost, there are none.
+    pub fn key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+        let mut holders = BTreeSet::new();
+        for record in own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
+            holders.extend(self.release_of(record)?.iter().flat_map(given_key));
+        }
+        Ok(holders)
+    }
+
+    /// An own copy is stored at its RELEASE; one that came back from another hub after a restore is stored at a view behind it.
+    fn release_of(&self, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
+        let (logs, object) = (&self.store.logs, &record.object);
+        for index in (object.index.0.saturating_sub(VIEW_DISTANCE_MAX)..=object.index.0).rev().map(LeafIndex) {
+            let share = logs.opening(&object.log, index)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
+            if share.is_some_and(|share| (share.uuid, share.version) == (object.uuid, object.version)) {
+                return Ok(logs
+                    .audit_part(&object.log, index)?
+                    .and_then(|part| ReleaseAudit::from_bytes(&part.audit).ok()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn manifest_order(&self, query: &PublishQuery) -> Result<PublishOrder, ServiceError> {
+        let order = self.order(query)?;
+        let pinned = order.derived_from.as_deref().map(|inputs| derived::pin(&self.catalog, inputs)).transpose()?;
+        let media_type = Some(ATTACHMENT_MEDIA_TYPE.to_owned());
+        Ok(PublishOrder { media_type, derived_from: pinned.map(Box::new), ..order })
+    }
+
+    fn plan_one(&self, user: Option<u32>, document: &[u8], order: &PublishOrder) -> Result<Planned, ServiceError> {
+        let mut plans = super::plan(self, document, order)?;
+        returning::screen(self, &mut plans, user)?;
+        let planned = plans.pop().ok_or_else(|| ServiceError::internal("the manifest holds no object"))?;
+        returning::check(&planned)?;
+        Ok(planned)
+    }
+
+    fn check_release(&self, planned: &Planned, query: &PublishQuery, has_plan: bool) -> Result<(), ServiceError> {
+        self.first_contact.check(self.log.now())?;
+        self.log.leaving.check()?;
+        self.disk_takes_writes()?;
+        if let Some(order) = &self.membership.snapshot().stopped {
+            return Err(PublishError::Stopped(order.to_string()).into());
+        }
+        if query.hold_s > Some(HOLD_SECONDS_MAX) {
+            return Err(ServiceError::usage(format!(
+                "a publish is held for {} days at most",
+                HOLD_SECONDS_MAX / 86_400
+            )));
+        }
+        // The review queue would be one more place for the key, and a reviewer could not see the content.
+        if let Some(open) = planned.plan.unclear().first() {
+            let error = ServiceError::usage(format!("the attachment would be held for review: {}", open.rule.words));
+            return Err(error.hint(
+                "take addresses, names of people and words that restrict sharing out of its title, name and licence",
+            ));
+        }
+        if planned.plan.releases_nothing() {
+            let reason = planned.obstacle.as_ref().map_or("policy releases it to none", |why| why.reason.as_str());
+            let hint = "name its recipients with `--to` or `--group`; `--dry-run` shows what each hub gets";
+            return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
+        }
+        if given_key(&planned.plan.audit).is_empty() {
+            let cause = "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";
+            return Err(
+                ServiceError::usage(cause).hint("its title or name may identify a victim; `--dry-run` shows the plan")
+            );
+        }
+        if !has_plan {
+            check_second_person(self, planned)?;
+        }
+        Ok(check_quality(self, planned)?)
+    }
+}
+
+/// The key is in the container and has no role, so any obligation on the container withholds it. `strip-attribution` on any unit applies
+/// to all.
+fn given_key(table: &ReleaseAudit) -> Vec<HubId> {
+    let mut hubs = Vec::new();
+    for (classes, recipients) in table.groups_of_recipients() {
+        let container = table.container_class().and_then(|class| classes.get(&class));
+        let is_anonymous = classes.values().any(|obligations| obligations.contains(&Obligation::StripAttribution));
+        if container.is_some_and(BTreeSet::is_empty) && !is_anonymous {
+            hubs.extend(recipients);
+        }
+    }
+    hubs
+}
+
+/// A warning about the hubs that get the manifest without the key.
+fn keyless(planned: &Planned) -> Option<String> {
+    let holders = given_key(&planned.plan.audit);
+    let hubs = planned.plan.hubs.iter().filter(|hub| hub.view.is_some() && !holders.contains(&hub.hub));
+    let countries = Vec::from_iter(hubs.map(|hub| hub.country.to_string())).join(", ");
+    (!countries.is_empty())
+        .then(|| format!("policy removes fields for {countries}: the content cannot be fetched there"))
+}
