@@ -88,7 +88,7 @@ impl TestConsortium {
         Arc::new(move || UnixSeconds(now.load(Ordering::SeqCst)))
     }
 
-    /// Starts EE or LU beside AT, on the same clock. The hubs are not connected.
+    /// Starts EE or LU beside AT, on the same clock. They connect to AT only if that is configured to listen.
     pub async fn start_peer(&self, country: &str, formats: Formats) -> Services {
         let config = config(self.directory.path(), country);
         DataDir::new(&config).set_chain(&self.chain).unwrap();
@@ -254,11 +254,12 @@ fn enrol(
     data_dir.create().unwrap();
     data_dir.set_consortium(&consortium_id(&codec::encode(founding))).unwrap();
     let domain = format!("{}.hub.example", country.to_lowercase());
+    // Nobody answers on the discard port.
+    let endpoint = config.network.listen.first().map_or_else(|| "127.0.0.1:9".to_owned(), ToString::to_string);
     let order = Order {
         country: Country::parse(country).unwrap(),
         jurisdiction: Country::parse(country).unwrap(),
-        // The discard port: nobody answers there.
-        endpoints: vec!["127.0.0.1:9".parse().unwrap()],
+        endpoints: vec![endpoint.parse().unwrap()],
         domain: domain.clone(),
         designation: designation(b"the act"),
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),

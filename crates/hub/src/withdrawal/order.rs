@@ -57,6 +57,12 @@ pub struct Withdrawn {
 }
 
 impl Withdrawals {
+    /// Runs work while no order is carried out, so that what it logs about an object that it finds live precedes any withdrawal.
+    pub fn between_orders<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _ordering = self.ordering.write();
+        work()
+    }
+
     /// The hubs that were given any version of an own object.
     pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let versions = own_versions(&self.publisher.catalog, uuid)?;
