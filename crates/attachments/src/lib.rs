@@ -1,6 +1,37 @@
 //! Large files beside the envelopes: encrypted, fetched on demand and erasable (`protocol-spec/20-attachments.md`).
 //!
+//! [`Attachments`] is the service: it lists, fetches, reads and drops content, and takes new content through [`Uploads`]. Its
+//! background work serves other hubs and deletes what was destroyed.
+//!
+//! Each attachment is one file of ciphertext. Its key is only in the manifest, or in the encrypted entry of an unfinished upload.
+//!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod backup;
+mod chunks;
+mod config;
+mod context;
+mod directory;
+mod download;
+mod fetch;
+mod file;
+mod serve;
+mod service;
+mod standing;
+mod status;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+mod upload;
+mod workers;
+mod writer;
+
+pub use config::AttachmentsConfig;
+pub use cresset_interop::attachment::{ATTACHMENT_BYTES_MAX, AttachmentKind, Description, Manifest};
+pub use download::Content;
+pub use service::Attachments;
+pub use status::{Attachment, Availability, Damage, Figures, Selection};
+pub use upload::{AppendError, Finish, NewUpload, Upload, Uploader, Uploads};

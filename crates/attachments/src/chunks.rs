@@ -1,0 +1,144 @@
+//! How content is cut, encrypted and digested (`protocol-spec/20-attachments.md`, 20.2).
+
+use std::io;
+use std::ops::Range;
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use cresset_crypto::random_bytes;
+use cresset_interop::attachment::{ATTACHMENT_BYTES_MAX, ContentKey};
+use cresset_protocol::domain::{ATTACHMENT, CHUNKS};
+use cresset_protocol::ids::ObjectUuid;
+
+/// Content in each chunk but the last.
+pub(crate) const CHUNK_BYTES: u64 = 1 << 20;
+pub(crate) const NONCE_BYTES: usize = 12;
+const TAG_BYTES: usize = 16;
+pub(crate) const DIGEST_BYTES: usize = 32;
+
+const OF_CHUNK: u8 = 0;
+const OF_ROOT: u8 = 1;
+/// In the place of the last-chunk flag, for a part of a chunk that never leaves this hub.
+const FRAGMENT: u8 = 2;
+
+/// The chunks of content of a given size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Layout {
+    size: u64,
+}
+
+impl Layout {
+    /// `None` for a size that no attachment has.
+    pub(crate) fn of(size: u64) -> Option<Self> {
+        (1..=ATTACHMENT_BYTES_MAX).contains(&size).then_some(Self { size })
+    }
+
+    pub(crate) fn size(self) -> u64 {
+        self.size
+    }
+
+    pub(crate) fn count(self) -> u32 {
+        self.size.div_ceil(CHUNK_BYTES) as u32
+    }
+
+    /// Content in the first `count` chunks.
+    pub(crate) fn bytes_before(self, count: u32) -> u64 {
+        self.size.min(u64::from(count) * CHUNK_BYTES)
+    }
+
+    /// Content in one chunk.
+    pub(crate) fn plain_bytes(self, number: u32) -> usize {
+        (self.bytes_before(number.saturating_add(1)) - self.bytes_before(number)) as usize
+    }
+
+    /// Length of a chunk with its nonce and tag.
+    pub(crate) fn sealed_bytes(self, number: u32) -> usize {
+        NONCE_BYTES + self.plain_bytes(number) + TAG_BYTES
+    }
+
+    /// Length of the first `count` encrypted chunks.
+    pub(crate) fn sealed_before(self, count: u32) -> u64 {
+        self.bytes_before(count) + u64::from(count) * (NONCE_BYTES + TAG_BYTES) as u64
+    }
+
+    /// Length of the digests of all chunks.
+    pub(crate) fn digests_bytes(self) -> usize {
+        self.count() as usize * DIGEST_BYTES
+    }
+}
+
+/// The digest of an encrypted chunk.
+pub(crate) fn digest(number: u32, sealed: &[u8]) -> [u8; DIGEST_BYTES] {
+    CHUNKS.digest(&[&[OF_CHUNK], &number.to_be_bytes(), sealed])
+}
+
+/// The root of the digests of all chunks.
+pub(crate) fn root(digests: &[u8]) -> [u8; 32] {
+    CHUNKS.digest(&[&[OF_ROOT], digests])
+}
+
+/// Whether an encrypted chunk is the one that a list of digests names.
+pub(crate) fn is_listed(digests: &[u8], number: u32, sealed: &[u8]) -> bool {
+    let start = number as usize * DIGEST_BYTES;
+    digests.get(start..start + DIGEST_BYTES) == Some(digest(number, sealed).as_slice())
+}
+
+/// An empty buffer for [`Cipher::seal`]: it begins with room for the nonce, and takes a chunk and its tag without growing.
+pub(crate) fn buffer() -> Vec<u8> {
+    let mut buffer = Vec::with_capacity(NONCE_BYTES + CHUNK_BYTES as usize + TAG_BYTES);
+    buffer.extend_from_slice(&[0; NONCE_BYTES]);
+    buffer
+}
+
+/// What a ciphertext is bound to.
+#[derive(Clone, Copy)]
+pub(crate) enum Place {
+    /// The chunk with this number.
+    Chunk(u32),
+    /// A part of an incomplete chunk, which begins at this offset of the content.
+    Fragment(u64),
+}
+
+/// Encrypts and decrypts the content of one attachment in place.
+pub(crate) struct Cipher {
+    key: LessSafeKey,
+    id: ObjectUuid,
+    layout: Layout,
+}
+
+impl Cipher {
+    pub(crate) fn new(key: &ContentKey, id: ObjectUuid, layout: Layout) -> io::Result<Self> {
+        let key = UnboundKey::new(&AES_256_GCM, &key.0).map_err(|_| io::Error::other("the key is unusable"))?;
+        Ok(Self { key: LessSafeKey::new(key), id, layout })
+    }
+
+    /// Turns a filled [`buffer`] into nonce, ciphertext and tag. The nonce is random, because an upload may resume with other bytes.
+    pub(crate) fn seal(&self, place: Place, buffer: &mut Vec<u8>) -> io::Result<()> {
+        self.seal_with(random_bytes().map_err(io::Error::other)?, place, buffer)
+    }
+
+    pub(crate) fn seal_with(&self, nonce: [u8; NONCE_BYTES], place: Place, buffer: &mut Vec<u8>) -> io::Result<()> {
+        let failed = || io::Error::other("a chunk cannot be encrypted");
+        let (front, content) = buffer.split_first_chunk_mut::<NONCE_BYTES>().ok_or_else(failed)?;
+        *front = nonce;
+        let sealed = self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), self.aad(place), content);
+        buffer.extend_from_slice(sealed.map_err(|_| failed())?.as_ref());
+        Ok(())
+    }
+
+    /// Decrypts, and says where in `sealed` the content now is; `None` if it is not authentic.
+    pub(crate) fn open(&self, place: Place, sealed: &mut [u8]) -> Option<Range<usize>> {
+        let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
+        let content = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), self.aad(place), rest).ok()?;
+        Some(NONCE_BYTES..NONCE_BYTES + content.len())
+    }
+
+    fn aad(&self, place: Place) -> Aad<Vec<u8>> {
+        Aad::from(match place {
+            Place::Chunk(number) => {
+                let is_last = number == self.layout.count() - 1;
+                ATTACHMENT.message(&[&self.id.0, &number.to_be_bytes(), &[u8::from(is_last)]])
+            }
+            Place::Fragment(offset) => ATTACHMENT.message(&[&self.id.0, &offset.to_be_bytes(), &[FRAGMENT]]),
+        })
+    }
+}

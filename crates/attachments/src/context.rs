@@ -1,0 +1,94 @@
+//! What all parts of the service share.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use cresset_gateway::HubInfo;
+use cresset_hub::catalog::Catalog;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::publish::Publisher;
+use cresset_hub::startup::Services;
+use cresset_hub::withdrawal::Withdrawals;
+use cresset_interop::attachment::{ContentKey, Manifest};
+use cresset_network::NetworkHandle;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::StoreError;
+use cresset_provenance::postgres::PostgresError;
+
+use crate::chunks::Layout;
+use crate::config::AttachmentsConfig;
+use crate::directory::{Directory, Item, Kind};
+use crate::standing;
+
+pub(crate) struct Context {
+    pub(crate) config: AttachmentsConfig,
+    pub(crate) log: Arc<LocalLog>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) publisher: Arc<Publisher>,
+    pub(crate) withdrawals: Arc<Withdrawals>,
+    pub(crate) network: NetworkHandle,
+    pub(crate) directory: Arc<Directory>,
+    /// Bytes of chunks that went to other hubs and came from them, and chunks that did not match; since the start.
+    pub(crate) served_bytes: AtomicU64,
+    pub(crate) fetched_bytes: AtomicU64,
+    pub(crate) bad_chunks: AtomicU64,
+}
+
+/// A stored manifest, whoever may read it. It is for the hub's own work, and never served.
+pub(crate) struct Stored {
+    pub(crate) manifest: Manifest,
+    pub(crate) origin: HubId,
+    pub(crate) has_key: bool,
+}
+
+impl Context {
+    pub(crate) fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
+        Self {
+            config: config.clone(),
+            log: hub.log.clone(),
+            catalog: hub.catalog.clone(),
+            publisher: hub.publisher.clone(),
+            withdrawals: hub.withdrawals.clone(),
+            network: hub.sync.network.clone(),
+            directory: Arc::new(Directory::new(config, data_dir)),
+            served_bytes: AtomicU64::default(),
+            fetched_bytes: AtomicU64::default(),
+            bad_chunks: AtomicU64::default(),
+        }
+    }
+
+    /// Fails in a gateway process, which passes the request on to the writer.
+    pub(crate) fn require_writer(&self) -> Result<(), ServiceError> {
+        if self.log.store.is_read_only() { Err(StoreError::from(PostgresError::ReadOnly).into()) } else { Ok(()) }
+    }
+
+    /// The manifest of an attachment that is served.
+    pub(crate) fn stored(&self, id: &ObjectUuid) -> Result<Option<Stored>, StoreError> {
+        let Some(record) = standing::live(&self.log.store, id)? else { return Ok(None) };
+        Ok(self.catalog.open_if_readable(&record.object)?.and_then(|view| {
+            let has_key = ContentKey::from_view(&view).is_some();
+            Some(Stored { manifest: Manifest::from_view(&view)?, origin: record.origin, has_key })
+        }))
+    }
+
+    pub(crate) fn is_held(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        Ok(self.withdrawals.legal_hold(id)?.is_some())
+    }
+
+    /// Makes the file for an upload or a fetch.
+    pub(crate) fn reserve(&self, id: ObjectUuid, kind: Kind, size: u64) -> Result<Item, ServiceError> {
+        self.directory.reserve((id, kind), layout(size)?, &|copy| self.is_held(copy))
+    }
+
+    /// Country and domain of a hub.
+    pub(crate) fn name_of(&self, hub: &HubId) -> String {
+        HubInfo::new(&self.log).name_of(hub).unwrap_or_else(|| hub.to_string())
+    }
+}
+
+/// The layout for the size in a valid manifest.
+pub(crate) fn layout(size: u64) -> Result<Layout, ServiceError> {
+    Layout::of(size).ok_or_else(|| ServiceError::usage(format!("no attachment has {size} bytes")))
+}

@@ -1,0 +1,344 @@
+//! The directory of attachments, and the room in it. The files are the only record: each is named after its UUID and its state.
+//!
+//! Every call blocks.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
+
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::ids::ObjectUuid;
+use parking_lot::Mutex;
+
+use crate::chunks::Layout;
+use crate::config::AttachmentsConfig;
+use crate::file::{self, ContentFile};
+
+/// Extension of the file with the incomplete last chunk of an upload.
+const TAIL: &str = "tail";
+
+/// The state of a file. Of two files with one UUID, the later state counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    /// Being fetched.
+    Partial,
+    /// Fetched; it can be fetched again.
+    Copy,
+    /// Being uploaded.
+    Upload,
+    /// Added at this hub.
+    Own,
+}
+
+impl Kind {
+    const ALL: [Self; 4] = [Self::Partial, Self::Copy, Self::Upload, Self::Own];
+
+    fn extension(self) -> &'static str {
+        match self {
+            Self::Partial => "part",
+            Self::Copy => "copy",
+            Self::Upload => "upload",
+            Self::Own => "own",
+        }
+    }
+
+    pub(crate) fn is_complete(self) -> bool {
+        matches!(self, Self::Copy | Self::Own)
+    }
+
+    /// The file of an attachment in this state.
+    pub(crate) fn path(self, directory: &Path, id: &ObjectUuid) -> PathBuf {
+        directory.join(format!("{}.{}", id.hyphenated(), self.extension()))
+    }
+}
+
+/// The attachments in a directory, which need not exist. Other files are ignored.
+pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, Kind)>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let parse = |name: &str| {
+        let (id, extension) = name.split_once('.')?;
+        let id = ObjectUuid::parse_hyphenated(id).ok().filter(|uuid| uuid.hyphenated() == id)?;
+        Some((id, Kind::ALL.into_iter().find(|it| it.extension() == extension)?))
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        files.extend(entry?.file_name().to_str().and_then(parse));
+    }
+    files.sort_unstable();
+    Ok(files)
+}
+
+/// One file, with the room that it has or will have.
+#[derive(Clone)]
+pub(crate) struct Item {
+    pub(crate) id: ObjectUuid,
+    pub(crate) kind: Kind,
+    /// Length of the complete file.
+    pub(crate) room: u64,
+    /// Content that is stored. It also tells this file from a later one with the same name.
+    stored: Arc<AtomicU64>,
+    used: SystemTime,
+}
+
+impl Item {
+    pub(crate) fn stored(&self) -> u64 {
+        self.stored.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_stored(&self, bytes: u64) {
+        self.stored.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.stored, &other.stored)
+    }
+
+    /// A damaged file counts with its length.
+    fn load(directory: &Path, id: ObjectUuid, kind: Kind) -> io::Result<Self> {
+        let path = kind.path(directory, &id);
+        let metadata = fs::metadata(&path)?;
+        let header = ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.synced()?)));
+        let (room, stored) = header.map_or((metadata.len(), 0), |(layout, synced)| {
+            let stored = if kind.is_complete() { layout.size() } else { layout.bytes_before(synced) };
+            (file::length(layout, layout.count()), stored)
+        });
+        Ok(Self { id, kind, room, stored: Arc::new(AtomicU64::new(stored)), used: metadata.modified()? })
+    }
+}
+
+type Index = BTreeMap<ObjectUuid, Item>;
+
+/// Says whether a legal hold keeps an attachment.
+pub(crate) type IsHeld<'a> = &'a dyn Fn(&ObjectUuid) -> Result<bool, ServiceError>;
+
+/// The directory. Only the hub's writer uses it.
+pub(crate) struct Directory {
+    pub(crate) path: PathBuf,
+    bytes_max: u64,
+    free_bytes_min: u64,
+    /// Loaded on first use.
+    index: Mutex<Option<Index>>,
+    /// What [`Self::room`] said last.
+    room: Mutex<(u64, u64)>,
+    /// Copies that were deleted to make room, since the start.
+    pub(crate) evicted: AtomicU64,
+}
+
+impl Directory {
+    pub(crate) fn new(config: &AttachmentsConfig, data_dir: &Path) -> Self {
+        let AttachmentsConfig { bytes_max, free_bytes_min, .. } = *config;
+        let (index, room, evicted) = Default::default();
+        Self { path: config.directory_in(data_dir), bytes_max, free_bytes_min, index, room, evicted }
+    }
+
+    pub(crate) fn tail_path(&self, id: &ObjectUuid) -> PathBuf {
+        Kind::Upload.path(&self.path, id).with_extension(TAIL)
+    }
+
+    /// An error of the disk, for people.
+    pub(crate) fn error(&self, error: io::Error) -> ServiceError {
+        let message = format!("cannot use the attachments in {}: {error}", self.path.display());
+        match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ServiceError::of(
+                ErrorKind::DiskFull,
+                &Problem::hinted(message, "make room there; what is stored stays"),
+            ),
+            _ => ServiceError::internal(message).hint("check `directory` in `[attachments]`, and its disk"),
+        }
+    }
+
+    pub(crate) fn items(&self) -> Result<Vec<Item>, ServiceError> {
+        self.with_index(|index| Ok(index.values().cloned().collect()))
+    }
+
+    /// The room of own and of fetched content. It never waits for the disk: while that is busy, it repeats its last answer.
+    pub(crate) fn room(&self) -> (u64, u64) {
+        let mut room = self.room.lock();
+        if let Some(index) = self.index.try_lock() {
+            *room = (0, 0);
+            for item in index.iter().flat_map(Index::values) {
+                let sum = if matches!(item.kind, Kind::Own | Kind::Upload) { &mut room.0 } else { &mut room.1 };
+                *sum += item.room;
+            }
+        }
+        *room
+    }
+
+    /// The file of an attachment. It notices one that an operator has deleted, or put back from a backup.
+    pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<Item>, ServiceError> {
+        self.with_index(|index| {
+            let exists = |kind: Kind| kind.path(&self.path, id).try_exists().map_err(|error| self.error(error));
+            if let Some(item) = index.get(id)
+                && exists(item.kind)?
+            {
+                return Ok(Some(item.clone()));
+            }
+            index.remove(id);
+            if exists(Kind::Own)? {
+                index.insert(*id, Item::load(&self.path, *id, Kind::Own).map_err(|error| self.error(error))?);
+            }
+            Ok(index.get(id).cloned())
+        })
+    }
+
+    /// Opens a file, unless it was deleted meanwhile. An incomplete one can be written.
+    pub(crate) fn open(&self, item: &Item) -> io::Result<ContentFile> {
+        let index = self.index.lock();
+        let current = index.as_ref().and_then(|index| index.get(&item.id)).filter(|current| current.is(item));
+        let kind = current.ok_or(io::ErrorKind::NotFound)?.kind;
+        ContentFile::open(&kind.path(&self.path, &item.id), !kind.is_complete())
+    }
+
+    /// Makes the file for an upload or a fetch, and evicts the least recently used copies if that gives it room.
+    pub(crate) fn reserve(
+        &self,
+        (id, kind): (ObjectUuid, Kind),
+        layout: Layout,
+        is_held: IsHeld<'_>,
+    ) -> Result<Item, ServiceError> {
+        self.with_index(|index| {
+            let room = file::length(layout, layout.count());
+            file::create_directory(&self.path).map_err(|error| self.error(error))?;
+            let over_limit = index.values().map(|item| item.room).fold(room, u64::saturating_add);
+            let over_limit = over_limit.saturating_sub(self.bytes_max);
+            let incomplete = index.values().filter(|item| !item.kind.is_complete());
+            let to_come =
+                incomplete.map(|item| item.room.saturating_sub(item.stored())).fold(room, u64::saturating_add);
+            let over_disk = self.shortfall(to_come).map_err(|error| self.error(error))?;
+            let (copies, freed) = least_used(index, over_limit.max(over_disk), is_held)?;
+            if freed < over_limit.max(over_disk) {
+                return Err(self.no_room(room, freed < over_limit));
+            }
+            self.evict(index, &copies)?;
+            let path = kind.path(&self.path, &id);
+            if let Err(error) = ContentFile::create(&path, layout) {
+                // What is left of it would be in the way of the next attempt.
+                let _ = file::remove(&path);
+                return Err(self.error(error));
+            }
+            let item = Item { id, kind, room, stored: Arc::default(), used: SystemTime::now() };
+            index.insert(id, item.clone());
+            Ok(item)
+        })
+    }
+
+    /// Evicts copies while others have taken the space that should stay free.
+    pub(crate) fn relieve(&self, is_held: IsHeld<'_>) -> Result<(), ServiceError> {
+        self.with_index(|index| {
+            if index.is_empty() {
+                return Ok(());
+            }
+            let (copies, _) = least_used(index, self.shortfall(0).map_err(|error| self.error(error))?, is_held)?;
+            self.evict(index, &copies)
+        })
+    }
+
+    /// Fails if the disk has less free space than attachments leave to the log.
+    pub(crate) fn check_margin(&self) -> io::Result<()> {
+        if self.shortfall(0)? == 0 {
+            return Ok(());
+        }
+        let message = format!("less than {} MiB are free (`free_bytes_min`)", self.free_bytes_min >> 20);
+        Err(io::Error::new(io::ErrorKind::StorageFull, message))
+    }
+
+    /// Makes a synced upload own content, or a synced fetch a copy.
+    pub(crate) fn complete(&self, item: &Item) -> Result<(), ServiceError> {
+        self.with_index(|index| {
+            let current = index.get_mut(&item.id).filter(|current| current.is(item));
+            let current = current.ok_or_else(|| ServiceError::not_found("the content"))?;
+            let kind = if matches!(current.kind, Kind::Upload | Kind::Own) { Kind::Own } else { Kind::Copy };
+            let path = kind.path(&self.path, &item.id);
+            fs::rename(current.kind.path(&self.path, &item.id), &path).map_err(|error| self.error(error))?;
+            (current.kind, current.used) = (kind, SystemTime::now());
+            file::sync_parent(&path).map_err(|error| self.error(error))
+        })
+    }
+
+    /// Records that a copy was read.
+    pub(crate) fn touch(&self, id: &ObjectUuid) {
+        let mut index = self.index.lock();
+        if let Some(item) = index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.kind == Kind::Copy) {
+            item.used = SystemTime::now();
+            // It only decides the order of eviction after a restart.
+            let _ = File::open(item.kind.path(&self.path, id)).and_then(|file| file.set_modified(item.used));
+        }
+    }
+
+    /// Deletes the files of an attachment, and says whether there were any.
+    pub(crate) fn remove(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        self.with_index(|index| self.remove_from(index, id))
+    }
+
+    fn remove_from(&self, index: &mut Index, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        // The tail goes first, because nothing would find it alone.
+        let paths = std::iter::once(self.tail_path(id)).chain(Kind::ALL.map(|kind| kind.path(&self.path, id)));
+        let mut is_removed = false;
+        for path in paths {
+            is_removed |= file::remove(&path).map_err(|error| self.error(error))?;
+        }
+        index.remove(id);
+        if is_removed {
+            file::sync_parent(&self.tail_path(id)).map_err(|error| self.error(error))?;
+        }
+        Ok(is_removed)
+    }
+
+    fn evict(&self, index: &mut Index, copies: &[ObjectUuid]) -> Result<(), ServiceError> {
+        for id in copies {
+            self.remove_from(index, id)?;
+            self.evicted.fetch_add(1, Ordering::Relaxed);
+            tracing::info!(object = %id.hyphenated(), "the copy of an attachment was deleted to make room");
+        }
+        Ok(())
+    }
+
+    /// What the disk lacks to take more bytes and keep its margin.
+    fn shortfall(&self, bytes: u64) -> io::Result<u64> {
+        let disk = rustix::fs::statvfs(&self.path)?;
+        Ok(bytes.saturating_add(self.free_bytes_min).saturating_sub(disk.f_bavail.saturating_mul(disk.f_frsize)))
+    }
+
+    fn no_room(&self, room: u64, is_over_limit: bool) -> ServiceError {
+        let (cause, hint) = if is_over_limit {
+            (format!("attachments may take {} MiB", self.bytes_max >> 20), "raise `bytes_max` in `[attachments]`")
+        } else {
+            let cause = format!("{} MiB of the disk must stay free", self.free_bytes_min >> 20);
+            (cause, "make room on the disk, or set another `directory` in `[attachments]`")
+        };
+        let message = format!("there is no room for {} MiB: {cause}", room.div_ceil(1 << 20));
+        ServiceError::of(ErrorKind::DiskFull, &Problem::hinted(message, hint))
+    }
+
+    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
+        let mut index = self.index.lock();
+        if index.is_none() {
+            let load = |(id, kind)| Item::load(&self.path, id, kind).map(|item| (id, item));
+            let loaded = files(&self.path).and_then(|files| files.into_iter().map(load).collect::<io::Result<Index>>());
+            *index = Some(loaded.map_err(|error| self.error(error))?);
+        }
+        work(index.get_or_insert_default())
+    }
+}
+
+/// The copies to evict for this many bytes, or all that may be; and the bytes that they free.
+fn least_used(index: &Index, bytes: u64, is_held: IsHeld<'_>) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
+    let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == Kind::Copy));
+    copies.sort_by_key(|item| item.used);
+    let (mut chosen, mut freed) = (Vec::new(), 0);
+    for item in copies {
+        if freed < bytes && !is_held(&item.id)? {
+            chosen.push(item.id);
+            freed += item.room;
+        }
+    }
+    Ok((chosen, freed))
+}

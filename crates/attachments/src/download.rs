@@ -1,0 +1,106 @@
+//! Reading content as plaintext.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use cresset_hub::error::ServiceError;
+use cresset_interop::attachment::{ContentKey, Manifest};
+use futures::StreamExt;
+use futures::stream::BoxStream;
+
+use crate::chunks::{self, CHUNK_BYTES, Cipher, Place};
+use crate::context::{Context, layout};
+use crate::directory::{Item, Kind};
+use crate::file::{ContentFile, is_damage};
+use crate::standing;
+
+/// Chunks in memory for one download.
+const READ_AHEAD: usize = 3;
+
+/// The content of an attachment that is here, opened for one reader.
+pub struct Content {
+    /// What the reader sees of its manifest.
+    pub manifest: Manifest,
+    context: Arc<Context>,
+    kind: Kind,
+    file: ContentFile,
+    cipher: Cipher,
+}
+
+impl Content {
+    pub(crate) fn open(
+        context: Arc<Context>,
+        item: &Item,
+        manifest: Manifest,
+        key: &ContentKey,
+    ) -> Result<Self, ServiceError> {
+        let (directory, layout) = (context.directory.clone(), layout(manifest.size)?);
+        let file = match directory.open(item) {
+            Ok(file) if file.layout == layout => file,
+            Err(error) if !is_damage(&error) => return Err(directory.error(error)),
+            _ => return Err(damaged(&context, &manifest, item.kind, "its header")),
+        };
+        let cipher = Cipher::new(key, manifest.id, layout).map_err(ServiceError::internal)?;
+        directory.touch(&item.id);
+        Ok(Self { manifest, context, kind: item.kind, file, cipher })
+    }
+
+    /// The plaintext of a range of bytes, as far as that lies within the content. Each piece is authenticated before it is yielded.
+    ///
+    /// It fails at a damaged chunk, and as soon as the attachment is withdrawn. Stop at the first error.
+    pub fn read(self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, ServiceError>> {
+        let (start, end, content) = (range.start, range.end.min(self.manifest.size), Arc::new(self));
+        let numbers = if start < end { start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES) } else { 0..0 };
+        let read = move |number: u64| {
+            let content = content.clone();
+            let reading = tokio::task::spawn_blocking(move || {
+                let (chunk, first) = (content.chunk(number as u32)?, number * CHUNK_BYTES);
+                Ok(chunk.slice(start.saturating_sub(first) as usize..(end - first).min(chunk.len() as u64) as usize))
+            });
+            async move { reading.await.unwrap_or_else(|error| Err(ServiceError::internal(error))) }
+        };
+        futures::stream::iter(numbers).map(read).buffered(READ_AHEAD).boxed()
+    }
+
+    fn chunk(&self, number: u32) -> Result<Bytes, ServiceError> {
+        if standing::live(&self.context.log.store, &self.manifest.id)?.is_none() {
+            return Err(ServiceError::not_found_text("the attachment was withdrawn"));
+        }
+        let mut chunk = match self.file.chunk(number) {
+            Err(error) if !is_damage(&error) => return Err(self.context.directory.error(error)),
+            chunk => chunk.unwrap_or_default(),
+        };
+        match self.cipher.open(Place::Chunk(number), &mut chunk) {
+            Some(content) => Ok(Bytes::from(chunk).slice(content)),
+            None => Err(self.fault(number)),
+        }
+    }
+
+    /// Tells a chunk that its origin encrypted wrongly from one that this disk has damaged.
+    fn fault(&self, number: u32) -> ServiceError {
+        let stored = self.file.digests().and_then(|digests| Ok((digests, self.file.chunk(number)?)));
+        let is_as_published = stored.is_ok_and(|(digests, chunk)| {
+            chunks::root(&digests) == self.manifest.root && chunks::is_listed(&digests, number, &chunk)
+        });
+        if !is_as_published {
+            return damaged(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));
+        }
+        ServiceError::integrity(format!(
+            "chunk {number} of the attachment was not encrypted with the key in its manifest"
+        ))
+        .hint("ask its origin to withdraw it and to add the file again")
+    }
+}
+
+/// A damaged copy is deleted, so that it can be fetched again, unless a legal hold keeps it.
+fn damaged(context: &Context, manifest: &Manifest, kind: Kind, part: &str) -> ServiceError {
+    let is_free = kind == Kind::Copy && context.is_held(&manifest.id) == Ok(false);
+    let hint = if is_free && context.directory.remove(&manifest.id).is_ok() {
+        "the copy was deleted; ask for it again"
+    } else {
+        "check the disk; a backup has the files of own attachments in attachments/"
+    };
+    ServiceError::integrity(format!("the file of attachment {} is damaged in {part}", manifest.id.hyphenated()))
+        .hint(hint)
+}

@@ -1,0 +1,258 @@
+//! Fetches content from its origin, and goes on after any interruption. A fetch exists as long as its partial file does.
+
+mod turn;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use cresset_hub::error::ServiceError;
+use cresset_network::{AttachmentPiece, Refusal, RequestError, STREAMS_PER_HUB_MAX};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::{JoinSet, block_in_place};
+use tokio_util::sync::CancellationToken;
+
+use self::turn::Interruption;
+use crate::context::{Context, Stored};
+use crate::directory::{Item, Kind};
+use crate::file;
+use crate::status::Availability;
+
+/// Fetches that run, wait or have failed.
+const FETCHES_MAX: usize = 4_096;
+/// Fetches that receive at a time, from all hubs.
+const RECEIVING_MAX: usize = 6;
+/// How often a piece that does not match is fetched again.
+const RETRIES_MAX: u32 = 3;
+/// The pause after an interruption. It doubles until the fetch makes progress.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long a failed fetch keeps its room.
+const FAILED_KEPT_S: u64 = 86_400;
+
+struct Fetch {
+    item: Item,
+    cancel: CancellationToken,
+    is_started: bool,
+    problem: Option<Problem>,
+    failed_at: Option<UnixSeconds>,
+}
+
+pub(crate) struct Fetches {
+    context: Arc<Context>,
+    all: Mutex<BTreeMap<ObjectUuid, Fetch>>,
+    /// Held while a fetch is begun or ended, so that its file and its entry change together.
+    changing: Mutex<()>,
+    queued: Notify,
+    /// Fetches take turns at the streams to each origin.
+    streams: Mutex<BTreeMap<HubId, Arc<Semaphore>>>,
+    receiving: Semaphore,
+}
+
+impl Fetches {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        let (all, changing, queued, streams) = Default::default();
+        Self { context, all, changing, queued, streams, receiving: Semaphore::new(RECEIVING_MAX) }
+    }
+
+    /// Begins a fetch, or continues one that has failed. It blocks.
+    pub(crate) fn begin(&self, id: ObjectUuid, size: u64) -> Result<(), ServiceError> {
+        let _changing = self.changing.lock();
+        let item = match self.context.directory.find(&id)? {
+            Some(item) if item.kind != Kind::Partial => return Ok(()),
+            Some(_) if self.all.lock().get(&id).is_some_and(|fetch| fetch.failed_at.is_none()) => return Ok(()),
+            Some(item) => item,
+            None if self.all.lock().len() >= FETCHES_MAX => {
+                let error = ServiceError::not_yet(format!("{FETCHES_MAX} attachments are being fetched already"));
+                return Err(error.hint("wait for some, or end them with `cresset attachment drop`"));
+            }
+            None => self.context.reserve(id, Kind::Partial, size)?,
+        };
+        self.queue(item);
+        Ok(())
+    }
+
+    /// Continues the fetches that a restart has interrupted, and deletes those that failed a day ago. It blocks.
+    pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
+        let (_changing, now) = (self.changing.lock(), self.context.log.now());
+        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == Kind::Partial) {
+            let failed_at = self.all.lock().get(&item.id).map(|fetch| fetch.failed_at);
+            match failed_at {
+                None => self.queue(item),
+                Some(Some(at)) if at.0 + FAILED_KEPT_S <= now.0 => drop(self.remove(&item.id)?),
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the fetch of an attachment and deletes its files. Says whether there were any. It blocks.
+    pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        let _changing = self.changing.lock();
+        self.remove(id)
+    }
+
+    /// How far the fetch of a partial file is.
+    pub(crate) fn progress(&self, item: &Item) -> Availability {
+        let (all, bytes) = (self.all.lock(), item.stored());
+        match all.get(&item.id) {
+            Some(Fetch { failed_at: Some(_), problem: Some(problem), .. }) => {
+                Availability::Failed { bytes, problem: problem.clone() }
+            }
+            fetch => Availability::Fetching { bytes, problem: fetch.and_then(|fetch| fetch.problem.clone()) },
+        }
+    }
+
+    /// How many go on, and how many have failed.
+    pub(crate) fn counts(&self) -> (u64, u64) {
+        let all = self.all.lock();
+        let failed = all.values().filter(|fetch| fetch.failed_at.is_some()).count();
+        ((all.len() - failed) as u64, failed as u64)
+    }
+
+    /// Runs the fetches until it is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut running = JoinSet::new();
+        loop {
+            for (item, cancel) in self.take_queued() {
+                running.spawn(cancel.run_until_cancelled_owned(self.clone().fetch(item)));
+            }
+            tokio::select! {
+                () = self.queued.notified() => {}
+                Some(_) = running.join_next() => {}
+            }
+        }
+    }
+
+    fn queue(&self, item: Item) {
+        let fetch = Fetch { item, cancel: CancellationToken::new(), is_started: false, problem: None, failed_at: None };
+        if let Some(replaced) = self.all.lock().insert(fetch.item.id, fetch) {
+            replaced.cancel.cancel();
+        }
+        self.queued.notify_one();
+    }
+
+    fn take_queued(&self) -> Vec<(Item, CancellationToken)> {
+        let mut queued = Vec::new();
+        for fetch in self.all.lock().values_mut().filter(|fetch| !fetch.is_started) {
+            fetch.is_started = true;
+            queued.push((fetch.item.clone(), fetch.cancel.clone()));
+        }
+        queued
+    }
+
+    fn remove(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        if let Some(fetch) = self.all.lock().remove(id) {
+            fetch.cancel.cancel();
+        }
+        self.context.directory.remove(id)
+    }
+
+    /// Changes the entry of a fetch, unless another fetch has taken its place.
+    fn update(&self, item: &Item, change: impl FnOnce(&mut Fetch)) {
+        if let Some(fetch) = self.all.lock().get_mut(&item.id).filter(|fetch| fetch.item.is(item)) {
+            change(fetch);
+        }
+    }
+
+    async fn fetch(self: Arc<Self>, item: Item) {
+        let outcome = self.persist(&item).await;
+        let object = item.id.hyphenated();
+        match outcome.and_then(|()| block_in_place(|| self.complete(&item))) {
+            Ok(()) => tracing::info!(object, "an attachment was fetched"),
+            Err(problem) => {
+                tracing::warn!(object, error = problem.message, "an attachment cannot be fetched");
+                let now = self.context.log.now();
+                self.update(&item, |fetch| (fetch.problem, fetch.failed_at) = (Some(problem), Some(now)));
+            }
+        }
+    }
+
+    fn complete(&self, item: &Item) -> Result<(), Problem> {
+        let _changing = self.changing.lock();
+        self.context.directory.complete(item).map_err(|error| error.problem())?;
+        self.all.lock().remove(&item.id);
+        Ok(())
+    }
+
+    /// Takes turns until all chunks are stored, or there is no hope.
+    async fn persist(&self, item: &Item) -> Result<(), Problem> {
+        let stored = block_in_place(|| self.context.stored(&item.id));
+        let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
+        let stored = stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))?;
+        let (mut pause, mut mismatches) = (PAUSE_MIN, Mismatches::default());
+        loop {
+            let before = item.stored();
+            let interruption = match self.take_turn(item, &stored).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => continue,
+                Err(interruption) => interruption,
+            };
+            let problem = self.judge(interruption, &stored.origin, &mut mismatches)?;
+            self.update(item, |fetch| fetch.problem = Some(problem));
+            pause = if item.stored() > before { PAUSE_MIN } else { pause };
+            tokio::time::sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    async fn take_turn(&self, item: &Item, stored: &Stored) -> Result<bool, Interruption> {
+        let new = || Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX));
+        let streams = self.streams.lock().entry(stored.origin).or_insert_with(new).clone();
+        // Neither semaphore is ever closed.
+        let _stream = streams.acquire().await;
+        let _receiving = self.receiving.acquire().await;
+        turn::take(&self.context, item, stored, &|| self.update(item, |fetch| fetch.problem = None)).await
+    }
+
+    /// Why the fetch waits; as an error, why it gives up.
+    fn judge(
+        &self,
+        interruption: Interruption,
+        origin: &HubId,
+        mismatches: &mut Mismatches,
+    ) -> Result<Problem, Problem> {
+        let origin = self.context.name_of(origin);
+        match interruption {
+            Interruption::Mismatch(piece) => {
+                self.context.bad_chunks.fetch_add(1, Ordering::Relaxed);
+                let what = match piece {
+                    AttachmentPiece::Digests => "the list of chunks".to_owned(),
+                    AttachmentPiece::Chunk(number) => format!("chunk {number}"),
+                };
+                let message = format!("{what} from {origin} does not match the manifest");
+                if mismatches.note(piece) <= RETRIES_MAX {
+                    return Ok(Problem::new(message));
+                }
+                let hint = format!("ask the operators of {origin} to run `cresset log fsck`");
+                Err(Problem::hinted(format!("{message}, although it was fetched again {RETRIES_MAX} times"), hint))
+            }
+            Interruption::Peer(RequestError::Refused(Refusal::NotFound | Refusal::NotAllowed | Refusal::Invalid)) => {
+                let hint = "it may have been withdrawn, or this hub may be suspended or blocked there";
+                Err(Problem::hinted(format!("{origin} does not serve the attachment to this hub"), hint))
+            }
+            Interruption::Peer(error) => Ok(Problem::new(format!("waiting for {origin}: {error}"))),
+            Interruption::Disk(error) if file::is_damage(&error) || error.kind() == std::io::ErrorKind::NotFound => {
+                let hint = "`cresset attachment drop` deletes it; then fetch it again";
+                Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))
+            }
+            Interruption::Disk(error) => Ok(self.context.directory.error(error).problem()),
+        }
+    }
+}
+
+/// The piece that did not match last, and how often in a row.
+#[derive(Default)]
+struct Mismatches(Option<(AttachmentPiece, u32)>);
+
+impl Mismatches {
+    fn note(&mut self, piece: AttachmentPiece) -> u32 {
+        let count = self.0.filter(|(last, _)| *last == piece).map_or(1, |(_, count)| count + 1);
+        self.0 = Some((piece, count));
+        count
+    }
+}

@@ -1,0 +1,129 @@
+//! One stream's worth of a fetch. Nothing is stored that the manifest's root does not cover.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use cresset_network::{
+    AttachmentPiece, AttachmentRequest, AttachmentStream, CHUNKS_PER_REQUEST_MAX, ChunkRange, RequestError,
+};
+use tokio::task::block_in_place;
+
+use crate::chunks;
+use crate::context::{Context, Stored};
+use crate::directory::Item;
+use crate::file::ContentFile;
+use crate::writer::{ChunkWriter, WriteError};
+
+/// After this time a fetch asks for nothing more and queues again, so that a small file does not wait for a large one.
+const TURN: Duration = Duration::from_secs(30);
+
+/// Why a turn ended early.
+pub(super) enum Interruption {
+    Peer(RequestError),
+    Mismatch(AttachmentPiece),
+    Disk(io::Error),
+}
+
+impl From<RequestError> for Interruption {
+    fn from(error: RequestError) -> Self {
+        Self::Peer(error)
+    }
+}
+
+impl From<io::Error> for Interruption {
+    fn from(error: io::Error) -> Self {
+        Self::Disk(error)
+    }
+}
+
+impl From<WriteError> for Interruption {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::BadChunk(number) => Self::Mismatch(AttachmentPiece::Chunk(number)),
+            WriteError::Disk(error) => Self::Disk(error),
+        }
+    }
+}
+
+/// Fetches what a partial file lacks, and says whether it is complete. `on_answer` is called when the first chunk arrives.
+pub(super) async fn take(
+    context: &Context,
+    item: &Item,
+    Stored { manifest, origin, .. }: &Stored,
+    on_answer: &(dyn Fn() + Sync),
+) -> Result<bool, Interruption> {
+    let mut stream = context.network.fetch_attachments(*origin).await?;
+    let file = block_in_place(|| context.directory.check_margin().and_then(|()| context.directory.open(item)))?;
+    let (layout, file, object) = (file.layout, Arc::new(file), manifest.id);
+    if layout.size() != manifest.size {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "it has another size than the manifest").into());
+    }
+    let digests =
+        Arc::new(digests(&mut stream, &file, &AttachmentRequest { object, chunks: None }, &manifest.root).await?);
+    let first = block_in_place(|| file.recover(|number, chunk| Ok(chunks::is_listed(&digests, number, &chunk))))?;
+    item.set_stored(layout.bytes_before(first));
+
+    let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first);
+    let receiving = async {
+        let (mut asked, end) = (first, Instant::now() + TURN);
+        for number in first..layout.count() {
+            // The next request is on its way while one is answered.
+            while asked < layout.count() && asked - number <= CHUNKS_PER_REQUEST_MAX && Instant::now() < end {
+                let count = CHUNKS_PER_REQUEST_MAX.min(layout.count() - asked);
+                // If the origin has ended the stream, the answer says why.
+                let _ =
+                    stream.ask(&AttachmentRequest { object, chunks: Some(ChunkRange { first: asked, count }) }).await;
+                asked += count;
+            }
+            if number == asked {
+                break;
+            }
+            let (chunk, digests) = (stream.piece(layout.sealed_bytes(number)).await?, digests.clone());
+            context.fetched_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            if number == first {
+                on_answer();
+            }
+            let write = move |file: &ContentFile| match chunks::is_listed(&digests, number, &chunk) {
+                true => file.write_chunk(number, &chunk).map_err(WriteError::Disk),
+                false => Err(WriteError::BadChunk(number)),
+            };
+            writer.push(write).await?;
+        }
+        Ok::<_, Interruption>(())
+    };
+    let received = receiving.await;
+    let written = writer.finish().await;
+    let written = match (received, written) {
+        // Of two errors, the one about the earlier chunk counts.
+        (Ok(()) | Err(Interruption::Peer(_)), Err(error)) => return Err(error.into()),
+        (Err(interruption), _) => return Err(interruption),
+        (Ok(()), Ok(written)) => written,
+    };
+    stream.close().await;
+    Ok(written == layout.count())
+}
+
+/// The digests of all chunks: those in the file if they match the root, else the origin's.
+async fn digests(
+    stream: &mut AttachmentStream,
+    file: &ContentFile,
+    request: &AttachmentRequest,
+    root: &[u8; 32],
+) -> Result<Vec<u8>, Interruption> {
+    if let Some(stored) = block_in_place(|| file.digests().ok().filter(|stored| chunks::root(stored) == *root)) {
+        return Ok(stored);
+    }
+    // If the origin has ended the stream, the answer says why.
+    let _ = stream.ask(request).await;
+    let digests = stream.piece(file.layout.digests_bytes()).await?;
+    block_in_place(|| {
+        if chunks::root(&digests) != *root {
+            return Err(Interruption::Mismatch(AttachmentPiece::Digests));
+        }
+        // Chunks that were checked against other digests do not count.
+        Ok(file.truncate(0).and_then(|()| file.write_digests(0, &digests))?)
+    })?;
+    Ok(digests)
+}

@@ -1,0 +1,145 @@
+//! The file of one attachment: a header, the digests of all chunks, and the encrypted chunks. Every call blocks.
+//!
+//! The header has a magic number, the size of the content, and how many chunks are known to be on disk.
+
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::Path;
+
+use crate::chunks::{DIGEST_BYTES, Layout};
+
+const MAGIC: [u8; 8] = *b"CRSTATT1";
+const SIZE_AT: u64 = 8;
+const SYNCED_AT: u64 = 16;
+const HEADER_BYTES: u64 = 24;
+
+/// An open file.
+pub(crate) struct ContentFile {
+    file: File,
+    pub(crate) layout: Layout,
+}
+
+/// Length of a file with this many chunks.
+pub(crate) fn length(layout: Layout, chunks: u32) -> u64 {
+    HEADER_BYTES + layout.digests_bytes() as u64 + layout.sealed_before(chunks)
+}
+
+/// Makes a directory that only the hub's user can enter, unless it exists.
+pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    sync_parent(path)
+}
+
+/// Makes it durable that a file was made, renamed or deleted.
+pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+/// Deletes a file, and says whether there was one.
+pub(crate) fn remove(path: &Path) -> io::Result<bool> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        removed => removed.map(|()| true),
+    }
+}
+
+/// Whether an error means that a file is not as it was written.
+pub(crate) fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+}
+
+impl ContentFile {
+    /// Makes a durable file without chunks.
+    pub(crate) fn create(path: &Path, layout: Layout) -> io::Result<()> {
+        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        file.write_all_at(&[MAGIC, layout.size().to_be_bytes(), [0; 8]].concat(), 0)?;
+        file.set_len(length(layout, 0))?;
+        file.sync_all()?;
+        sync_parent(path)
+    }
+
+    pub(crate) fn open(path: &Path, is_writable: bool) -> io::Result<Self> {
+        let file = File::options().read(true).write(is_writable).open(path)?;
+        let (magic, size) = (word(&file, 0)?, u64::from_be_bytes(word(&file, SIZE_AT)?));
+        let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged");
+        Ok(Self { file, layout: Layout::of(size).filter(|_| magic == MAGIC).ok_or_else(damaged)? })
+    }
+
+    /// Chunks that were synced. More may follow.
+    pub(crate) fn synced(&self) -> io::Result<u32> {
+        Ok(u64::from_be_bytes(word(&self.file, SYNCED_AT)?).min(self.layout.count().into()) as u32)
+    }
+
+    /// Syncs the file, and then records that this many chunks are there.
+    pub(crate) fn sync(&self, chunks: u32) -> io::Result<()> {
+        self.file.sync_data()?;
+        self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)
+    }
+
+    /// Durably drops all but the first chunks.
+    pub(crate) fn truncate(&self, chunks: u32) -> io::Result<()> {
+        if self.synced()? > chunks {
+            self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)?;
+            self.file.sync_data()?;
+        }
+        self.file.set_len(length(self.layout, chunks))?;
+        self.sync(chunks)
+    }
+
+    /// The number of chunks after an interruption: those that were synced, and those behind them that `keep` finds intact. The rest is
+    /// dropped.
+    pub(crate) fn recover(&self, mut keep: impl FnMut(u32, Vec<u8>) -> io::Result<bool>) -> io::Result<u32> {
+        let (mut chunks, bytes) = (self.synced()?, self.file.metadata()?.len());
+        if bytes == length(self.layout, chunks) {
+            return Ok(chunks);
+        }
+        if bytes < length(self.layout, chunks) {
+            // Somebody has cut the file short.
+            chunks = 0;
+        }
+        while chunks < self.layout.count()
+            && bytes >= length(self.layout, chunks + 1)
+            && keep(chunks, self.chunk(chunks)?)?
+        {
+            chunks += 1;
+        }
+        self.truncate(chunks)?;
+        Ok(chunks)
+    }
+
+    /// An encrypted chunk.
+    pub(crate) fn chunk(&self, number: u32) -> io::Result<Vec<u8>> {
+        self.read(length(self.layout, number), self.layout.sealed_bytes(number))
+    }
+
+    pub(crate) fn write_chunk(&self, number: u32, sealed: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(sealed, length(self.layout, number))
+    }
+
+    /// The digests of all chunks.
+    pub(crate) fn digests(&self) -> io::Result<Vec<u8>> {
+        self.read(HEADER_BYTES, self.layout.digests_bytes())
+    }
+
+    /// Writes the digests from that of one chunk on.
+    pub(crate) fn write_digests(&self, first: u32, digests: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(digests, HEADER_BYTES + u64::from(first) * DIGEST_BYTES as u64)
+    }
+
+    fn read(&self, at: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut read = vec![0; bytes];
+        self.file.read_exact_at(&mut read, at)?;
+        Ok(read)
+    }
+}
+
+fn word(file: &File, at: u64) -> io::Result<[u8; 8]> {
+    let mut word = [0; 8];
+    file.read_exact_at(&mut word, at)?;
+    Ok(word)
+}

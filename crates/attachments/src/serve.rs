@@ -1,0 +1,141 @@
+//! Serves own content to the hubs that were given its key (`protocol-spec/20-attachments.md`, 20.3).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use cresset_network::{AttachmentPiece, AttachmentSource, Refusal};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::log::fetch::FetchShare;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::suite::Suite;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use crate::context::Context;
+use crate::directory::Kind;
+use crate::file::ContentFile;
+use crate::standing;
+
+/// Names the Fetch records among those that are logged once.
+const FETCH_TOPIC: &str = "attachment-fetch";
+/// Hubs and attachments that are remembered as logged.
+const LOGGED_MAX: usize = 4_096;
+/// The longest wait for the rate limit. A receiver gives up after 30 s of silence.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+/// What may be sent at once after a pause, so that coarse timers do not lower the rate.
+const BURST: Duration = Duration::from_millis(50);
+
+pub(crate) struct Server {
+    context: Arc<Context>,
+    /// Hubs that were given the key of an attachment, and have their Fetch record.
+    logged: Mutex<BTreeSet<(ObjectUuid, HubId)>>,
+    /// When the rate limit lets the next piece go.
+    next_turn: Mutex<Instant>,
+}
+
+impl Server {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        Self { context, logged: Mutex::default(), next_turn: Mutex::new(Instant::now()) }
+    }
+
+    /// Decides anew for every piece, so that a withdrawal, a suspension or a stop ends a transfer at once.
+    fn authorise(&self, hub: HubId, id: ObjectUuid) -> Result<(), Refusal> {
+        let Context { log, publisher, .. } = &*self.context;
+        // A restored disk may hold what was withdrawn since, and lack what was published.
+        if !log.writer.status().gate_open {
+            return Err(Refusal::Busy);
+        }
+        let (membership, record) = (log.membership.snapshot(), standing::live(&log.store, &id).map_err(failed)?);
+        let is_served =
+            record.is_some_and(|it| it.origin == log.me && it.retain_until.is_none_or(|end| end > log.now()));
+        let is_logged = self.logged.lock().contains(&(id, hub));
+        if !is_served
+            || !membership.may_receive(&hub)
+            || !(is_logged || publisher.key_holders(&id).map_err(failed)?.contains(&hub))
+        {
+            return Err(Refusal::NotFound);
+        }
+        if membership.stopped.is_some() { Err(Refusal::Busy) } else { Ok(()) }
+    }
+
+    fn log_fetch(&self, hub: HubId, object: ObjectUuid) -> Result<(), Refusal> {
+        if self.logged.lock().contains(&(object, hub)) {
+            return Ok(());
+        }
+        let share = FetchShare { kind: KindTag, suite: Suite::Hybrid2026, object, hub };
+        // An auditor takes a record behind the withdrawal for a violation.
+        self.context.withdrawals.between_orders(|| {
+            self.authorise(hub, object)?;
+            self.context.log.log_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| Refusal::Busy)
+        })?;
+        let mut logged = self.logged.lock();
+        if logged.len() >= LOGGED_MAX {
+            logged.clear();
+        }
+        logged.insert((object, hub));
+        Ok(())
+    }
+
+    /// The receiver checks every piece, so it is not hashed here.
+    fn read(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Vec<u8>, Refusal> {
+        self.authorise(hub, id)?;
+        let file = ContentFile::open(&Kind::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
+        let bytes = match piece {
+            AttachmentPiece::Digests => file.digests(),
+            AttachmentPiece::Chunk(number) if number < file.layout.count() => file.chunk(number),
+            AttachmentPiece::Chunk(_) => return Err(Refusal::Invalid),
+        };
+        let bytes = bytes.map_err(failed)?;
+        self.log_fetch(hub, id)?;
+        Ok(bytes)
+    }
+
+    /// How long a piece waits for the rate limit.
+    fn take_turn(&self, bytes: usize) -> Result<Duration, Refusal> {
+        let Some(rate) = self.context.config.bytes_per_s else { return Ok(Duration::ZERO) };
+        let (mut next, now) = (self.next_turn.lock(), Instant::now());
+        let wait = next.saturating_duration_since(now + BURST);
+        if wait > WAIT_MAX {
+            return Err(Refusal::Busy);
+        }
+        *next = now.max(*next) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+        Ok(wait)
+    }
+
+    async fn answer(self: Arc<Self>, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Vec<u8>, Refusal> {
+        let server = self.clone();
+        let bytes = spawn_blocking(move || server.read(hub, id, piece)).await.map_err(failed)??;
+        let wait = self.take_turn(bytes.len())?;
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+            let server = self.clone();
+            spawn_blocking(move || server.authorise(hub, id)).await.map_err(failed)??;
+        }
+        if piece != AttachmentPiece::Digests {
+            self.context.served_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        }
+        Ok(bytes)
+    }
+}
+
+impl AttachmentSource for Server {
+    fn piece(
+        self: Arc<Self>,
+        hub: HubId,
+        object: ObjectUuid,
+        piece: AttachmentPiece,
+    ) -> BoxFuture<'static, Result<Vec<u8>, Refusal>> {
+        self.answer(hub, object, piece).boxed()
+    }
+}
+
+/// Receivers ask again every few seconds, so this is no warning: status and `doctor` report missing content.
+fn failed(error: impl std::fmt::Display) -> Refusal {
+    tracing::debug!(%error, "an attachment cannot be served");
+    Refusal::Failed
+}

@@ -1,0 +1,218 @@
+//! The service that commands, the HTTPS gateway and the console call.
+
+use std::cmp::Reverse;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cresset_gateway::Gateway;
+use cresset_hub::access::{AuthorisedManifest, ObjectHandle, Query, Reader, Term};
+use cresset_hub::error::ServiceError;
+use cresset_hub::startup::Services;
+use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
+use cresset_protocol::ids::ObjectUuid;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::AttachmentsConfig;
+use crate::context::Context;
+use crate::directory::Kind;
+use crate::download::Content;
+use crate::fetch::Fetches;
+use crate::serve::Server;
+use crate::status::{Attachment, Availability, Damage, Figures, Selection};
+use crate::upkeep::Upkeep;
+use crate::upload::Uploads;
+
+/// The attachments of a hub. A process must have only one, and [run](Gateway::run) it: that fetches, serves and erases.
+///
+/// Every method blocks. An attachment that is absent, withdrawn or hidden from the reader is
+/// [not found](cresset_hub::error::ErrorKind::NotFound). In a gateway process, calls fail as
+/// [read-only](cresset_hub::error::ErrorKind::ReadOnly), so that they are passed on to the writer.
+pub struct Attachments {
+    pub(crate) context: Arc<Context>,
+    fetches: Arc<Fetches>,
+    uploads: Arc<Uploads>,
+    pub(crate) upkeep: Arc<Upkeep>,
+}
+
+impl Attachments {
+    /// The service of a running hub. It does not touch the disk yet.
+    pub fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
+        let context = Arc::new(Context::new(hub, config, data_dir));
+        let (fetches, uploads) = (Arc::new(Fetches::new(context.clone())), Arc::new(Uploads::new(context.clone())));
+        let missing = AtomicU64::default();
+        let upkeep = Upkeep { context: context.clone(), fetches: fetches.clone(), uploads: uploads.clone(), missing };
+        Self { context, fetches, uploads, upkeep: Arc::new(upkeep) }
+    }
+
+    /// Adds content.
+    pub fn uploads(&self) -> &Arc<Uploads> {
+        &self.uploads
+    }
+
+    /// Where the content is kept.
+    pub fn directory(&self) -> &Path {
+        &self.context.directory.path
+    }
+
+    /// The attachments that a reader sees, newest first.
+    pub fn list(&self, reader: &Reader<'_>, selection: Selection) -> Result<Vec<Attachment>, ServiceError> {
+        self.context.require_writer()?;
+        let reader = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE);
+        let terms = Vec::from_iter(selection.about.map(|about| vec![Term::Element(about)]));
+        let (query, mut handles) = (Query { terms, ..Query::default() }, Vec::new());
+        for listed in reader.list(&query) {
+            // An attachment has its own UUID as an element, too.
+            handles.extend(Some(listed?.handle).filter(|handle| Some(handle.object.uuid) != selection.about));
+        }
+        handles.sort_by_key(|handle| Reverse((handle.stored, handle.object.uuid)));
+        let mut listed = Vec::new();
+        for handle in handles.iter().skip(selection.skip).take(selection.limit) {
+            if let Some(shown) = reader.manifest(handle)? {
+                listed.push(self.describe(handle, shown)?);
+            }
+        }
+        Ok(listed)
+    }
+
+    /// One attachment, with the progress of its fetch.
+    pub fn status(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
+        let (handle, shown) = self.find(reader, id)?;
+        self.describe(&handle, shown)
+    }
+
+    /// Starts to fetch the content, unless it is here or on its way; a fetch that has failed is continued. It does not wait.
+    ///
+    /// Fails if the key is withheld, if own content is missing, and if there is no room.
+    pub fn fetch(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
+        let (handle, shown) = self.find(reader, id)?;
+        match self.availability(&handle, &shown)? {
+            Availability::Here | Availability::Fetching { .. } => {}
+            Availability::Absent | Availability::Failed { .. } => self.fetches.begin(*id, shown.manifest.size)?,
+            other => return Err(unavailable(&other)),
+        }
+        self.describe(&handle, shown)
+    }
+
+    /// Opens content that is [here](Availability::Here). Fails as [busy](cresset_hub::error::ErrorKind::Busy) if it is not fetched yet, and
+    /// starts no fetch.
+    pub fn open(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Content, ServiceError> {
+        let (handle, shown) = self.find(reader, id)?;
+        match (self.availability(&handle, &shown)?, self.context.directory.find(id)?, shown.key) {
+            (Availability::Here, Some(item), Some(key)) => {
+                Content::open(self.context.clone(), &item, shown.manifest, &key)
+            }
+            (other, ..) => Err(unavailable(&other)),
+        }
+    }
+
+    /// Ends the fetch of an attachment and deletes its copy; says whether there was any. Own content and what a legal hold keeps is refused.
+    ///
+    /// It is for operators: other readers may need the copy.
+    pub fn drop_copy(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        let (handle, _) = self.find(reader, id)?;
+        if handle.origin == self.context.log.me {
+            let error =
+                ServiceError::usage("this hub is the origin of the attachment, and other hubs fetch it from here");
+            return Err(error.hint("`cresset withdraw` takes it back"));
+        }
+        let kind = self.context.directory.find(id)?.map(|item| item.kind);
+        if kind == Some(Kind::Copy) && self.context.is_held(id)? {
+            return Err(
+                ServiceError::usage("a legal hold keeps this copy").hint("`cresset legal-hold list` shows the holds")
+            );
+        }
+        if matches!(kind, Some(Kind::Copy | Kind::Partial)) { self.fetches.discard(id) } else { Ok(false) }
+    }
+
+    /// Reads all own content, and returns the attachments whose file is missing or does not match its manifest.
+    pub fn verify(&self) -> Result<Vec<(ObjectUuid, Damage)>, ServiceError> {
+        self.upkeep.check(true)
+    }
+
+    /// Own attachments whose file was missing at the last look, which is at most ten minutes ago. It does not block.
+    pub fn missing(&self) -> u64 {
+        self.upkeep.missing.load(Ordering::Relaxed)
+    }
+
+    /// Figures for the metrics page. It does not block.
+    pub fn figures(&self) -> Figures {
+        let Context { directory, config, served_bytes, fetched_bytes, bad_chunks, .. } = &*self.context;
+        let ((own_bytes, copy_bytes), (fetching, failed)) = (directory.room(), self.fetches.counts());
+        Figures {
+            own_bytes,
+            copy_bytes,
+            bytes_max: config.bytes_max,
+            fetching,
+            failed,
+            missing: self.missing(),
+            served_bytes: served_bytes.load(Ordering::Relaxed),
+            fetched_bytes: fetched_bytes.load(Ordering::Relaxed),
+            bad_chunks: bad_chunks.load(Ordering::Relaxed),
+            evicted: directory.evicted.load(Ordering::Relaxed),
+        }
+    }
+
+    fn find(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
+        self.context.require_writer()?;
+        let not_found = || ServiceError::not_found("the attachment");
+        let handle = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE).current(id)?.ok_or_else(not_found)?;
+        let shown = reader.manifest(&handle)?.ok_or_else(not_found)?;
+        Ok((handle, shown))
+    }
+
+    fn describe(&self, handle: &ObjectHandle, shown: AuthorisedManifest) -> Result<Attachment, ServiceError> {
+        let (availability, origin) =
+            (self.availability(handle, &shown)?, (!shown.is_anonymous).then_some(handle.origin));
+        Ok(Attachment { manifest: shown.manifest, origin, stored_at: handle.stored, availability })
+    }
+
+    fn availability(&self, handle: &ObjectHandle, shown: &AuthorisedManifest) -> Result<Availability, ServiceError> {
+        if shown.key.is_none() {
+            return Ok(Availability::Withheld);
+        }
+        let is_own = handle.origin == self.context.log.me;
+        Ok(match self.context.directory.find(&handle.object.uuid)? {
+            Some(item) if item.kind.is_complete() => Availability::Here,
+            _ if is_own => Availability::Missing,
+            Some(item) => self.fetches.progress(&item),
+            None => Availability::Absent,
+        })
+    }
+}
+
+impl Gateway for Attachments {
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        async move {
+            let _stops_uploads = self.uploads.stop.clone().drop_guard();
+            let (network, server) = (self.context.network.clone(), Arc::new(Server::new(self.context.clone())));
+            let mut tasks = JoinSet::new();
+            tasks.spawn(async move { network.serve_attachments(server).await });
+            tasks.spawn(self.fetches.clone().run());
+            tasks.spawn(self.upkeep.clone().follow_removals());
+            tasks.spawn(self.upkeep.clone().follow_arrivals());
+            tasks.spawn(self.upkeep.clone().keep_house());
+            // A task that panics ends this, and so the node: erasure must not stop unnoticed.
+            while !matches!(stop.run_until_cancelled(tasks.join_next()).await, None | Some(None | Some(Err(_)))) {}
+            self.uploads.stop.cancel();
+            tasks.shutdown().await;
+        }
+        .boxed()
+    }
+}
+
+/// Why content cannot be had.
+fn unavailable(availability: &Availability) -> ServiceError {
+    match availability {
+        Availability::Withheld => ServiceError::usage("policy shows this attachment without the key to its content")
+            .hint("content cannot be redacted, so any rule that removes a field withholds it"),
+        Availability::Missing => {
+            ServiceError::integrity("this hub is the origin of the attachment, and its file is missing")
+                .hint("copy the file back from attachments/ in a backup directory, or withdraw the attachment")
+        }
+        _ => ServiceError::not_yet("the content is not at this hub yet").hint("`cresset attachment get` fetches it"),
+    }
+}

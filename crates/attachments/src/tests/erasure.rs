@@ -1,0 +1,67 @@
+//! Withdrawal, destruction and backups.
+
+use futures::StreamExt;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
+    let (pair, backups) = (Pair::start().await, tempfile::tempdir().unwrap());
+    let (origin, receiver) = (pair.origin(), pair.receiver(&config()));
+    let id = origin.add(new_upload(5 * MIB)).await;
+    receiver.get(&id).await;
+    assert_eq!(backup::back_up(&pair.at.services.log.store, origin.directory(), backups.path()).unwrap().files, 1);
+    assert_eq!(backup::back_up(&pair.ee.log.store, receiver.directory(), backups.path()).unwrap().new_bytes, 0);
+    let backed_up = Kind::Own.path(&backups.path().join("attachments"), &id);
+    let files = [origin.path(Kind::Own, &id), receiver.path(Kind::Copy, &id), backed_up];
+    let mut download = receiver.open(&receiver.reader(), &id).unwrap().read(0..u64::MAX);
+    download.next().await.unwrap().unwrap();
+
+    withdraw(&pair.at.services, id);
+    until("the withdrawal arrives", || receiver.state(&id).is_none()).await;
+    assert_eq!(kind_of(download.try_collect::<Vec<Bytes>>().await), Some(ErrorKind::NotFound));
+    assert_eq!(origin.state(&id), None);
+    assert!(files.iter().all(|file| file.exists()), "a legal hold may still be placed");
+
+    destroy(&pair.ee, &id);
+    destroy(&pair.at.services, &id);
+    until("the files are deleted", || !files.iter().any(|file| file.exists())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_ends_a_fetch() {
+    let pair = Pair::start().await;
+    let (id, receiver) = (Side::of(&pair.at).add(new_upload(5)).await, pair.receiver(&config()));
+    receiver.until_known(&id).await;
+    receiver.fetch(&receiver.reader(), &id).unwrap();
+    assert!(receiver.path(Kind::Partial, &id).exists());
+    withdraw(&pair.at.services, id);
+    until("the fetch ends", || !receiver.path(Kind::Partial, &id).exists() && receiver.figures().fetching == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_stay() {
+    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
+    let (side, store) = (Side::of(&hub), &hub.services.log.store);
+    let (kept, doomed) = (side.add(new_upload(5)).await, side.add(new_upload(6)).await);
+    let back_up = || backup::back_up(store, side.directory(), backups.path()).unwrap();
+    let first = back_up();
+    assert_eq!((first.files, first.new_bytes, back_up().new_bytes), (2, first.bytes, 0));
+
+    std::fs::remove_file(side.path(Kind::Own, &kept)).unwrap();
+    assert_eq!(
+        (side.state(&kept), side.verify().unwrap()),
+        (Some(Availability::Missing), vec![(kept, Damage::Missing)])
+    );
+    assert_eq!((side.missing(), back_up().files), (1, 2));
+    backup::restore(backups.path(), side.directory()).unwrap();
+    assert_eq!(side.read(&kept, 0..5).await.unwrap(), content(5));
+
+    // No follower runs, as when the hub stops right after the destruction.
+    withdraw(&hub.services, doomed);
+    destroy(&hub.services, &doomed);
+    assert_eq!(back_up().files, 1);
+    side.upkeep.tidy(true).unwrap();
+    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(Kind::Own, &kept)]);
+    assert_eq!(side.missing(), 0);
+}

@@ -1,0 +1,192 @@
+//! Uploads, and what becomes of their manifests at their own hub.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use cresset_hub::access::{Query, Term};
+use cresset_hub::subject::{FindRequest, Rest};
+use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey};
+use cresset_interop::observable::Sought;
+use data_encoding::HEXLOWER;
+use futures::StreamExt;
+
+use super::*;
+
+fn sha256(bytes: &[u8]) -> String {
+    HEXLOWER.encode(digest(&SHA256, bytes).as_ref())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pieces_of_any_size_survive_restarts_and_leave_no_plaintext() {
+    let (hub, bytes) = (TestHub::start(|_| ()).await, content(2 * MIB + 10));
+    let mut side = Side::of(&hub);
+    let id = side.uploads().begin(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
+    let mut offset = 0;
+    for (step, end) in [1, 70_000, MIB - 1, MIB, MIB + 5, 2 * MIB + 3, 2 * MIB + 3, bytes.len()].into_iter().enumerate()
+    {
+        let upload = side.uploads().append(OPERATOR, &id, offset as u64, body(&bytes[offset..end])).await.unwrap();
+        if step % 2 == 1 {
+            side = Side::of(&hub);
+        }
+        assert_eq!((upload.offset, side.uploads().resume(OPERATOR, &id).await.unwrap()), (end as u64, upload));
+        for file in cresset_test_support::files_under(side.directory()) {
+            assert!(!String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains(CANARY), "{file:?}");
+        }
+        offset = end;
+    }
+    let finish = Finish { sha256: Some(sha256(&bytes)), plan: None };
+    let answer = side.uploads().finish(OPERATOR, &id, finish).await.unwrap();
+    assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains("not inspected")));
+    let side = Side::of(&hub);
+    let again = side.uploads().finish(OPERATOR, &id, Finish::default()).await.unwrap();
+    assert_eq!(again.objects[0].release, answer.objects[0].release);
+    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(Kind::Own, &id)]);
+    for range in [0..bytes.len(), 5..6, MIB - 1..MIB + 1, 2 * MIB..bytes.len(), 7..7] {
+        assert!(side.read(&id, range.start as u64..range.end as u64).await.unwrap() == bytes[range]);
+    }
+    assert_eq!(side.read(&id, bytes.len() as u64 - 2..u64::MAX).await.unwrap().len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_crash_has_torn_is_sent_again() {
+    let (hub, bytes) = (TestHub::start(|_| ()).await, content(3 * MIB));
+    let side = Side::of(&hub);
+    let id = side.uploads().begin(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
+    for range in [0..2 * MIB + 100, 2 * MIB + 100..2 * MIB + 200] {
+        side.uploads().append(OPERATOR, &id, range.start as u64, body(&bytes[range])).await.unwrap();
+    }
+    let offset = async || Side::of(&hub).uploads().resume(OPERATOR, &id).await.unwrap().offset as usize;
+    flip(&side.context.directory.tail_path(&id), 1);
+    assert_eq!(offset().await, 2 * MIB + 100);
+
+    // As if no chunk had been synced, and the second were only half written.
+    let path = side.path(Kind::Upload, &id);
+    File::options().write(true).open(&path).unwrap().write_all_at(&[0; 8], 16).unwrap();
+    flip(&path, 1);
+    assert_eq!(offset().await, MIB);
+    let side = Side::of(&hub);
+    side.uploads().append(OPERATOR, &id, MIB as u64, body(&bytes[MIB..])).await.unwrap();
+    side.uploads().finish(OPERATOR, &id, Finish { sha256: Some(sha256(&bytes)), plan: None }).await.unwrap();
+    assert!(side.verify().unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came() {
+    let (hub, bytes) = (TestHub::start(|_| ()).await, content(2 * MIB + 1));
+    let side = Side::of(&hub);
+    let uploads = side.uploads();
+    let id = uploads.begin(OPERATOR, new_upload(2 * MIB)).await.unwrap().id;
+    let broken = futures::stream::iter([Ok(Bytes::copy_from_slice(&bytes[..9])), Err("reset")]);
+    assert!(matches!(uploads.append(OPERATOR, &id, 0, broken).await, Err(AppendError::Interrupted(9))));
+    assert!(matches!(uploads.append(OPERATOR, &id, 0, body(&bytes[..9])).await, Err(AppendError::Offset(9))));
+    assert!(matches!(uploads.append(OPERATOR, &id, 9, body(&bytes[9..])).await, Err(AppendError::TooLong(_))));
+    assert_eq!(Side::of(&hub).uploads().resume(OPERATOR, &id).await.unwrap().offset, 9);
+    assert_eq!(kind_of(uploads.finish(OPERATOR, &id, Finish::default()).await), Some(ErrorKind::Invalid));
+    assert_eq!(kind_of(uploads.resume(Uploader::Operator(Some(7)), &id).await), Some(ErrorKind::NotFound));
+
+    // A client that comes back takes the upload from its own dead connection.
+    let (sent, is_sent) = tokio::sync::oneshot::channel();
+    let stalls = futures::stream::once(async move {
+        sent.send(()).unwrap();
+        std::future::pending().await
+    });
+    let stalled = uploads.append(OPERATOR, &id, 9, body(&bytes[9..20]).chain(stalls));
+    let (stalled, resumed) = tokio::join!(stalled, async {
+        is_sent.await.unwrap();
+        uploads.resume(OPERATOR, &id).await.unwrap()
+    });
+    assert!(matches!(stalled, Err(AppendError::Interrupted(20))) && resumed.offset == 20);
+
+    uploads.append(OPERATOR, &id, 20, body(&bytes[20..2 * MIB])).await.unwrap();
+    let other = Finish { sha256: Some(sha256(b"another file")), plan: None };
+    assert_eq!(kind_of(uploads.finish(OPERATOR, &id, other).await), Some(ErrorKind::Integrity));
+    assert!(side.state(&id).is_none() && cresset_test_support::files_under(side.directory()).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_cannot_be_released_is_refused_before_any_byte() {
+    let hub = TestHub::start(|_| ()).await;
+    let side = Side::of(&hub);
+    let refused = async |words: &str, change: fn(&mut NewUpload)| {
+        let mut new = new_upload(5);
+        change(&mut new);
+        let error = side.uploads().begin(OPERATOR, new).await.unwrap_err();
+        assert!(error.message.contains(words), "{error} lacks `{words}`");
+    };
+    refused("needs a label", |new| new.query.label = None).await;
+    refused("empty", |new| new.size = 0).await;
+    refused("64 GiB", |new| new.size = ATTACHMENT_BYTES_MAX + 1).await;
+    refused("without a directory", |new| new.description.name = "../x".into()).await;
+    refused("no hub would get the attachment", |new| new.query.to = None).await;
+    refused("held for review", |new| new.description.title = "Written by j.doe@mail.example".into()).await;
+    refused("no hub would get the key", |new| new.description.title = "source tlp:ex:chr".into()).await;
+    refused("no hub would get the attachment", |new| {
+        new.description.kind = AttachmentKind::Capture;
+        (new.query.label, new.query.to) = (Some("green".into()), None);
+    })
+    .await;
+    assert!(!side.directory().exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_is_found_by_its_fingerprint_until_it_expires() {
+    let hub = TestHub::start(|_| ()).await;
+    let side = Side::of(&hub);
+    let begin = async |fingerprint: &str| {
+        let new = NewUpload { fingerprint: Some(fingerprint.into()), ..new_upload(5) };
+        side.uploads().begin(OPERATOR, new).await.unwrap()
+    };
+    let id = begin("one").await.id;
+    let upload = side.uploads().append(OPERATOR, &id, 0, body(b"ab")).await.unwrap();
+    assert_eq!(begin("one").await, upload);
+    let other = begin("two").await.id;
+    assert_ne!(other, id);
+    side.uploads().cancel(OPERATOR, &other).await.unwrap();
+    assert!(!side.path(Kind::Upload, &other).exists());
+    hub.pass(86_400);
+    assert_eq!(kind_of(side.uploads().resume(OPERATOR, &id).await), Some(ErrorKind::NotFound));
+    side.upkeep.tidy(true).unwrap();
+    assert!(cresset_test_support::files_under(side.directory()).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saved_plan_releases_the_upload() {
+    let hub = TestHub::start(|_| ()).await;
+    let (side, mut new) = (Side::of(&hub), new_upload(2));
+    new.query.plan_out = true;
+    let id = side.uploads().begin(OPERATOR, new).await.unwrap().id;
+    side.uploads().append(OPERATOR, &id, 0, body(b"ab")).await.unwrap();
+    let file = side.uploads().plan(OPERATOR, &id).await.unwrap().plan.unwrap().file;
+    assert_eq!(side.state(&id), None);
+    let plan = Some(data_encoding::BASE64.decode(file.as_bytes()).unwrap());
+    side.uploads().finish(OPERATOR, &id, Finish { sha256: None, plan }).await.unwrap();
+    assert_eq!(side.read(&id, 0..2).await.unwrap(), b"ab");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
+    let hub = TestHub::start(|_| ()).await;
+    let (side, mut new, about) = (Side::of(&hub), new_upload(40), ObjectUuid([9; 16]));
+    new.description.about = Some(about.hyphenated());
+    let (id, _other) = (side.add(new).await, side.add(new_upload(41)).await);
+    let reader = side.reader();
+    assert_eq!(ContentKey::from_view(reader.get(&id).unwrap().unwrap().view()), None);
+    assert_eq!(ContentKey::from_view(reader.as_author(true).get(&id).unwrap().unwrap().view()), None);
+    assert!(side.open(&reader.clone().for_assistant(), &id).is_err());
+
+    let found = |value: &str| {
+        let query = Query { terms: vec![vec![Term::Value(Sought::read(value))]], ..Query::default() };
+        reader.list(&query).count()
+    };
+    assert_eq!((found(&sha256(&content(40))), found("cable2.tif")), (1, 2));
+    let listed = |about| side.list(&reader, Selection { about, skip: 0, limit: 10 }).unwrap();
+    assert_eq!((listed(None).len(), listed(Some(about)).len(), listed(Some(id)).len()), (2, 1, 0));
+
+    let request = FindRequest { value: "j.doe@mail.example".into(), rest: Rest::Withdraw, from: None };
+    let unseen = hub.services.subjects.find(&request).unwrap().unseen;
+    assert!(unseen.iter().any(|line| line.contains("not searched") && line.contains(&id.hyphenated())));
+
+    let forged = Manifest { id: ObjectUuid([8; 16]), ..side.status(&reader, &id).unwrap().manifest };
+    let query = PublishQuery { media_type: Some(ATTACHMENT_MEDIA_TYPE.into()), label: None, ..new_upload(1).query };
+    let document = forged.document(&ContentKey([1; 32])).to_string().into_bytes();
+    let error = hub.services.publisher.publish(Some(1_001), document, query).await.unwrap_err();
+    assert!(error.message.contains("not published from files"), "{error}");
+}

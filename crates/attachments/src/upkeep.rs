@@ -1,0 +1,184 @@
+//! Keeps the files in step with their manifests: ends what was withdrawn, deletes what was destroyed, and notices what is missing.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use cresset_hub::catalog::{Follower, Query, Removal};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::objects::ObjectRecord;
+use tokio::task::block_in_place;
+
+use crate::context::{Context, Stored};
+use crate::directory::Kind;
+use crate::fetch::Fetches;
+use crate::file::ContentFile;
+use crate::standing::{Standing, standing};
+use crate::status::Damage;
+use crate::upload::Uploads;
+use crate::{backup, chunks};
+
+/// How often uploads expire and free space is checked.
+const PERIOD: Duration = Duration::from_secs(60);
+/// Every so many periods, all files are compared with their manifests.
+const PERIODS_PER_SWEEP: usize = 10;
+/// How long own content is kept without a manifest. After a restore, other hubs may still bring that back.
+const ORPHAN_KEPT_S: u64 = 7 * 86_400;
+/// Prefix of the cursors that say since when own content has no manifest.
+const ORPHANS: &str = "attachments/orphans/";
+/// Older manifests are not prefetched, so that turning it on does not fetch a year's files.
+const PREFETCH_AGE_MAX_S: u64 = 7 * 86_400;
+
+pub(crate) struct Upkeep {
+    pub(crate) context: Arc<Context>,
+    pub(crate) fetches: Arc<Fetches>,
+    pub(crate) uploads: Arc<Uploads>,
+    /// Own attachments whose file was missing at the last look.
+    pub(crate) missing: AtomicU64,
+}
+
+impl Upkeep {
+    /// Runs until it is dropped. A follower's handler blocks its task, so each part needs a task of its own.
+    pub(crate) async fn follow_removals(self: Arc<Self>) {
+        let settle =
+            |removals: &[Removal]| removals.iter().try_for_each(|removal| self.settle(&removal.uuid).map(drop));
+        Follower::new(self.context.catalog.clone(), "attachments").removals(settle).await;
+    }
+
+    /// Runs until it is dropped, if any kind is prefetched.
+    pub(crate) async fn follow_arrivals(self: Arc<Self>) {
+        if !self.context.config.prefetch.is_empty() {
+            let follower = Follower::new(self.context.catalog.clone(), "attachments-prefetch");
+            follower.arrivals(ATTACHMENT_MEDIA_TYPE, |record| self.prefetch(record)).await;
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn keep_house(self: Arc<Self>) {
+        for period in (0..PERIODS_PER_SWEEP).cycle() {
+            if let Err(error) = block_in_place(|| self.tidy(period == 0)) {
+                tracing::warn!(%error, "attachments cannot be tidied up; trying again later");
+            }
+            tokio::time::sleep(PERIOD).await;
+        }
+    }
+
+    /// One period's work. A step that fails does not stop the others.
+    pub(crate) fn tidy(&self, sweeps: bool) -> Result<(), ServiceError> {
+        let (fetches, uploads) = (self.fetches.tidy(), self.uploads.tidy());
+        let relieved = self.context.directory.relieve(&|id| self.context.is_held(id));
+        let swept = if sweeps { self.sweep().and(self.check(false).map(drop)) } else { Ok(()) };
+        fetches.and(uploads).and(relieved).and(swept)
+    }
+
+    /// The own attachments whose file is missing, and if `reads` also those whose file does not match its manifest.
+    pub(crate) fn check(&self, reads: bool) -> Result<Vec<(ObjectUuid, Damage)>, ServiceError> {
+        let Context { catalog, directory, log, .. } = &*self.context;
+        let query = Query { format: Some(ATTACHMENT_MEDIA_TYPE.to_owned()), ..Query::default() };
+        let (mut own, mut found) = (Vec::new(), Vec::new());
+        for record in catalog.scan(&query) {
+            let record = record?;
+            own.extend((record.origin == log.me).then_some(record.object.uuid));
+        }
+        for id in own {
+            let file = ContentFile::open(&Kind::Own.path(&directory.path, &id), false);
+            let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+            // The manifest may have been destroyed since the scan.
+            let stored = if is_missing || reads { self.context.stored(&id)? } else { None };
+            let Some(Stored { manifest, .. }) = stored else { continue };
+            if !file.and_then(|file| self.matches(&file, &manifest)).unwrap_or(false) {
+                found.push((id, if is_missing { Damage::Missing } else { Damage::Wrong }));
+            }
+        }
+        let missing = found.iter().filter(|(_, damage)| *damage == Damage::Missing).count();
+        self.missing.store(missing as u64, Ordering::Relaxed);
+        Ok(found)
+    }
+
+    fn matches(&self, file: &ContentFile, manifest: &Manifest) -> io::Result<bool> {
+        let digests = file.digests()?;
+        if file.layout.size() != manifest.size || chunks::root(&digests) != manifest.root {
+            return Ok(false);
+        }
+        // Nobody gets the result once the hub stops, and reading on would keep its database open.
+        for number in (0..file.layout.count()).take_while(|_| !self.uploads.stop.is_cancelled()) {
+            if !chunks::is_listed(&digests, number, &file.chunk(number)?) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Does what the standing of a manifest demands.
+    fn settle(&self, id: &ObjectUuid) -> Result<Standing, ServiceError> {
+        let standing = standing(&self.context.log.store, id)?;
+        match standing {
+            Standing::Live | Standing::Unknown => {}
+            // Complete content stays as long as its manifest does.
+            Standing::Withdrawn => {
+                if self.context.directory.find(id)?.is_some_and(|item| item.kind == Kind::Partial) {
+                    self.fetches.discard(id)?;
+                }
+            }
+            Standing::Destroyed => {
+                // A crash may have left the key in the entry of the upload. It goes first: the directory may be away.
+                self.uploads.discard(id)?;
+                backup::erase(&self.context.log.store, id)?;
+                if self.fetches.discard(id)? {
+                    tracing::info!(object = %id.hyphenated(), "the content of a destroyed attachment was deleted");
+                }
+            }
+        }
+        Ok(standing)
+    }
+
+    /// Settles every file, because a restore can bring back any, and deletes those without a manifest.
+    fn sweep(&self) -> Result<(), ServiceError> {
+        let Context { directory, log, publisher, .. } = &*self.context;
+        let holds = publisher.held()?.into_iter().flat_map(|(_, held)| held.objects);
+        let on_hold = BTreeSet::from_iter(holds.map(|(id, _)| id));
+        let mut orphans = BTreeSet::new();
+        for item in directory.items()? {
+            if self.settle(&item.id)? != Standing::Unknown || on_hold.contains(&item.id) {
+                continue;
+            }
+            match item.kind {
+                Kind::Upload => {}
+                Kind::Partial | Kind::Copy => drop(self.fetches.discard(&item.id)?),
+                Kind::Own => {
+                    let (name, now) = (format!("{ORPHANS}{}", item.id), log.now().0);
+                    match log.store.cursors.number(&name)? {
+                        Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => drop(directory.remove(&item.id)?),
+                        Some(_) => {}
+                        None => log.store.cursors.set_cursor(&name, &now.to_be_bytes())?,
+                    }
+                    orphans.insert(item.id.to_string());
+                }
+            }
+        }
+        let mut former = log.store.cursors.cursor_names(ORPHANS)?.into_iter().filter(|name| !orphans.contains(name));
+        Ok(former.try_for_each(|name| log.store.cursors.remove_cursor(&format!("{ORPHANS}{name}")))?)
+    }
+
+    fn prefetch(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+        let (id, log) = (record.object.uuid, &self.context.log);
+        if record.origin == log.me || record.stored.0.saturating_add(PREFETCH_AGE_MAX_S) <= log.now().0 {
+            return Ok(());
+        }
+        let is_wanted =
+            |it: &Stored| it.has_key && self.context.config.prefetch.contains(&it.manifest.description.kind);
+        let Some(stored) = self.context.stored(&id)?.filter(is_wanted) else { return Ok(()) };
+        match self.fetches.begin(id, stored.manifest.size) {
+            // One large file must not hold up those behind it.
+            Err(error) if error.kind == ErrorKind::DiskFull => {
+                tracing::warn!(object = %id.hyphenated(), %error, "an attachment is not prefetched");
+                Ok(())
+            }
+            begun => begun,
+        }
+    }
+}

@@ -1,0 +1,355 @@
+//! Adding content: begin, append until all bytes are there, finish.
+
+mod register;
+mod request;
+mod session;
+mod tail;
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use cresset_crypto::random_bytes;
+use cresset_gateway::storage::Storage;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Claim;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::submit::options;
+use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedMutexGuard, Semaphore};
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use self::register::{Register, Secret, Slot};
+pub use self::request::{AppendError, Finish, NewUpload, Upload, Uploader};
+use self::session::{Body, End, Session};
+use crate::context::Context;
+use crate::directory::Kind;
+
+/// Unfinished uploads of one uploader, and of all.
+const PER_UPLOADER_MAX: usize = 32;
+const UPLOADS_MAX: usize = 256;
+/// Appends that receive at a time. Each holds about 5 MiB.
+const RECEIVING_MAX: usize = 8;
+const FINGERPRINT_BYTES_MAX: usize = 256;
+
+/// The one request that works on an upload.
+struct Turn {
+    slot: Arc<Slot>,
+    session: OwnedMutexGuard<Option<Session>>,
+    interrupt: CancellationToken,
+}
+
+/// The uploads of a hub. They survive a restart, and need a multi-threaded runtime.
+///
+/// An upload that is unknown, has expired or is somebody else's is [not found](cresset_hub::error::ErrorKind::NotFound). In a gateway process
+/// every call fails as [read-only](cresset_hub::error::ErrorKind::ReadOnly).
+pub struct Uploads {
+    context: Arc<Context>,
+    register: Register,
+    /// Held while an upload is begun or deleted, so that its file and its entry change together.
+    changing: Mutex<()>,
+    receiving: Semaphore,
+    /// Cancelled when the hub stops.
+    pub(crate) stop: CancellationToken,
+}
+
+impl Uploads {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        let register = Register::new(Storage::new(context.log.store.clone()).queue("attachment-uploads"));
+        let (changing, stop) = Default::default();
+        Self { context, register, changing, receiving: Semaphore::new(RECEIVING_MAX), stop }
+    }
+
+    /// A dry run: who would get the manifest, and why others would not. Nothing is stored.
+    pub async fn explain(&self, by: Uploader, new: &NewUpload) -> Result<PublishAnswer, ServiceError> {
+        let query = PublishQuery { dry_run: true, plan_out: false, ..new.query.clone() };
+        block_in_place(|| self.try_out(by, new_id()?, new, &query))
+    }
+
+    /// Reserves the room for a file. It refuses what could not be released now, and what no hub would get the key of.
+    pub async fn begin(self: &Arc<Self>, by: Uploader, new: NewUpload) -> Result<Upload, ServiceError> {
+        let id = block_in_place(|| self.reserve(by, new))?;
+        self.resume(by, &id).await
+    }
+
+    /// The state of an upload. It interrupts an append that is under way, because its client has evidently given that up.
+    ///
+    /// Having all bytes does not finish an upload: if a client asks about such a one, call [`Self::finish`].
+    pub async fn resume(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<Upload, ServiceError> {
+        let mut turn = self.take_turn(by, id).await?;
+        block_in_place(|| self.state(&mut turn))
+    }
+
+    /// Adds the bytes of a body at the offset where the upload ends. All that it reports is durable.
+    ///
+    /// Pieces and bodies may have any size. It interrupts an earlier append, and keeps what has arrived if the caller is dropped.
+    pub async fn append<E: 'static>(
+        self: &Arc<Self>,
+        by: Uploader,
+        id: &ObjectUuid,
+        offset: u64,
+        body: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
+    ) -> Result<Upload, AppendError> {
+        let body: Body = body.map(|piece| piece.ok()).boxed();
+        let turn = self.take_turn(by, id).await?;
+        // In a task, so that the upload stays locked until its last write has ended.
+        tokio::spawn(self.clone().receive(turn, offset, body)).await.map_err(ServiceError::internal)?
+    }
+
+    /// The plan of a complete upload, with its file in `plan`, for a second person to approve.
+    pub async fn plan(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<PublishAnswer, ServiceError> {
+        self.with_turn(by, id, move |uploads, turn| {
+            let (manifest, Secret { key, upload }) = uploads.manifest(turn)?;
+            let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
+            uploads.context.publisher.plan_manifest(by.user(), &document(&manifest, key), &query)
+        })
+        .await
+    }
+
+    /// Publishes the manifest of a complete upload, or puts it on hold. Asking again gives the same answer until the upload expires.
+    ///
+    /// After a refusal the upload stays, and can be finished later. If the hub was restarted during the upload, this reads the whole file;
+    /// it goes on if the caller is dropped.
+    pub async fn finish(
+        self: &Arc<Self>,
+        by: Uploader,
+        id: &ObjectUuid,
+        finish: Finish,
+    ) -> Result<PublishAnswer, ServiceError> {
+        self.with_turn(by, id, move |uploads, turn| uploads.publish(by, turn, &finish)).await
+    }
+
+    /// Deletes an unfinished upload with its key.
+    pub async fn cancel(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<(), ServiceError> {
+        self.with_turn(by, id, |uploads, turn| match turn.slot.entry().answer {
+            Some(_) => {
+                Err(ServiceError::usage("the upload is finished").hint("`cresset withdraw` takes the attachment back"))
+            }
+            None => uploads.discard(&turn.slot.id),
+        })
+        .await
+    }
+
+    /// Deletes the uploads that have expired, and files that a crash has left without one. It blocks.
+    pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
+        let now = self.context.log.now();
+        for slot in self.register.all()? {
+            if let Ok(_turn) = slot.session.try_lock()
+                && slot.entry().expires <= now.0
+            {
+                self.discard(&slot.id)?;
+            }
+        }
+        let _changing = self.changing.lock();
+        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == Kind::Upload) {
+            if self.register.get(&item.id)?.is_none() {
+                self.context.directory.remove(&item.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Destroys the entry of an upload with its key, and its file unless that may have been published. It blocks.
+    pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
+        let _changing = self.changing.lock();
+        self.register.remove(id)?;
+        if self.context.directory.find(id)?.is_some_and(|item| item.kind == Kind::Upload) {
+            self.context.directory.remove(id)?;
+        }
+        Ok(())
+    }
+
+    /// Plans a manifest whose content is not known yet.
+    fn try_out(
+        &self,
+        by: Uploader,
+        id: ObjectUuid,
+        new: &NewUpload,
+        query: &PublishQuery,
+    ) -> Result<PublishAnswer, ServiceError> {
+        self.context.require_writer()?;
+        let manifest = manifest_of(id, new, ("e".repeat(64), [0xee; 32]))?;
+        self.context.publisher.plan_manifest(by.user(), &document(&manifest, [0xee; 32]), query)
+    }
+
+    fn reserve(&self, by: Uploader, new: NewUpload) -> Result<ObjectUuid, ServiceError> {
+        if new.query.dry_run {
+            return Err(ServiceError::usage("a dry run uploads nothing"));
+        }
+        if new.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
+            return Err(ServiceError::usage(format!("a fingerprint has {FINGERPRINT_BYTES_MAX} bytes at most")));
+        }
+        let (id, uploader, now) = (new_id()?, by.name(), self.context.log.now());
+        self.try_out(by, id, &new, &new.query)?;
+        let _changing = self.changing.lock();
+        let mut unfinished = self.register.all()?;
+        unfinished.retain(|slot| slot.entry().answer.is_none() && slot.entry().expires > now.0);
+        let own = Vec::from_iter(unfinished.iter().filter(|slot| slot.entry().uploader == uploader));
+        let as_json = |upload: &NewUpload| serde_json::to_value(upload).ok();
+        for slot in own.iter().filter(|_| new.fingerprint.is_some()) {
+            let is_same = self.register.secret(slot)?.is_some_and(|secret| as_json(&secret.upload) == as_json(&new));
+            if is_same && self.context.directory.find(&slot.id)?.is_some() {
+                return Ok(slot.id);
+            }
+        }
+        if own.len() >= PER_UPLOADER_MAX || unfinished.len() >= UPLOADS_MAX {
+            let message =
+                format!("at most {PER_UPLOADER_MAX} uploads of one user and {UPLOADS_MAX} in all may be unfinished");
+            return Err(ServiceError::not_yet(message).hint("finish or cancel some; they expire after a day"));
+        }
+        let secret = Secret { key: random_bytes().map_err(ServiceError::internal)?, upload: new };
+        self.context.reserve(id, Kind::Upload, secret.upload.size)?;
+        if let Err(error) = self.register.add(id, uploader, &secret, now) {
+            self.context.directory.remove(&id)?;
+            return Err(error);
+        }
+        Ok(id)
+    }
+
+    async fn take_turn(&self, by: Uploader, id: &ObjectUuid) -> Result<Turn, ServiceError> {
+        let find = || {
+            self.context.require_writer()?;
+            self.register.get(id)?.filter(|slot| slot.entry().uploader == by.name()).ok_or_else(gone)
+        };
+        let (slot, interrupt) = (block_in_place(find)?, self.stop.child_token());
+        std::mem::replace(&mut *slot.interrupt.lock(), interrupt.clone()).cancel();
+        let session = slot.session.clone().lock_owned().await;
+        // It may have ended while this waited.
+        if block_in_place(find)?.entry().expires <= self.context.log.now().0 {
+            return Err(gone());
+        }
+        Ok(Turn { slot, session, interrupt })
+    }
+
+    /// Runs blocking work on an upload to its end, also if the caller is dropped.
+    async fn with_turn<T: Send + 'static>(
+        self: &Arc<Self>,
+        by: Uploader,
+        id: &ObjectUuid,
+        work: impl FnOnce(&Self, &mut Turn) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let (uploads, mut turn) = (self.clone(), self.take_turn(by, id).await?);
+        tokio::task::spawn_blocking(move || work(&uploads, &mut turn)).await.map_err(ServiceError::internal)?
+    }
+
+    fn session<'t>(&self, turn: &'t mut Turn) -> Result<&'t mut Session, ServiceError> {
+        if turn.session.is_none() {
+            let (secret, directory) = (self.register.secret(&turn.slot)?.ok_or_else(gone)?, &self.context.directory);
+            let item = directory.find(&turn.slot.id)?.ok_or_else(gone)?;
+            let session = Session::open(directory.clone(), item, &ContentKey(secret.key));
+            *turn.session = Some(session.map_err(|error| directory.error(error))?);
+        }
+        turn.session.as_mut().ok_or_else(gone)
+    }
+
+    fn state(&self, turn: &mut Turn) -> Result<Upload, ServiceError> {
+        let entry = turn.slot.entry();
+        let is_finished = entry.answer.is_some();
+        let offset = if is_finished { entry.size } else { self.session(turn)?.offset() };
+        Ok(Upload { id: turn.slot.id, size: entry.size, offset, expires: UnixSeconds(entry.expires), is_finished })
+    }
+
+    async fn receive(self: Arc<Self>, mut turn: Turn, offset: u64, mut body: Body) -> Result<Upload, AppendError> {
+        let (before, interrupt) = (block_in_place(|| self.state(&mut turn))?, turn.interrupt.clone());
+        if before.offset != offset {
+            return Err(AppendError::Offset(before.offset));
+        }
+        if before.is_finished {
+            let has_more = interrupt.run_until_cancelled(body.next()).await.flatten().flatten();
+            let is_too_long = has_more.is_some_and(|piece| !piece.is_empty());
+            return if is_too_long { Err(AppendError::TooLong(before.size)) } else { Ok(before) };
+        }
+        let extend = |slot: &Slot| block_in_place(|| self.register.extend(slot, self.context.log.now()));
+        extend(&turn.slot)?;
+        let Some(_receiving) = interrupt.run_until_cancelled(self.receiving.acquire()).await else {
+            return Err(AppendError::Interrupted(offset));
+        };
+        let appended = self.session(&mut turn)?.append(body, &interrupt).await;
+        let end = appended.map_err(|error| {
+            *turn.session = None;
+            self.context.directory.error(error)
+        })?;
+        extend(&turn.slot)?;
+        let after = self.state(&mut turn)?;
+        match end {
+            End::Complete => Ok(after),
+            End::Interrupted => Err(AppendError::Interrupted(after.offset)),
+            End::TooLong => Err(AppendError::TooLong(after.size)),
+        }
+    }
+
+    /// The manifest of a complete upload.
+    fn manifest(&self, turn: &mut Turn) -> Result<(Manifest, Secret), ServiceError> {
+        let Upload { id, size, offset, is_finished, .. } = self.state(turn)?;
+        if is_finished {
+            return Err(ServiceError::usage("the upload is finished"));
+        }
+        if offset < size {
+            return Err(
+                ServiceError::usage(format!("the upload has {offset} of {size} bytes")).hint("send the rest first")
+            );
+        }
+        let digests = self.session(turn)?.digests(&self.stop).map_err(|error| self.context.directory.error(error))?;
+        let secret = self.register.secret(&turn.slot)?.ok_or_else(gone)?;
+        Ok((manifest_of(id, &secret.upload, digests)?, secret))
+    }
+
+    /// Can be repeated after a crash at any point: publishing the same manifest again changes nothing.
+    fn publish(&self, by: Uploader, turn: &mut Turn, finish: &Finish) -> Result<PublishAnswer, ServiceError> {
+        if let Some(answer) = turn.slot.entry().answer {
+            return Ok(answer);
+        }
+        let (manifest, Secret { key, upload }) = self.manifest(turn)?;
+        if finish.sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
+            self.discard(&manifest.id)?;
+            let error =
+                ServiceError::integrity("the uploaded content has another SHA-256 than the file, and was deleted");
+            return Err(error.hint("the file may have changed during the upload; add it again"));
+        }
+        let (publisher, item) = (&self.context.publisher, self.session(turn)?.item.clone());
+        let claim = match by {
+            Uploader::Operator(_) => None,
+            Uploader::Account { organisation, .. } => {
+                let (object, version) = (manifest.id, Some(ObjectVersion(1)));
+                Some(Claim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version })
+            }
+        };
+        // A hub may ask for the content the moment that it has the manifest.
+        let prepare = || {
+            self.context.directory.complete(&item)?;
+            claim.iter().try_for_each(|claim| publisher.claim(claim))
+        };
+        let (document, plan) = (document(&manifest, key), finish.plan.as_deref());
+        let answer = publisher.release_manifest(by.user(), document, &upload.query, plan, prepare)?;
+        self.register.close(&turn.slot, answer.clone())?;
+        *turn.session = None;
+        Ok(answer)
+    }
+}
+
+fn gone() -> ServiceError {
+    ServiceError::not_found("the upload").hint("unfinished uploads expire after a day; add the file again")
+}
+
+fn new_id() -> Result<ObjectUuid, ServiceError> {
+    let bytes = random_bytes().map_err(ServiceError::internal)?;
+    Ok(ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes()))
+}
+
+fn manifest_of(id: ObjectUuid, new: &NewUpload, (sha256, root): (String, [u8; 32])) -> Result<Manifest, ServiceError> {
+    let tlp = options(new.query.label.as_deref(), None)?.label.ok_or_else(|| {
+        ServiceError::usage("an attachment needs a label, because the hub does not inspect its content")
+            .hint("give one of clear, green, amber, amber+strict and red")
+    })?;
+    let manifest = Manifest { id, tlp, description: new.description.clone(), size: new.size, sha256, root };
+    manifest.faults().into_result().map_err(|faults| ServiceError::usage(format!("invalid attachment: {faults}")))?;
+    Ok(manifest)
+}
+
+fn document(manifest: &Manifest, key: [u8; 32]) -> Vec<u8> {
+    manifest.document(&ContentKey(key)).to_string().into_bytes()
+}

@@ -1,0 +1,165 @@
+//! The uploads of a hub in its database. Every call blocks.
+//!
+//! Key and description of an upload are the document of a queue entry, which has a data key of its own. That is destroyed when the upload
+//! ends.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_gateway::storage::DocumentQueue;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::queues::QueueNumber;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::request::NewUpload;
+use super::session::Session;
+
+/// How long an upload is kept after its last append.
+const KEPT_S: u64 = 86_400;
+/// Appends within this time do not move the expiry, which spares a write for each.
+const EXTENSION_MIN_S: u64 = 600;
+
+/// What is known of an upload without its key.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Entry {
+    id: [u8; 16],
+    pub(super) uploader: String,
+    pub(super) size: u64,
+    pub(super) expires: u64,
+    /// The answer of a finished upload, for a caller who asks again.
+    pub(super) answer: Option<PublishAnswer>,
+}
+
+/// The document of an unfinished upload.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Secret {
+    pub(super) key: [u8; 32],
+    pub(super) upload: NewUpload,
+}
+
+/// One upload.
+pub(super) struct Slot {
+    pub(super) id: ObjectUuid,
+    number: QueueNumber,
+    entry: Mutex<Entry>,
+    /// Locked by the one request that works on the upload.
+    pub(super) session: Arc<tokio::sync::Mutex<Option<Session>>>,
+    /// Interrupts the newest request.
+    pub(super) interrupt: Mutex<CancellationToken>,
+}
+
+impl Slot {
+    fn new(number: QueueNumber, entry: Entry) -> Arc<Self> {
+        let (id, (session, interrupt)) = (ObjectUuid(entry.id), Default::default());
+        Arc::new(Self { id, number, entry: Mutex::new(entry), session, interrupt })
+    }
+
+    pub(super) fn entry(&self) -> Entry {
+        self.entry.lock().clone()
+    }
+}
+
+type Slots = BTreeMap<ObjectUuid, Arc<Slot>>;
+
+pub(super) struct Register {
+    queue: DocumentQueue,
+    /// Loaded on first use.
+    slots: Mutex<Option<Slots>>,
+}
+
+impl Register {
+    pub(super) fn new(queue: DocumentQueue) -> Self {
+        Self { queue, slots: Mutex::default() }
+    }
+
+    pub(super) fn all(&self) -> Result<Vec<Arc<Slot>>, ServiceError> {
+        self.with_slots(|slots| Ok(slots.values().cloned().collect()))
+    }
+
+    pub(super) fn get(&self, id: &ObjectUuid) -> Result<Option<Arc<Slot>>, ServiceError> {
+        self.with_slots(|slots| Ok(slots.get(id).cloned()))
+    }
+
+    pub(super) fn add(
+        &self,
+        id: ObjectUuid,
+        uploader: String,
+        secret: &Secret,
+        now: UnixSeconds,
+    ) -> Result<Arc<Slot>, ServiceError> {
+        let entry = Entry { id: id.0, uploader, size: secret.upload.size, expires: now.0 + KEPT_S, answer: None };
+        self.with_slots(|slots| {
+            let slot = Slot::new(self.queue.push(encode(&entry)?, encode(secret)?)?, entry);
+            slots.insert(id, slot.clone());
+            Ok(slot)
+        })
+    }
+
+    /// `None` if the upload has ended, also where a restore has brought its entry back.
+    pub(super) fn secret(&self, slot: &Slot) -> Result<Option<Secret>, ServiceError> {
+        Ok(self.queue.document(slot.number)?.and_then(|document| serde_json::from_slice(&document).ok()))
+    }
+
+    /// Keeps an upload for another day.
+    pub(super) fn extend(&self, slot: &Slot, now: UnixSeconds) -> Result<(), ServiceError> {
+        let entry = Entry { expires: now.0 + KEPT_S, ..slot.entry() };
+        if entry.expires < slot.entry().expires + EXTENSION_MIN_S {
+            return Ok(());
+        }
+        self.replace(slot, entry, |entry| Ok(self.queue.update(slot.number, entry)?))
+    }
+
+    /// Destroys the key of an upload whose manifest now has it.
+    pub(super) fn close(&self, slot: &Slot, answer: PublishAnswer) -> Result<(), ServiceError> {
+        let entry = Entry { answer: Some(answer), ..slot.entry() };
+        self.replace(slot, entry, |entry| Ok(self.queue.close(slot.number, entry)?))
+    }
+
+    /// Destroys an entry with its key.
+    pub(super) fn remove(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
+        self.with_slots(|slots| {
+            if let Some(slot) = slots.get(id) {
+                self.queue.remove(&[slot.number])?;
+                slot.interrupt.lock().cancel();
+            }
+            slots.remove(id);
+            Ok(())
+        })
+    }
+
+    /// Changes an entry, unless it was removed meanwhile.
+    fn replace(
+        &self,
+        slot: &Slot,
+        entry: Entry,
+        store: impl FnOnce(&[u8]) -> Result<(), ServiceError>,
+    ) -> Result<(), ServiceError> {
+        self.with_slots(|slots| {
+            if slots.contains_key(&slot.id) {
+                store(&encode(&entry)?)?;
+                *slot.entry.lock() = entry;
+            }
+            Ok(())
+        })
+    }
+
+    fn with_slots<T>(&self, work: impl FnOnce(&mut Slots) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
+        let mut slots = self.slots.lock();
+        if slots.is_none() {
+            let load = |(number, entry): (QueueNumber, Vec<u8>)| {
+                let slot = Slot::new(number, serde_json::from_slice(&entry).ok()?);
+                Some((slot.id, slot))
+            };
+            *slots = Some(self.queue.entries()?.into_iter().filter_map(load).collect());
+        }
+        work(slots.get_or_insert_default())
+    }
+}
+
+fn encode(value: &impl Serialize) -> Result<Vec<u8>, ServiceError> {
+    serde_json::to_vec(value).map_err(ServiceError::internal)
+}

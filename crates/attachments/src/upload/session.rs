@@ -1,0 +1,225 @@
+//! The content of one upload: takes bytes in pieces of any size, and stores only ciphertext.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{Context as Hash, SHA256};
+use axum::body::Bytes;
+use cresset_interop::attachment::ContentKey;
+use data_encoding::HEXLOWER;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use super::tail::Tail;
+use crate::chunks::{self, Cipher, NONCE_BYTES, Place};
+use crate::directory::{Directory, Item};
+use crate::file::ContentFile;
+use crate::workers::Job;
+use crate::writer::{ChunkWriter, WriteError};
+
+/// A client that sends nothing for so long is gone.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// The pieces of an append; `None` where its body failed.
+pub(super) type Body = BoxStream<'static, Option<Bytes>>;
+
+/// How a body ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Complete,
+    Interrupted,
+    TooLong,
+}
+
+/// An open upload. After an error it must be opened again.
+pub(super) struct Session {
+    directory: Arc<Directory>,
+    pub(super) item: Item,
+    file: Arc<ContentFile>,
+    cipher: Arc<Cipher>,
+    /// Complete chunks.
+    chunks: u32,
+    tail: Tail,
+    /// SHA-256 of those chunks. Its state cannot be stored, so after a restart they are read again at the end.
+    hash: Option<Hash>,
+}
+
+impl Session {
+    /// Finds out what is durable. It blocks.
+    pub(super) fn open(directory: Arc<Directory>, item: Item, key: &ContentKey) -> io::Result<Self> {
+        let file = Arc::new(directory.open(&item)?);
+        let cipher = Arc::new(Cipher::new(key, item.id, file.layout)?);
+        let keep = |number, mut chunk: Vec<u8>| {
+            let digest = chunks::digest(number, &chunk);
+            match cipher.open(Place::Chunk(number), &mut chunk) {
+                Some(_) => file.write_digests(number, &digest).map(|()| true),
+                None => Ok(false),
+            }
+        };
+        let chunks = if item.kind.is_complete() { file.layout.count() } else { file.recover(keep)? };
+        let tail = Tail::load(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
+        let hash = (chunks == 0).then(|| Hash::new(&SHA256));
+        let session = Self { directory, item, file, cipher, chunks, tail, hash };
+        session.item.set_stored(session.offset());
+        Ok(session)
+    }
+
+    pub(super) fn offset(&self) -> u64 {
+        self.file.layout.bytes_before(self.chunks) + self.tail.bytes as u64
+    }
+
+    /// Stores a body durably as far as it comes; nothing of one that is too long.
+    pub(super) async fn append(&mut self, body: Body, interrupt: &CancellationToken) -> io::Result<End> {
+        block_in_place(|| self.directory.check_margin())?;
+        let mut pipeline = Pipeline {
+            writer: ChunkWriter::new(self.directory.clone(), self.item.clone(), self.file.clone(), self.chunks),
+            cipher: self.cipher.clone(),
+            hash: self.hash.clone(),
+            hashing: None,
+            next: self.chunks,
+        };
+        let received = self.receive(body, interrupt, &mut pipeline).await;
+        let flushed = if received.is_ok() { pipeline.flush().await } else { Ok(()) };
+        let written = pipeline.writer.finish().await.map_err(disk_error);
+        let ((end, rest), (), chunks) = (received?, flushed?, written?);
+        block_in_place(|| {
+            if end == End::TooLong {
+                return if chunks > self.chunks { self.file.truncate(self.chunks) } else { Ok(()) };
+            }
+            if chunks > self.chunks {
+                (self.chunks, self.hash) = (chunks, pipeline.hash);
+                self.tail.restart(self.file.layout.bytes_before(chunks))?;
+            }
+            self.tail.append(&self.cipher, rest)
+        })?;
+        self.item.set_stored(self.offset());
+        Ok(end)
+    }
+
+    /// Passes complete chunks on, and returns what is left as a buffer.
+    async fn receive(
+        &mut self,
+        mut body: Body,
+        interrupt: &CancellationToken,
+        pipeline: &mut Pipeline,
+    ) -> io::Result<(End, Vec<u8>)> {
+        let (layout, mut offset, mut buffer) = (self.file.layout, self.offset(), chunks::buffer());
+        let end = loop {
+            let next = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await;
+            let piece = match next {
+                Some(Ok(Some(Some(piece)))) if piece.len() as u64 > layout.size() - offset => break End::TooLong,
+                Some(Ok(Some(Some(piece)))) => piece,
+                Some(Ok(None)) => break End::Complete,
+                _ => break End::Interrupted,
+            };
+            let mut rest: &[u8] = &piece;
+            while !rest.is_empty() {
+                let chunk_end = layout.bytes_before(pipeline.next + 1);
+                let (now, later) = rest.split_at(rest.len().min((chunk_end - offset) as usize));
+                buffer.extend_from_slice(now);
+                (offset, rest) = (offset + now.len() as u64, later);
+                // The last chunk waits for the end of the body, which may still be too long.
+                if offset == chunk_end && offset < layout.size() {
+                    let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
+                    pipeline.push(chunk).await?;
+                }
+            }
+        };
+        if end != End::TooLong && offset == layout.size() && pipeline.next < layout.count() {
+            let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
+            pipeline.push(chunk).await?;
+        }
+        Ok((end, buffer))
+    }
+
+    /// The end of a chunk behind what earlier appends brought of it.
+    fn joined(&self, number: u32, end: Vec<u8>) -> io::Result<Vec<u8>> {
+        if number != self.chunks || self.tail.bytes == 0 {
+            return Ok(end);
+        }
+        let mut chunk = block_in_place(|| self.tail.read(&self.cipher))?;
+        chunk.extend_from_slice(end.get(NONCE_BYTES..).unwrap_or_default());
+        Ok(chunk)
+    }
+
+    /// SHA-256 and chunk root of complete content. It blocks, after a restart for as long as it takes to read the file.
+    pub(super) fn digests(&mut self, stop: &CancellationToken) -> io::Result<(String, [u8; 32])> {
+        let hash = self.hash.take().map_or_else(|| self.hash_again(stop), Ok)?;
+        let sha256 = HEXLOWER.encode(self.hash.insert(hash).clone().finish().as_ref());
+        Ok((sha256, chunks::root(&self.file.digests()?)))
+    }
+
+    fn hash_again(&self, stop: &CancellationToken) -> io::Result<Hash> {
+        let mut hash = Hash::new(&SHA256);
+        for number in 0..self.chunks {
+            if stop.is_cancelled() {
+                return Err(io::Error::other("the hub is stopping"));
+            }
+            let mut chunk = self.file.chunk(number)?;
+            let damaged =
+                || io::Error::new(io::ErrorKind::InvalidData, format!("chunk {number} of an upload is damaged"));
+            let content = self.cipher.open(Place::Chunk(number), &mut chunk).ok_or_else(damaged)?;
+            hash.update(chunk.get(content).unwrap_or_default());
+        }
+        Ok(hash)
+    }
+}
+
+/// Hashes one chunk while earlier ones are encrypted and written, and the next one arrives.
+struct Pipeline {
+    writer: ChunkWriter,
+    cipher: Arc<Cipher>,
+    hash: Option<Hash>,
+    hashing: Option<Job<(Option<Hash>, Vec<u8>)>>,
+    /// Number of the chunk that is pushed next.
+    next: u32,
+}
+
+impl Pipeline {
+    async fn push(&mut self, chunk: Vec<u8>) -> io::Result<()> {
+        let (hashed, number) = (self.take_hashed().await?, self.next);
+        let mut hash = self.hash.take();
+        self.hashing = Some(Job::start(move || {
+            if let Some(hash) = &mut hash {
+                hash.update(chunk.get(NONCE_BYTES..).unwrap_or_default());
+            }
+            (hash, chunk)
+        }));
+        self.next += 1;
+        self.write(hashed, number).await
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        let hashed = self.take_hashed().await?;
+        self.write(hashed, self.next).await
+    }
+
+    async fn take_hashed(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let Some(job) = self.hashing.take() else { return Ok(None) };
+        let (hash, chunk) = job.result().await?;
+        self.hash = hash;
+        Ok(Some(chunk))
+    }
+
+    /// Writes the chunk that precedes the one with this number.
+    async fn write(&mut self, chunk: Option<Vec<u8>>, following: u32) -> io::Result<()> {
+        let Some(mut chunk) = chunk else { return Ok(()) };
+        let (cipher, number) = (self.cipher.clone(), following - 1);
+        let write = move |file: &ContentFile| {
+            cipher.seal(Place::Chunk(number), &mut chunk)?;
+            file.write_digests(number, &chunks::digest(number, &chunk))?;
+            file.write_chunk(number, &chunk).map_err(WriteError::Disk)
+        };
+        self.writer.push(write).await.map_err(disk_error)
+    }
+}
+
+fn disk_error(error: WriteError) -> io::Error {
+    match error {
+        WriteError::Disk(error) => error,
+        WriteError::BadChunk(_) => io::ErrorKind::InvalidData.into(),
+    }
+}

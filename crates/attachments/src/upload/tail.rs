@@ -1,0 +1,90 @@
+//! The incomplete last chunk of an upload. Every call blocks.
+//!
+//! Each append adds one encrypted fragment behind its length. Nothing is rewritten, so a crash cannot take acknowledged bytes.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::PathBuf;
+
+use crate::chunks::{self, Cipher, NONCE_BYTES, Place};
+use crate::file;
+
+pub(super) struct Tail {
+    path: PathBuf,
+    /// Offset of the chunk in the content.
+    start: u64,
+    /// Content in its fragments, and their length on disk.
+    pub(super) bytes: usize,
+    length: u64,
+}
+
+impl Tail {
+    /// The fragments of the chunk at an offset. Those of an earlier chunk, and one that a crash has torn, are dropped.
+    pub(super) fn load(path: PathBuf, start: u64, cipher: &Cipher) -> io::Result<Self> {
+        let mut tail = Self { path, start, bytes: 0, length: 0 };
+        let (buffer, length) = tail.decrypt(cipher)?;
+        (tail.bytes, tail.length) = (buffer.len() - NONCE_BYTES, length);
+        if length == 0 {
+            file::remove(&tail.path)?;
+        } else {
+            let file = File::options().write(true).open(&tail.path)?;
+            file.set_len(length)?;
+            file.sync_all()?;
+            file::sync_parent(&tail.path)?;
+        }
+        Ok(tail)
+    }
+
+    /// Its content, as a [`chunks::buffer`].
+    pub(super) fn read(&self, cipher: &Cipher) -> io::Result<Vec<u8>> {
+        let (buffer, _) = self.decrypt(cipher)?;
+        if buffer.len() - NONCE_BYTES != self.bytes {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the end of an upload is damaged"));
+        }
+        Ok(buffer)
+    }
+
+    /// Durably adds the content of a [`chunks::buffer`].
+    pub(super) fn append(&mut self, cipher: &Cipher, mut buffer: Vec<u8>) -> io::Result<()> {
+        let bytes = buffer.len() - NONCE_BYTES;
+        if bytes == 0 {
+            return Ok(());
+        }
+        cipher.seal(Place::Fragment(self.start + self.bytes as u64), &mut buffer)?;
+        let record = [(buffer.len() as u32).to_be_bytes().as_slice(), buffer.as_slice()].concat();
+        let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.path)?;
+        file.write_all_at(&record, self.length)?;
+        file.sync_data()?;
+        if self.length == 0 {
+            file::sync_parent(&self.path)?;
+        }
+        self.bytes += bytes;
+        self.length += record.len() as u64;
+        Ok(())
+    }
+
+    /// Starts the chunk at a later offset, once those before it are synced.
+    pub(super) fn restart(&mut self, start: u64) -> io::Result<()> {
+        (self.start, self.bytes, self.length) = (start, 0, 0);
+        file::remove(&self.path).map(drop)
+    }
+
+    /// The content of the authentic fragments, and where they end in the file.
+    fn decrypt(&self, cipher: &Cipher) -> io::Result<(Vec<u8>, u64)> {
+        let mut stored = match std::fs::read(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            stored => stored?,
+        };
+        let (mut buffer, mut length, mut rest) = (chunks::buffer(), 0, stored.as_mut_slice());
+        while let Some((head, after)) = rest.split_first_chunk_mut::<4>() {
+            let Some((sealed, after)) = after.split_at_mut_checked(u32::from_be_bytes(*head) as usize) else { break };
+            let place = Place::Fragment(self.start + (buffer.len() - NONCE_BYTES) as u64);
+            let Some(content) = cipher.open(place, sealed) else { break };
+            buffer.extend_from_slice(sealed.get(content).unwrap_or_default());
+            length += (head.len() + sealed.len()) as u64;
+            rest = after;
+        }
+        Ok((buffer, length))
+    }
+}

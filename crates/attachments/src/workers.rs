@@ -1,0 +1,47 @@
+//! Threads that hash and encrypt chunks at a lower priority, so that a transfer does not delay an alert.
+
+use std::io;
+use std::sync::LazyLock;
+
+use rayon::{ThreadPool, ThreadPoolBuilder};
+use tokio::sync::oneshot;
+
+const THREADS: usize = 4;
+/// Added to their nice value. They still get a tenth of a busy core.
+const NICE: i32 = 10;
+
+/// Where the system gives no threads, the caller does the work.
+static POOL: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
+    let builder = ThreadPoolBuilder::new().num_threads(THREADS).thread_name(|number| format!("attachments-{number}"));
+    // Without a handler, a panic would end the process.
+    let builder = builder.panic_handler(|_| tracing::error!("work on an attachment failed unexpectedly"));
+    builder.start_handler(|_| lower_priority()).build().ok()
+});
+
+/// Work that runs whether or not anybody waits for it.
+pub(crate) struct Job<T>(oneshot::Receiver<T>);
+
+impl<T: Send + 'static> Job<T> {
+    pub(crate) fn start(work: impl FnOnce() -> T + Send + 'static) -> Self {
+        let (sender, receiver) = oneshot::channel();
+        let work = move || drop(sender.send(work()));
+        match POOL.as_ref() {
+            Some(pool) => pool.spawn(work),
+            None => work(),
+        }
+        Self(receiver)
+    }
+
+    pub(crate) async fn result(self) -> io::Result<T> {
+        self.0.await.map_err(io::Error::other)
+    }
+}
+
+/// Only Linux has a nice value for each thread.
+fn lower_priority() {
+    if cfg!(target_os = "linux")
+        && let Err(error) = rustix::process::nice(NICE)
+    {
+        tracing::debug!(%error, "attachments are handled at normal priority");
+    }
+}

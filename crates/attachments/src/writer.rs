@@ -1,0 +1,113 @@
+//! Writes consecutive chunks of an upload or a fetch. Receiving, hashing, writing and syncing overlap.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
+
+use crate::directory::{Directory, Item};
+use crate::file::ContentFile;
+use crate::workers::Job;
+
+/// Chunks in memory that are being written.
+const JOBS_MAX: usize = 3;
+/// Chunks between two syncs. Short syncs also keep those of the log from waiting.
+const CHUNKS_PER_SYNC: u32 = 8;
+
+/// Why a chunk was not stored.
+#[derive(Debug)]
+pub(crate) enum WriteError {
+    /// The chunk with this number is not the one that the manifest commits to.
+    BadChunk(u32),
+    Disk(io::Error),
+}
+
+impl From<io::Error> for WriteError {
+    fn from(error: io::Error) -> Self {
+        Self::Disk(error)
+    }
+}
+
+/// Call [`ChunkWriter::finish`] also after an error: only then does nothing write to the file any more.
+pub(crate) struct ChunkWriter {
+    directory: Arc<Directory>,
+    item: Item,
+    file: Arc<ContentFile>,
+    jobs: VecDeque<Job<Result<(), WriteError>>>,
+    /// Chunks that are written without a gap, and how many of them the last sync covers.
+    written: u32,
+    synced: u32,
+    has_gap: bool,
+    syncing: Option<JoinHandle<io::Result<()>>>,
+}
+
+impl ChunkWriter {
+    /// Continues a file that has this many chunks.
+    pub(crate) fn new(directory: Arc<Directory>, item: Item, file: Arc<ContentFile>, chunks: u32) -> Self {
+        Self {
+            directory,
+            item,
+            file,
+            jobs: VecDeque::new(),
+            written: chunks,
+            synced: chunks,
+            has_gap: false,
+            syncing: None,
+        }
+    }
+
+    /// Starts to write the next chunk. An error is that of an earlier one.
+    pub(crate) async fn push(
+        &mut self,
+        write: impl FnOnce(&ContentFile) -> Result<(), WriteError> + Send + 'static,
+    ) -> Result<(), WriteError> {
+        let file = self.file.clone();
+        self.jobs.push_back(Job::start(move || write(&file)));
+        if self.jobs.len() >= JOBS_MAX {
+            self.settle_oldest().await?;
+        }
+        if self.written >= self.synced + CHUNKS_PER_SYNC {
+            self.await_sync().await?;
+            let (directory, file, chunks) = (self.directory.clone(), self.file.clone(), self.written);
+            self.syncing = Some(spawn_blocking(move || file.sync(chunks).and_then(|()| directory.check_margin())));
+            self.synced = chunks;
+        }
+        Ok(())
+    }
+
+    /// Waits for all chunks and syncs them. Returns how many the file has.
+    pub(crate) async fn finish(mut self) -> Result<u32, WriteError> {
+        let mut outcome = Ok(());
+        while !self.jobs.is_empty() {
+            outcome = outcome.and(self.settle_oldest().await);
+        }
+        // After a failed sync, the next one may succeed although the data is lost.
+        self.await_sync().await?;
+        if self.written > self.synced {
+            block_in_place(|| self.file.sync(self.written))?;
+        }
+        outcome.map(|()| self.written)
+    }
+
+    async fn settle_oldest(&mut self) -> Result<(), WriteError> {
+        let Some(job) = self.jobs.pop_front() else { return Ok(()) };
+        let outcome = job.result().await.unwrap_or_else(|error| Err(error.into()));
+        self.has_gap |= outcome.is_err();
+        if !self.has_gap {
+            self.written += 1;
+            self.item.set_stored(self.file.layout.bytes_before(self.written));
+        }
+        outcome
+    }
+
+    async fn await_sync(&mut self) -> io::Result<()> {
+        let Some(syncing) = self.syncing.take() else { return Ok(()) };
+        let outcome = syncing.await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        if outcome.is_err() {
+            // Nothing more is recorded as synced: whoever resumes checks those chunks.
+            (self.has_gap, self.synced) = (true, self.written);
+        }
+        outcome
+    }
+}
