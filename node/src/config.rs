@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use cresset_analysis::exploited;
+use cresset_attachments::AttachmentsConfig;
 use cresset_csaf::{ProviderConfig, SourceConfig};
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage, Withdrawal};
@@ -42,6 +43,8 @@ pub(crate) struct Config {
     pub(crate) timestamps: Option<TimestampConfig>,
     /// Own organisation and constituents.
     pub(crate) national: GatewayConfig,
+    /// Where the content of attachments is kept, and how much.
+    pub(crate) attachments: AttachmentsConfig,
     /// The web console.
     pub(crate) console: cresset_console::ConsoleConfig,
     /// MISP servers that events are exchanged with.
@@ -86,6 +89,8 @@ struct File {
     certificate: Certificate,
     #[serde(default)]
     national: GatewayConfig,
+    #[serde(default)]
+    attachments: AttachmentsConfig,
     #[serde(default)]
     console: cresset_console::ConsoleConfig,
     #[serde(default)]
@@ -137,6 +142,7 @@ impl From<File> for Config {
             metrics: file.metrics,
             timestamps: file.timestamps,
             national: file.national,
+            attachments: file.attachments,
             console: file.console,
             misp: file.misp,
             feed: file.feed,
@@ -254,6 +260,11 @@ impl Config {
     /// Accounts, certificate and local tags of the gateways.
     pub(crate) fn national_dir(&self) -> PathBuf {
         self.hub.data_dir.join("national")
+    }
+
+    /// The content of attachments.
+    pub(crate) fn attachments_dir(&self) -> PathBuf {
+        self.attachments.directory_in(&self.hub.data_dir)
     }
 
     /// Detectors that know what is internal here.

@@ -83,6 +83,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     registry.register("disk_trouble", "Whether the disk is full, holds damaged files, or refuses writes", trouble);
 
     register_targets(&mut registry, &figures.targets);
+    register_attachments(&mut registry, &figures.attachments);
 
     let mut text = String::new();
     encode(&mut text, &registry)?;
@@ -193,6 +194,35 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
     );
 }
 
+fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::Figures) {
+    for (name, help, value) in [
+        ("attachments_own_bytes", "Room that own attachments and uploads take", figures.own_bytes),
+        ("attachments_copy_bytes", "Room that fetched attachments and fetches take", figures.copy_bytes),
+        ("attachments_limit_bytes", "Room that all attachments may take", figures.bytes_max),
+        ("attachments_fetching", "Attachments that are being fetched, or wait for their origin", figures.fetching),
+        ("attachments_failed", "Attachments whose fetch has given up", figures.failed),
+        ("attachments_missing", "Own attachments whose file is missing", figures.missing),
+    ] {
+        registry.register(name, help, ConstGauge::new(signed(value)));
+    }
+    for (name, help, value) in [
+        ("attachments_served_bytes", "Bytes of chunks served to other hubs since the start", figures.served_bytes),
+        (
+            "attachments_fetched_bytes",
+            "Bytes of chunks received from other hubs since the start",
+            figures.fetched_bytes,
+        ),
+        (
+            "attachments_bad_chunks",
+            "Received chunks that did not match their manifest, since the start",
+            figures.bad_chunks,
+        ),
+        ("attachments_evicted", "Fetched attachments deleted to make room since the start", figures.evicted),
+    ] {
+        registry.register(name, help, ConstCounter::new(value));
+    }
+}
+
 fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
@@ -228,6 +258,7 @@ mod tests {
             refused: [("bad-signature".to_owned(), 5)].into(),
             disk_trouble: Some("full"),
             gaps: 6,
+            attachments: cresset_attachments::Figures { missing: 1, served_bytes: 52, ..Default::default() },
             unreadable: cresset_provenance::unreadable::Unreadable { objects: 7, documents: 0 },
             certificate_expires: 1_800_000_000,
             barred: ["lu.hub.example".to_owned()].into(),
@@ -267,6 +298,8 @@ mod tests {
             "cresset_disk_trouble{reason=\"full\"} 1",
             "cresset_disk_trouble{reason=\"damaged\"} 0",
             "cresset_damaged_bundles 6",
+            "cresset_attachments_missing 1",
+            "cresset_attachments_served_bytes_total 52",
             "cresset_unreadable_objects 7",
             "cresset_certificate_expires_timestamp_seconds 1800000000",
             "cresset_peer_barred{peer=\"lu.hub.example\"} 1",

@@ -5,6 +5,7 @@ pub(crate) mod fixture;
 
 use std::sync::Arc;
 
+use cresset_attachments::Attachments;
 use cresset_console::operations::PendingPlans;
 use cresset_control::Control;
 use cresset_gateway::HubInfo;
@@ -29,6 +30,8 @@ pub(crate) struct Node {
     pub(crate) contributions: Arc<Contributions>,
     /// What they submit in other formats than MISP's.
     pub(crate) submissions: Arc<SubmissionQueue>,
+    /// The content of attachments.
+    pub(crate) attachments: Arc<Attachments>,
     /// The plans that were made in the console.
     pub(crate) pending: Arc<PendingPlans>,
     /// The services of the hub.
@@ -50,7 +53,7 @@ impl Node {
     ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
         let services = Services::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
-        let node = Self::around(services, &drafts);
+        let node = Self::around(config, services, &drafts);
         // A hub must start on a full disk. Until this succeeds, changes to those events wait for an operator.
         if let Err(error) = node.contributions.register_owners(&Storage::new(node.services.log.store.clone())) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
@@ -62,22 +65,23 @@ impl Node {
     pub(crate) fn read_only(config: &Config, backend: Backend, keys: Arc<dyn KeyStore>) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
         let services = Services::read_only(&config.hub, setup(config, backend, keys, system_clock(), drafts.clone())?)?;
-        Ok(Self::around(services, &drafts))
+        Ok(Self::around(config, services, &drafts))
     }
 
-    fn around(services: Services, drafts: &DraftLookup) -> Self {
+    fn around(config: &Config, services: Services, drafts: &DraftLookup) -> Self {
         let queue = Storage::new(services.log.store.clone()).contributions();
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);
         let submissions = Arc::new(SubmissionQueue::new(&services));
-        let control = Control::new(&services, &contributions, &submissions);
-        Self { control, contributions, submissions, pending: Arc::default(), services }
+        let attachments = Arc::new(Attachments::new(&services, &config.attachments, &config.hub.data_dir));
+        let control = Control::new(&services, &contributions, &submissions, &attachments);
+        Self { control, contributions, submissions, attachments, pending: Arc::default(), services }
     }
 
     /// Stops every task and waits until the database is closed.
     pub(crate) async fn stop(self) {
-        drop((self.control, self.contributions, self.submissions, self.pending));
+        drop((self.control, self.contributions, self.submissions, self.attachments, self.pending));
         self.services.stop().await;
     }
 }

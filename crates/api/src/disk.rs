@@ -46,6 +46,9 @@ pub struct FsckAnswer {
     pub repair: Option<RepairAnswer>,
 }
 
+/// The `part` of a finding about the file of an attachment, which no repair of the store brings back.
+pub const ATTACHMENT_PART: &str = "attachment";
+
 /// One thing that is wrong.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FsckFinding {

@@ -96,6 +96,9 @@ pub struct StatusAnswer {
     /// Likewise drafts, publishes on hold and documents in review.
     #[serde(default)]
     pub unreadable_documents: u64,
+    /// Own attachments whose file is missing.
+    #[serde(default)]
+    pub missing_attachments: u64,
     /// Leaves of others not yet held.
     pub lag: u64,
     /// Envelopes not yet fetched.

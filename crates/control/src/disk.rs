@@ -10,19 +10,21 @@ use axum::body::Body;
 use axum::extract::State;
 use cresset_api::disk::{BackupAnswer, BackupRequest, FsckState};
 use cresset_api::status::DiskState;
+use cresset_attachments::Attachments;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::log::LocalLog;
 use cresset_provenance::DiskTrouble;
 use cresset_provenance::unreadable::Unreadable;
 use parking_lot::Mutex;
 
-use self::inspection::{Scope, answer};
+use self::inspection::{Scope, answer, attachment_finding};
 use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Disk {
     pub(super) log: Arc<LocalLog>,
+    pub(super) attachments: Arc<Attachments>,
     /// The look that is under way, or the last one.
     pub(super) inspection: Arc<Mutex<FsckState>>,
 }
@@ -46,11 +48,23 @@ pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
                 progress.part.clone_into(&mut state.part);
                 (state.done, state.total) = (progress.done, progress.total);
             });
+            let report = report.map_err(|error| error.to_string()).and_then(|report| {
+                *inspection.lock() =
+                    FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
+                let mut answer = answer(&control.log.store, &report);
+                // A damaged store must still be reported.
+                match control.attachments.verify() {
+                    Ok(damaged) => answer.findings.extend(damaged.into_iter().map(attachment_finding)),
+                    Err(error) if answer.findings.is_empty() => return Err(error.to_string()),
+                    Err(_) => {}
+                }
+                Ok(answer)
+            });
             let mut state = inspection.lock();
             state.running = false;
             match report {
-                Ok(report) => state.report = Some(answer(&control.log.store, &report)),
-                Err(error) => state.failure = Some(error.to_string()),
+                Ok(report) => state.report = Some(report),
+                Err(error) => state.failure = Some(error),
             }
         });
     }
@@ -58,11 +72,19 @@ pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
 }
 
 /// Writes a backup into a directory on this machine.
-pub async fn backup(State(Disk { log, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
+pub async fn backup(State(Disk { log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
-    let made = blocking(move || Ok(backup::back_up(&log.store, log.data_dir.software_keys(), &directory, log.now())?));
+    let made = blocking(move || {
+        Ok(backup::back_up(&log.store, log.data_dir.software_keys(), attachments.directory(), &directory, log.now())?)
+    });
     Ok(Json(made.await?))
+}
+
+/// What is said about own attachments whose file is missing, and what to do.
+pub fn missing_attachments(count: u64) -> Option<(String, &'static str)> {
+    let remedy = "`cresset log fsck` names them; copy their files back from attachments/ in a backup directory";
+    (count > 0).then(|| (format!("the content of {count} own attachment(s) is missing"), remedy))
 }
 
 /// Free space below which the disk is worth a warning, and a fault.

@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use cresset_attachments::{Attachments, AttachmentsConfig};
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::Storage;
 use cresset_gateway::submissions::SubmissionQueue;
@@ -31,7 +32,9 @@ impl TestNode {
         let services = &hub.services;
         let queue = Storage::new(services.log.store.clone()).contributions();
         let contributions = Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue);
-        let control = Control::new(services, &Arc::new(contributions), &Arc::new(SubmissionQueue::new(services)));
+        let attachments = Arc::new(Attachments::new(services, &AttachmentsConfig::default(), &hub.config.data_dir));
+        let queue = Arc::new(SubmissionQueue::new(services));
+        let control = Control::new(services, &Arc::new(contributions), &queue, &attachments);
         Self { control, hub }
     }
 }

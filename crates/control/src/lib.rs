@@ -58,6 +58,7 @@ pub mod withdrawals;
 
 use std::sync::Arc;
 
+use cresset_attachments::Attachments;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::Services;
 use cresset_misp::contributions::Contributions;
@@ -110,7 +111,12 @@ pub struct Control {
 
 impl Control {
     /// Gives each topic its services.
-    pub fn new(services: &Services, contributions: &Arc<Contributions>, queue: &Arc<SubmissionQueue>) -> Self {
+    pub fn new(
+        services: &Services,
+        contributions: &Arc<Contributions>,
+        queue: &Arc<SubmissionQueue>,
+        attachments: &Arc<Attachments>,
+    ) -> Self {
         let (log, lifecycle) = (|| services.log.clone(), || services.lifecycle.clone());
         let (catalog, publisher) = (|| services.catalog.clone(), || services.publisher.clone());
         let (policy, withdrawals) = (|| services.policy.clone(), || services.withdrawals.clone());
@@ -120,7 +126,7 @@ impl Control {
         let objects = Objects { log: log(), catalog: catalog(), logs: logs.clone() };
         let policies = Policies { log: log(), policy: policy(), orders: orders.clone(), history: Arc::default() };
         let contacts = Contacts { log: log(), sync: services.sync.clone() };
-        let disk = Disk { log: log(), inspection: Arc::default() };
+        let disk = Disk { log: log(), attachments: attachments.clone(), inspection: Arc::default() };
         let holds = Holds { publisher: publisher(), orders: orders.clone() };
         let recalls =
             Recalls { log: log(), withdrawals: withdrawals(), sync: services.sync.clone(), orders: orders.clone() };

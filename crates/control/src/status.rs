@@ -33,7 +33,7 @@ use tokio::sync::watch;
 
 use crate::blocklist::GrowthWatch;
 use crate::contacts::Contacts;
-use crate::disk::Disk;
+use crate::disk::{Disk, missing_attachments};
 use crate::holds::Holds;
 use crate::http::Answer;
 use crate::orders;
@@ -145,6 +145,7 @@ impl Status {
             lower_bounds: lower_bounds(counts),
             unreadable_objects: self.disk.unreadable().objects,
             unreadable_documents: self.disk.unreadable().documents,
+            missing_attachments: self.disk.attachments.missing(),
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
             outbox,
@@ -192,6 +193,8 @@ impl Status {
         let is_complete = backlogs.is_some();
         let snapshot = self.log.membership.snapshot();
         let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
+        let missing = missing_attachments(self.disk.attachments.missing());
+        warnings.extend(missing.map(|(finding, remedy)| format!("{finding}: {remedy}")));
         let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
         warnings.extend(kept.map(|cause| cause.problem().context("an erasure is not complete").one_line()));
         warnings.extend(orders::warnings(&snapshot, &self.log.me));

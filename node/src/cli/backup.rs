@@ -57,7 +57,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_root(config)?;
             let store = open(&config.hub)?;
-            back_up(&store, &SoftwareKeys::new(&config.hub), &directory, system_clock()())?
+            back_up(&store, &SoftwareKeys::new(&config.hub), &config.attachments_dir(), &directory, system_clock()())?
         }
         made => made.map_err(ClientError::with_write_hint)?,
     };
@@ -111,6 +111,13 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     }
     let restored = staged.commit()?;
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
+    if let Err(error) = cresset_attachments::backup::restore(&directory, &config.attachments_dir()) {
+        let (cause, target) = (error.with_causes(), config.attachments_dir());
+        warnings.push(format!(
+            "not all attachments are restored: {cause}; copy the rest of attachments/ to {}",
+            target.display()
+        ));
+    }
     // The roster in the backup could be another one's than its manifest says.
     home.set_consortium(&consortium)?;
     let is_fence = |file: DirEntry| file.path().extension().is_some_and(|extension| extension == "fence");

@@ -78,6 +78,8 @@ fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String
         ("notify", or_none(config.notify.iter().map(|channel| &channel.name))),
         ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
         ("storage.relay_bytes", bytes(config.hub.storage.relay_bytes)),
+        ("attachments.directory", config.attachments_dir().display().to_string()),
+        ("attachments.bytes_max", bytes(config.attachments.bytes_max)),
         ("policy.internal_networks", or_none(&config.hub.policy.internal_networks)),
         ("policy.internal_domains", or_none(&config.hub.policy.internal_domains)),
         ("policy.networks_file", format!("{} networks known", detectors.networks.len())),

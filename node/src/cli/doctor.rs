@@ -43,6 +43,7 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
     checks.extend(storage::check(&config));
     checks.extend(environment::data_keys(&config, daemon.as_ref().ok()));
     checks.extend(daemon.as_ref().ok().and_then(environment::contributions));
+    checks.extend(daemon.as_ref().ok().and_then(environment::attachments));
     checks.extend(token::check(&config, &home));
     checks.extend(membership::check(&home, &config.hub.network.networks));
     checks.push(environment::clock(&home, &client, running));

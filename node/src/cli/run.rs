@@ -243,6 +243,7 @@ async fn live(
         node.control.status.targets.register(&gateway);
         servers.spawn(gateway.run(stop.clone()).map(Ok));
     }
+    servers.spawn(node.attachments.clone().run(stop.clone()).map(Ok));
     if let Some(authority) = authority {
         let (log, status) = (node.services.log.clone(), node.control.status.timestamps.clone());
         let timestamper: Arc<dyn Gateway> = Arc::new(Timestamper::new(authority, log, status));

@@ -60,6 +60,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     let mut optional = vec![&mut hub.log.fence_dir, &mut hub.publish.warninglists, &mut hub.policy.networks_file];
     optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
     optional.extend(config.console.paths());
+    optional.push(&mut config.attachments.directory);
     let databases = hub.storage.database.iter_mut().chain(&mut hub.storage.key_database);
     optional.extend(databases.flat_map(|database| [&mut database.password_file, &mut database.ca_file]));
     optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));

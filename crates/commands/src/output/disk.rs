@@ -1,6 +1,6 @@
 //! Answers about the disk in words.
 
-use cresset_api::disk::{BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
+use cresset_api::disk::{ATTACHMENT_PART, BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
 use cresset_api::log::TilesAnswer;
 use cresset_hub::text::clean;
 
@@ -35,6 +35,7 @@ pub fn fsck(answer: &FsckAnswer) -> String {
         ));
     }
     text.push_str(match &answer.repair {
+        None if answer.findings.iter().all(|finding| finding.part == ATTACHMENT_PART) => "",
         Some(_) => "Start the node: what peers have comes back by itself, and is refused until then.\n",
         None => "Stop the node and run `cresset log fsck --repair`.\n",
     });

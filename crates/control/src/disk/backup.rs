@@ -37,6 +37,7 @@ fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
 pub fn back_up(
     store: &Store,
     software_keys: &SoftwareKeys,
+    attachments: &Path,
     directory: &Path,
     now: UnixSeconds,
 ) -> Result<BackupAnswer, StoreError> {
@@ -45,11 +46,14 @@ pub fn back_up(
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
     folders.extend(software_keys.folders());
     let Backup { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
+    let copied = cresset_attachments::backup::back_up(store, attachments, directory);
     let mut warnings = Vec::new();
     if !manifest.has_data_keys() {
         warnings
             .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
-    } else if let Err(error) = set_last_time(store, now) {
+    } else if copied.is_ok()
+        && let Err(error) = set_last_time(store, now)
+    {
         warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
     }
     if let Err(error) = copy_to_backups(store, directory) {
@@ -63,7 +67,10 @@ pub fn back_up(
             copy.display()
         )
     }));
-    Ok(BackupAnswer { warnings, ..answer(directory, &name, &manifest, new_bytes) })
+    // Only now, so that a disk without room for the attachments still gets the suppression list.
+    let copied = copied?;
+    let made = answer(directory, &name, &manifest, new_bytes + copied.new_bytes);
+    Ok(BackupAnswer { warnings, files: made.files + copied.files, bytes: made.bytes + copied.bytes, ..made })
 }
 
 /// What a restore did not bring back, and what it may have brought back against the operator's will.

@@ -1,11 +1,12 @@
 //! What a look through the store needs to know of the roster, and its report in wire types; with and without a daemon.
 
-use cresset_api::disk::{FsckAnswer, FsckFinding, RepairAnswer};
+use cresset_api::disk::{ATTACHMENT_PART, FsckAnswer, FsckFinding, RepairAnswer};
+use cresset_attachments::Damage;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::own_envelopes;
-use cresset_protocol::ids::LogId;
+use cresset_protocol::ids::{LogId, ObjectUuid};
 use cresset_protocol::sync::directory::Directory;
-use cresset_provenance::fsck::{Finding, Fsck, FsckReport, Progress, Remedy, Repair};
+use cresset_provenance::fsck::{Fault, Finding, Fsck, FsckReport, Progress, Remedy, Repair};
 use cresset_provenance::logs::StoredHead;
 use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
@@ -100,5 +101,22 @@ fn finding_answer(store: &Store, finding: &Finding) -> FsckFinding {
         fault: finding.fault.to_string(),
         remedy: finding.remedy.to_string(),
         backup_only: finding.remedy == Remedy::Backup,
+    }
+}
+
+/// An own attachment whose file is not as it was written.
+pub(super) fn attachment_finding((id, damage): (ObjectUuid, Damage)) -> FsckFinding {
+    let fault = match damage {
+        Damage::Missing => Fault::Missing,
+        Damage::Wrong => Fault::Wrong,
+    };
+    FsckFinding {
+        log: None,
+        part: ATTACHMENT_PART.to_owned(),
+        first: None,
+        end: None,
+        fault: fault.to_string(),
+        remedy: format!("copy attachments/{}.own back from a backup directory", id.hyphenated()),
+        backup_only: true,
     }
 }

@@ -62,6 +62,8 @@ pub struct Figures {
     pub disk_trouble: Option<&'static str>,
     /// What is stored and cannot be read.
     pub unreadable: cresset_provenance::unreadable::Unreadable,
+    /// Room, fetches and traffic of attachments.
+    pub attachments: cresset_attachments::Figures,
     /// Damaged bundles that are being fetched again.
     pub gaps: u64,
     /// POSIX seconds at which the hub's certificate ends.
@@ -126,6 +128,7 @@ impl Status {
             refused: replication.refused,
             disk_trouble: self.disk.disk_trouble(),
             unreadable: self.disk.unreadable(),
+            attachments: self.disk.attachments.figures(),
             gaps: self.log.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
             certificate_expires: certificate::expires(&self.lifecycle).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),

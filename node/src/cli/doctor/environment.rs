@@ -8,7 +8,7 @@ use cresset_api::client::{Client, ClientError};
 use cresset_api::error::ErrorCode;
 use cresset_api::status::{DiskState, PeersAnswer, StatusAnswer};
 use cresset_commands::output::bytes;
-use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES};
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, missing_attachments};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
@@ -56,6 +56,12 @@ pub(super) fn is_standby(answer: &Result<StatusAnswer, ClientError>) -> bool {
 pub(super) fn store(status: &StatusAnswer) -> Option<Finding> {
     let DiskState::Faulty(fault) = &status.disk else { return None };
     Some(Finding::fail("store", fault.clone(), "publishes wait or are refused until this is mended"))
+}
+
+/// Nothing unless own content is missing.
+pub(super) fn attachments(status: &StatusAnswer) -> Option<Finding> {
+    missing_attachments(status.missing_attachments)
+        .map(|(finding, remedy)| Finding::fail("attachments", finding, remedy))
 }
 
 /// Whether what is stored can be decrypted. Of a stopped hub only the loss of all keys shows; `log fsck` looks at each.
