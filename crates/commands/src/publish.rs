@@ -59,6 +59,9 @@ pub struct PublishArguments {
     /// The same after a period (90d, 12h), or by a retention class of the configuration.
     #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
     pub(crate) retention: Option<String>,
+    /// Let other hubs learn by private matching that this hub has these values. It is stored here even if no other hub gets it.
+    #[arg(long, conflicts_with = "plan")]
+    pub(crate) matchable: bool,
     /// An object that this is derived from, as UUID or UUID@VERSION, or a file that lists them. Repeatable. The hub withdraws it when one of them is withdrawn. FILE.inputs beside a file adds inputs for that file. A new version keeps its inputs, unless you name others or `none`.
     #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
     pub(crate) derived_from: Vec<String>,
@@ -157,7 +160,13 @@ fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Out
         std::iter::once(output::publish::with_files(&report.answer, &report.files)).chain(holds).collect()
     });
     let has_failed_file = report.files.iter().any(|file| file.error.is_some());
-    failure.map_or_else(|| Ok(if has_failed_file { ExitCode::Failure } else { exit_code(&report.answer) }), Err)
+    let code = match exit_code(&report.answer) {
+        _ if has_failed_file => ExitCode::Failure,
+        // Staying at home is what was asked for.
+        ExitCode::NothingReleased if arguments.matchable => progress(&report.answer),
+        code => code,
+    };
+    failure.map_or(Ok(code), Err)
 }
 
 impl Report {
@@ -267,6 +276,7 @@ impl Sender<'_> {
             .with("distribution", arguments.distribution.as_ref())
             .with("destroy_by", arguments.destroy_by.as_ref())
             .with("retention", arguments.retention.as_ref())
+            .with("matchable", arguments.matchable.then_some(true))
             .with("lane", Some(lane))
             .with("dry_run", Some(dry_run))
     }
@@ -291,6 +301,7 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
         words.extend(given.filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
         words.extend(arguments.derived_from.iter().map(|input| format!("--derived-from {}", quoted(input))));
         words.extend(arguments.only.then(|| "--only".to_owned()));
+        words.extend(arguments.matchable.then(|| "--matchable".to_owned()));
     }
     let is_repeated = suggested.starts_with("cresset publish ") && arguments.options.not_inspected;
     words.extend(is_repeated.then(|| "--not-inspected".to_owned()));
@@ -312,6 +323,11 @@ pub fn exit_code(answer: &PublishAnswer) -> ExitCode {
     if answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
         return ExitCode::NothingReleased;
     }
+    progress(answer)
+}
+
+/// Whether anything is on hold or not signed yet.
+fn progress(answer: &PublishAnswer) -> ExitCode {
     if answer.hold.is_some() {
         return ExitCode::Pending;
     }

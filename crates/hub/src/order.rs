@@ -1,8 +1,10 @@
 //! What a publisher asks for. Review cases store it, so that an answer publishes the object as it was first addressed.
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 
 use cresset_interop::Warning;
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Addressing, Lane, Overrides};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
@@ -32,6 +34,9 @@ pub struct PublishOrder {
     /// What the objects are derived from. If absent, a new version keeps the inputs of the earlier one.
     #[n(5)]
     pub derived_from: Option<Box<Inputs>>,
+    /// Whether the objects' values may be offered for private matching. They are then stored even if no other hub gets them.
+    #[cbor(n(6), skip_if = "Not::not")]
+    pub matchable: bool,
     /// What the operator's options did to the document. Stored with each decision table, not with the order.
     #[cbor(skip)]
     pub amendments: Amendments,
@@ -57,7 +62,8 @@ impl PublishOrder {
         table: &ReleaseAudit,
         overrides: Option<Overrides>,
     ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {
-        let amended = Amended { overrides, warning: None, destroy_by: destroy_by_of(table) };
+        let amended =
+            Amended { overrides, warning: None, destroy_by: destroy_by_of(table), matchable: is_matchable(table) };
         let amended = Some(amended).filter(|amended| *amended != Amended::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
@@ -72,6 +78,14 @@ pub struct Amended {
     pub warning: Option<Warning>,
     /// The destroy-by time in its saved plan.
     pub destroy_by: Option<UnixSeconds>,
+    /// Whether it is matchable in its saved plan.
+    pub matchable: bool,
+}
+
+/// Whether the whole object that a decision table is about may be offered for private matching.
+pub(crate) fn is_matchable(table: &ReleaseAudit) -> bool {
+    let container = table.container_class().and_then(|class| table.classes.get(class as usize));
+    container.is_some_and(|class| class.purposes.contains(MATCHABLE_PURPOSE))
 }
 
 /// The destroy-by time of the whole object that a decision table is about.

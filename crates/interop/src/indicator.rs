@@ -199,7 +199,7 @@ pub(crate) fn derived_uuid(around: &ObjectUuid, name: &str) -> ObjectUuid {
 }
 
 /// The MISP attribute type for an observable about which nothing else is known.
-fn misp_type(observable: &Observable) -> &'static str {
+pub fn misp_type(observable: &Observable) -> &'static str {
     match observable {
         Observable::Address(_) | Observable::Network(_) => "ip-dst",
         Observable::Service(Host::Address(_), _) => "ip-dst|port",

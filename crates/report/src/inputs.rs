@@ -8,6 +8,7 @@ use cresset_hub::catalog::title;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::{Input, Inputs};
 use cresset_hub::text::{clean, time};
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
@@ -107,7 +108,8 @@ impl Used {
             self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();
             // Advisories have a copyright notice in the place of a licence, which asks nothing of a report that names them.
             let licences = marking.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
-            let terms = (marking.purposes.iter().map(|term| ("purpose", term)))
+            let purposes = marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
+            let terms = (purposes.map(|term| ("purpose", term)))
                 .chain(marking.lawful_bases.iter().map(|term| ("lawful-basis", term)))
                 .chain(licences.map(|term| ("licence", term)));
             self.conditions.extend(terms.map(|(name, term)| (name.to_owned(), clean(term))));

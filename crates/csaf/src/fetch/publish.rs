@@ -177,7 +177,7 @@ impl Fetcher {
     async fn release(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishAnswer, ServiceError> {
         let order = PublishOrder { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
         let (native, order) =
-            self.publisher.take_in(documents, Options { label, distribution: None }, None, order).await?;
+            self.publisher.take_in(documents, Options { label, ..Options::default() }, None, order).await?;
         let (native, terms) = (native.into(), Terms::Order(order));
         self.publisher.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
     }

@@ -103,6 +103,11 @@ impl Grant {
             && self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
     }
 
+    /// The kind of information that policy took the object for.
+    pub fn kind(&self) -> ObjectKind {
+        self.profile.kind
+    }
+
     /// The strictest TLP of what is shown.
     pub fn strictest_tlp(&self) -> Tlp {
         let shown = self.profile.summary.classes.iter().zip(&self.verdict).filter(|(_, shown)| shown.is_some());

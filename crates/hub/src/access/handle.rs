@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
+use crate::catalog::has_purpose;
 use crate::catalog::ownership::is_redacted_here;
 
 /// A version of an object, to be passed to a [`Reader`](super::Reader). Having one says nothing about who may see it.
@@ -46,6 +47,11 @@ impl ObjectHandle {
     /// The media type of the object; `None` for a draft.
     pub fn media_type(&self) -> Option<&str> {
         self.record.as_ref().map(|record| record.format.as_str())
+    }
+
+    /// Whether any of its units is marked with a purpose, hidden ones included.
+    pub fn has_purpose(&self, purpose: &str) -> bool {
+        self.record.as_deref().is_some_and(|record| has_purpose(record, purpose))
     }
 
     /// Tells apart the copies that erasures have made of one version, each of which has a new data key.

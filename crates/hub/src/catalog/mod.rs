@@ -26,7 +26,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cresset_interop::Formats;
+use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::proven::Proven;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::catalog::Term as Hashed;
@@ -48,6 +51,11 @@ pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};
 
 /// Which objects a scan yields. The default is all of them.
 pub type Query = cresset_provenance::catalog::Query<Term>;
+
+/// Whether any unit of a version is marked with a purpose. It reads the record alone.
+pub(crate) fn has_purpose(record: &ObjectRecord, purpose: &str) -> bool {
+    codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).is_ok_and(|marking| marking.purposes.contains(purpose))
+}
 
 /// The stored objects. Its methods fail with the store's errors.
 pub struct Catalog {

@@ -3,6 +3,7 @@
 
 use cresset_crypto::random_bytes;
 use cresset_interop::intake::{Amendment, Context, Normalised, StatedLabel, Summary, decode};
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, Warning};
 use cresset_policy::Overrides;
 use cresset_policy::plan::file::PlanFile;
@@ -14,8 +15,9 @@ use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
 use super::{PublishError, Publisher, related};
+use crate::catalog::has_purpose;
 use crate::catalog::ownership::own_versions;
-use crate::order::{Amended, Amendments};
+use crate::order::{Amended, Amendments, is_matchable};
 
 /// Largest document, unpacked.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
@@ -23,13 +25,15 @@ pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
 pub(super) const VERSION_STEP: u64 = 2;
 const SECRET_KEY: &str = "intake/secret";
 
-/// `--label` and `--distribution`.
+/// `--label`, `--distribution` and `--matchable`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// The TLP for objects that state none.
     pub label: Option<Tlp>,
     /// The distribution level that replaces a narrower one.
     pub distribution: Option<u8>,
+    /// Whether the objects will be marked for private matching, which a version that is stored without that mark cannot be.
+    pub matchable: bool,
 }
 
 impl Options {
@@ -39,6 +43,7 @@ impl Options {
         Self {
             label: overrides().find_map(|overrides| overrides.label),
             distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
+            matchable: plan.objects.iter().all(|object| is_matchable(&object.table)),
         }
     }
 }
@@ -53,7 +58,7 @@ pub fn take_in(
 ) -> Result<(Vec<u8>, Amendments), PublishError> {
     let (mut document, mut amendments) = amend(service, format, bytes, options, user)?;
     if related::applies_to(format) {
-        document = related::renumber_resent(service, document, &mut amendments)?;
+        document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
     }
     Ok((document, amendments))
 }
@@ -70,7 +75,7 @@ fn amend(
     if related::applies_to(format) {
         normalised.document = related::separate_reused_ids(service, normalised.document, &secret)?;
     }
-    if options == Options::default() && !normalised.lacks_timestamp {
+    if options.label.is_none() && options.distribution.is_none() && !normalised.lacks_timestamp {
         return Ok((normalised.document, Amendments::new()));
     }
     let (mut edits, mut amendments) = (Vec::new(), Amendments::new());
@@ -84,12 +89,19 @@ fn amend(
         let version = match stated {
             Some(stated) if is_overridden => version_with(service, &uuid, stated, &wanted)?,
             Some(stated) => stated,
-            None => version_of_content(service, &uuid, &secret, event.digest.unwrap_or_default(), &wanted)?,
+            None => version_of_content(
+                service,
+                &uuid,
+                &secret,
+                event.digest.unwrap_or_default(),
+                &wanted,
+                options.matchable,
+            )?,
         };
         let stated_version = stated.filter(|stated| *stated != version);
         let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
         amendments
-            .insert((uuid, version), Amended { overrides, warning: unapplied(&event, options), destroy_by: None });
+            .insert((uuid, version), Amended { overrides, warning: unapplied(&event, options), ..Amended::default() });
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
     Ok((format.amend(normalised.document, &edits)?, amendments))
@@ -99,7 +111,7 @@ fn amend(
 pub fn take_in_validated(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
     let secret = secret(service)?;
     cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
-        version_of_content(service, &uuid, &secret, digest, &Overrides::default()).map(|version| version.0)
+        version_of_content(service, &uuid, &secret, digest, &Overrides::default(), false).map(|version| version.0)
     })
 }
 
@@ -155,12 +167,18 @@ fn version_of_content(
     secret: &[u8; 32],
     content: [u8; 32],
     wanted: &Overrides,
+    matchable: bool,
 ) -> Result<ObjectVersion, PublishError> {
     let digest = domain::NATIVE.digest(&[&secret[..], &content[..], &codec::encode(wanted)[..]]);
     let remembered = numbered(service, uuid)?.map(|(version, of)| (version, of == digest));
-    let newest = own_versions(&service.catalog, uuid)?.pop().map(|record| record.object.version.0);
+    let newest = own_versions(&service.catalog, uuid)?.pop();
+    let is_marked_otherwise = newest.as_ref().is_some_and(|it| matchable && !has_purpose(it, MATCHABLE_PURPOSE));
+    let newest = newest.map(|record| record.object.version.0);
     // A withdrawn version never goes out again, so content that an operator has allowed again needs another.
-    let is_usable = |version| Some(version) >= newest && !service.suppressions.is_allowed(uuid, ObjectVersion(version));
+    let is_usable = |version| {
+        (Some(version) > newest || (Some(version) == newest && !is_marked_otherwise))
+            && !service.suppressions.is_allowed(uuid, ObjectVersion(version))
+    };
     if let Some((version, true)) = remembered.filter(|(version, _)| is_usable(*version)) {
         return Ok(ObjectVersion(version));
     }

@@ -16,6 +16,7 @@ pub mod hold;
 pub mod intake;
 mod make;
 mod marks;
+mod matchable;
 mod minted;
 mod obstacle;
 mod owners;
@@ -274,6 +275,9 @@ fn plan_document(
     let format = service.format(order.media_type.as_deref());
     let mut objects = read(service, engine, format, native)?;
     objects.iter_mut().try_for_each(|parsed| destroy_by::apply(service, &mut parsed.object, order))?;
+    for parsed in objects.iter_mut().filter(|parsed| matchable::is_asked(&parsed.object, order)) {
+        matchable::mark(&mut parsed.object)?;
+    }
     let mut plans = plan_under(service, snapshot, engine, objects, order)?;
     let schema = format.schema();
     let guard = service.benign.guard();
@@ -283,9 +287,13 @@ fn plan_document(
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         let events = plans.iter_mut().zip(format.summarise(native)?);
         for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
-            planned.obstacle = Some(obstacle::of(planned, &event, order));
-            // It may restrict other documents, or be released by them.
-            planned.keep_at_home = related::applies_to(format);
+            let (obstacle, is_matchable) =
+                (obstacle::of(planned, &event, order), matchable::is_asked(&planned.parsed.object, order));
+            // What is meant to stay at home needs no reviewer to ask about its distribution.
+            planned.obstacle =
+                Some(Obstacle { distribution: obstacle.distribution.filter(|_| !is_matchable), ..obstacle });
+            // A STIX document may restrict others, or be released by them.
+            planned.keep_at_home = is_matchable || related::applies_to(format);
         }
     }
     Ok(plans)

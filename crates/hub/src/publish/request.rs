@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::inputs::Inputs;
 
-/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
@@ -38,6 +38,9 @@ pub struct PublishQuery {
     pub destroy_by: Option<String>,
     /// The same by a retention class: a name in `[publish.retention]`, or a period such as `90d`.
     pub retention: Option<String>,
+    /// Let the values into this hub's offer for private matching, and store the objects even if no other hub gets them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub matchable: bool,
     /// What each object of the document is derived from; this hub withdraws it when one of them is withdrawn. If absent, a new version
     /// keeps the inputs of the earlier one.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -25,9 +25,17 @@ pub(crate) fn hold(
     let order = tables().next().map(|table| PublishOrder::of(table, None)).unwrap_or_default();
     let (media_type, destroy_by) = (plan.media_type.clone(), tables().filter_map(destroy_by_of).min());
     let format = service.format(media_type.as_deref());
-    let (native, amendments) = intake::take_in(service, format, document, Options::of_plan(plan), held.publisher)?;
+    let options = Options::of_plan(plan);
+    let (native, amendments) = intake::take_in(service, format, document, options, held.publisher)?;
     let derived_from = Inputs::of_plan(plan).map(Box::new);
-    let terms = Terms::Order(PublishOrder { media_type, destroy_by, derived_from, amendments, ..order });
+    let terms = Terms::Order(PublishOrder {
+        media_type,
+        destroy_by,
+        derived_from,
+        matchable: options.matchable,
+        amendments,
+        ..order
+    });
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
     let request = Request { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
     submit::release(service, &request).map(drop)
@@ -41,7 +49,11 @@ pub(crate) fn review_case(
     document: Vec<u8>,
 ) -> Result<(), PublishError> {
     let (format, overrides) = (service.format(case.order.media_type.as_deref()), case.overrides.unwrap_or_default());
-    let options = Options { label: overrides.label, distribution: overrides.distribution.map(|(_, to)| to) };
+    let options = Options {
+        label: overrides.label,
+        distribution: overrides.distribution.map(|(_, to)| to),
+        matchable: case.order.matchable,
+    };
     let (native, amendments) = intake::take_in(service, format, document, options, overrides.user)?;
     let order = PublishOrder { amendments, ..case.order.clone() };
     let plans = plan(service, &native, &order)?;

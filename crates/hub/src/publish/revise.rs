@@ -7,6 +7,7 @@ use std::hash::{BuildHasher, RandomState};
 use cresset_crypto::random_bytes;
 use cresset_interop::Format;
 use cresset_interop::fields::text;
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::Overrides;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -84,7 +85,7 @@ pub(crate) fn prepare(
 
     // Not every format keeps the operator's label in its units.
     let overrides = own_overrides(service, uuid)?;
-    let options = Options { label: overrides.label, ..Options::default() };
+    let options = Options { label: overrides.label, matchable: order.matchable, ..Options::default() };
     let (document, mut amendments) = intake::take_in(service, format, document, options, overrides.user)?;
     amendments.values_mut().for_each(|amended| amended.warning = None);
     let mut order = PublishOrder { amendments, ..order };
@@ -186,7 +187,11 @@ pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObje
         addressing.only &= release.table.situation.only;
     }
     let (media_type, destroy_by) = (Some(parsed.object.media_type.clone()), parsed.object.marking.destroy_by);
-    Ok((parsed.object, PublishOrder { addressing, urgent, media_type, destroy_by, ..PublishOrder::default() }))
+    let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
+    Ok((
+        parsed.object,
+        PublishOrder { addressing, urgent, media_type, destroy_by, matchable, ..PublishOrder::default() },
+    ))
 }
 
 /// Changes units in place, and notes those to be removed: a format rebuilds a valid document from an excerpt, not from any units.

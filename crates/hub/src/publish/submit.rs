@@ -90,6 +90,7 @@ impl Publisher {
             Some(_) if query.destroy_by.is_some() || query.retention.is_some() => {
                 return Err(ServiceError::usage("a plan has its own destroy-by time"));
             }
+            Some(_) if query.matchable => return Err(ServiceError::usage("a plan says itself what is matchable")),
             Some(_) if query.derived_from.is_some() => return Err(ServiceError::usage("a plan has its own inputs")),
             Some(length) => {
                 let plan = self.approved(user, &take_front(&mut body, length)?)?;
@@ -125,6 +126,7 @@ impl Publisher {
     ) -> Result<(Vec<u8>, PublishOrder), ServiceError> {
         self.blocking(move |service| {
             let format = service.format(order.media_type.as_deref());
+            let options = Options { matchable: options.matchable || order.matchable, ..options };
             let (native, amendments) = intake::take_in(service, format, bytes, options, user)?;
             let pinned = order.derived_from.as_deref().map(|inputs| derived::pin(&service.catalog, inputs));
             let derived_from = pinned.transpose()?.map(Box::new);
@@ -213,6 +215,7 @@ impl Publisher {
             destroy_by,
             retain_s,
             derived_from,
+            matchable: query.matchable,
             ..PublishOrder::default()
         })
     }
@@ -244,7 +247,7 @@ pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Option
         "all" | "3" => Ok(3),
         _ => Err(ServiceError::usage("a distribution is `connected` (2) or `all` (3)")),
     });
-    Ok(Options { label: label.map(colour).transpose()?, distribution: distribution.transpose()? })
+    Ok(Options { label: label.map(colour).transpose()?, distribution: distribution.transpose()?, matchable: false })
 }
 
 fn colour(text: &str) -> Result<Tlp, ServiceError> {

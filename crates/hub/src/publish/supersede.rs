@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, Parsed};
 use cresset_policy::{Addressing, MarkingClass};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
@@ -17,6 +18,7 @@ use cresset_provenance::own_log::PublishKey;
 
 use super::derived::Derivation;
 use super::{Holders, Planned, PublishError, Publisher, plan_as_marked};
+use crate::catalog::has_purpose;
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::order::PublishOrder;
 
@@ -69,6 +71,10 @@ pub(super) fn examine(
     let recipients: BTreeSet<HubId> = recipients.iter().map(|hub| hub.hub).collect();
     if is_stored {
         refuse_stricter_label(service, planned, &records)?;
+        // It would pass as stored, and never be offered.
+        if order.matchable && !records.last().is_some_and(|record| has_purpose(record, MATCHABLE_PURPOSE)) {
+            return Err(PublishError::OtherContent { uuid: uuid.hyphenated(), version });
+        }
         wanted.extend(&recipients);
     }
     for (held, (class, mut hubs)) in newest_held(service, &records, wanted)? {

@@ -4,6 +4,7 @@ mod answers;
 mod bulletin;
 mod canaries;
 mod documents;
+mod matchable;
 
 use std::sync::Arc;
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::MarkingClass;
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
@@ -29,6 +30,8 @@ pub(crate) fn lacking(derived: &MarkingClass, input: &MarkingClass, now: UnixSec
     let destroy_by = input.destroy_by.filter(|limit| derived.destroy_by.is_none_or(|own| own > *limit));
     // Many advisories and bundles have a copyright notice in this place, which no tag can repeat.
     let licences = input.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
+    // It is consent for the input's own values, and no limit.
+    let purposes = input.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
     let lacking = [
         (derived.tlp < input.tlp).then(|| input.tlp.to_string()),
         (derived.pap < input.pap).then(|| input.pap.to_string()),
@@ -41,7 +44,7 @@ pub(crate) fn lacking(derived: &MarkingClass, input: &MarkingClass, now: UnixSec
         not_excluded(&derived.not_releasable_to_hubs, &input.not_releasable_to_hubs).map(tag("not-releasable-to-hubs")),
         embargo.map(|end| time(end.0)).map(tag("not-before")),
         destroy_by.map(|limit| time(limit.0)).map(tag("destroy-by")),
-        missing_term(&derived.purposes, input.purposes.iter()).map(tag("purpose")),
+        missing_term(&derived.purposes, purposes).map(tag("purpose")),
         missing_term(&derived.lawful_bases, input.lawful_bases.iter()).map(tag("lawful-basis")),
         missing_term(&derived.licences, licences).map(tag("licence")),
     ];

@@ -33,7 +33,7 @@ pub(super) use identity::separate_reused_ids;
 pub(super) use resent::renumber_resent;
 pub(super) use rows::note_self_marked;
 
-use super::{PublishError, Publisher, UnderWay, marks};
+use super::{PublishError, Publisher, UnderWay, marks, matchable};
 use crate::review::Remembered;
 use lookup::{Content, Lookup};
 
@@ -90,7 +90,7 @@ pub(super) fn read(
     let mut marked = Vec::with_capacity(alone.len());
     for (document, parsed) in documents.into_iter().zip(alone) {
         let graph = Graph::of(&parsed.object.units).with_label_of(document);
-        let cause = graph::restated_for(document);
+        let (cause, is_matchable) = (graph::restated_for(document), matchable::is_marked(&parsed.object));
         let context = gather::context(&mut lookup, parsed.object.uuid, &graph, cause)?;
         let parsed = context.parse(document, parsed).map_err(PublishError::Parse)?;
         for (mut parsed, answers) in Remembered::beside(&service.store, vec![parsed])? {
@@ -103,6 +103,10 @@ pub(super) fn read(
                 && let Some(stored) = lookup::open(service, &record)?
             {
                 graph::keep_markings(&stored.units, &mut parsed.object);
+            }
+            // Markings pass between documents, even from those of other hubs. Consent must not.
+            if !is_matchable {
+                matchable::unmark(&mut parsed.object)?;
             }
             if has_several {
                 add(&mut lookup, document, &parsed)?;

@@ -10,7 +10,7 @@ use cresset_provenance::objects::ObjectStatus;
 use super::lookup::open;
 use crate::order::Amendments;
 use crate::publish::intake::{VERSION_STEP, is_numbered_here};
-use crate::publish::{PublishError, Publisher};
+use crate::publish::{PublishError, Publisher, matchable};
 use crate::review;
 
 /// Gives each normalised document that is stored already the version under which it can be published again.
@@ -18,6 +18,7 @@ pub(in crate::publish) fn renumber_resent(
     service: &Publisher,
     native: Vec<u8>,
     amendments: &mut Amendments,
+    is_matchable: bool,
 ) -> Result<Vec<u8>, PublishError> {
     let (documents, mut changed) = (graph::documents(&native).map_err(PublishError::Parse)?, Vec::new());
     for document in &documents {
@@ -25,7 +26,7 @@ pub(in crate::publish) fn renumber_resent(
             changed.push(None);
             continue;
         };
-        let next = renumber(service, document, uuid, version)?;
+        let next = renumber(service, document, uuid, version, is_matchable)?;
         if let Some((next, _)) = &next
             && let Some(mut amended) = amendments.remove(&(uuid, version))
         {
@@ -49,6 +50,7 @@ fn renumber(
     document: &[u8],
     uuid: ObjectUuid,
     version: ObjectVersion,
+    is_matchable: bool,
 ) -> Result<Option<(ObjectVersion, Vec<u8>)>, PublishError> {
     let Some(record) = service.catalog.current(&uuid)?.live() else { return Ok(None) };
     let newest = record.object.version;
@@ -58,7 +60,11 @@ fn renumber(
     let Some(stored) = open(service, &record)? else { return Ok(None) };
     let engine = service.policy.current();
     let marked = |document: &[u8]| -> Result<Units, PublishError> {
-        Ok(super::read(service, &engine, document, &[])?.pop().map(|parsed| parsed.object.units).unwrap_or_default())
+        let Some(mut parsed) = super::read(service, &engine, document, &[])?.pop() else { return Ok(Units::default()) };
+        if is_matchable {
+            matchable::mark(&mut parsed.object)?;
+        }
+        Ok(parsed.object.units)
     };
     let numbered =
         |version, is_restated| graph::renumbered(document, version, is_restated).map_err(PublishError::Parse);

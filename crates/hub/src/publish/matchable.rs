@@ -1,0 +1,72 @@
+//! The purpose that lets an own object's values into the offer for private matching (`protocol-spec/19-matching.md`).
+//!
+//! Other purposes limit content, and pass to whatever depends on it. This one is the publisher's consent, and must not pass on.
+
+use cresset_interop::matching::MATCHABLE_PURPOSE;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::{Handling, Marking, MarkingError, Pap, Tlp};
+
+use super::PublishError;
+use crate::order::PublishOrder;
+
+/// Whether the publisher asked for it, now or in a saved plan.
+pub(super) fn is_asked(object: &CtiObject, order: &PublishOrder) -> bool {
+    order.matchable || order.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
+}
+
+/// Whether any unit has it.
+pub(super) fn is_marked(object: &CtiObject) -> bool {
+    object.units.markings().any(|marking| marking.purposes.contains(MATCHABLE_PURPOSE))
+}
+
+/// Gives it to every unit.
+pub(super) fn mark(object: &mut CtiObject) -> Result<(), PublishError> {
+    let purposes = [MATCHABLE_PURPOSE.to_owned()].into();
+    let purpose = Marking::stated(Handling { purposes, pap: Pap::Clear, ..Handling::new(Tlp::Clear) });
+    let purpose = purpose.map_err(invalid)?;
+    object.marking = object.marking.merge(&purpose);
+    object.units.change(|unit| unit.marking = unit.marking.merge(&purpose));
+    Ok(())
+}
+
+/// Takes it from every unit.
+pub(super) fn unmark(object: &mut CtiObject) -> Result<(), PublishError> {
+    if !is_marked(object) {
+        return Ok(());
+    }
+    object.marking = without(&object.marking).map_err(invalid)?;
+    let mut outcome = Ok(());
+    object.units.change(|unit| match without(&unit.marking) {
+        Ok(marking) => unit.marking = marking,
+        Err(error) => outcome = Err(error),
+    });
+    outcome.map_err(invalid)
+}
+
+fn without(marking: &Marking) -> Result<Marking, MarkingError> {
+    Marking::stated(Handling {
+        tlp: marking.tlp,
+        pap: marking.pap,
+        releasable_to: marking.releasable_to.clone(),
+        not_releasable_to: marking.not_releasable_to.clone(),
+        not_releasable_to_hubs: marking.not_releasable_to_hubs.clone(),
+        groups: marking.groups.clone(),
+        purposes: marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE).cloned().collect(),
+        lawful_bases: marking.lawful_bases.clone(),
+        classifications: marking.classifications.clone(),
+        exercise: marking.exercise,
+        not_before: marking.not_before,
+        destroy_by: marking.destroy_by,
+        licences: marking.licences.clone(),
+        strip_attribution: marking.strip_attribution,
+        languages: marking.languages.clone(),
+        identifier_role: marking.identifier_role,
+        tlp_is_default: marking.tlp_is_default,
+        held: marking.held,
+        releasable_to_hubs: marking.releasable_to_hubs.clone(),
+    })
+}
+
+fn invalid(error: MarkingError) -> PublishError {
+    PublishError::Parse(error.into())
+}
