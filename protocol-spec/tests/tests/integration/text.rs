@@ -6,7 +6,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const CHAPTERS: [(&str, &[&str]); 18] = [
+const CHAPTERS: [(&str, &[&str]); 19] = [
     ("00-conventions.md", &[]),
     ("01-overview.md", &[]),
     ("02-log.md", &["log.cddl"]),
@@ -23,6 +23,7 @@ const CHAPTERS: [(&str, &[&str]); 18] = [
     ("13-withdrawal.md", &["transport.cddl"]),
     ("17-alerts.md", &["log.cddl"]),
     ("18-transfers.md", &["transfer.cddl"]),
+    ("19-matching.md", &[]),
     ("20-attachments.md", &["attachment.cddl"]),
     ("README.md", &[]),
 ];

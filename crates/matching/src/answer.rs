@@ -1,0 +1,197 @@
+//! Answers or refuses other hubs' queries, within their quotas and with a person's approval where that is configured.
+
+use std::sync::Arc;
+
+use cresset_hub::access::ObjectHandle;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_interop::matching::{Body, Cause, Element, LIFETIME_S, MatchMessage, answer_ids};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+
+use crate::records::{DAY_S, Decision, Received, Usage, written};
+use crate::send::Outgoing;
+use crate::service::{Matching, new_id};
+use crate::views::{ReceivedQuery, ReceivedState};
+
+/// Refusals that one hub gets in a day. Each costs a signature, so its further queries are dropped.
+const REFUSALS_MAX: u64 = 256;
+
+/// What to do with a query now.
+enum Reply {
+    /// With the offer and the evaluated elements.
+    Answer(ObjectUuid, Vec<Element>),
+    Refuse(Cause),
+    AskPerson,
+    /// An offer for the asker is being made.
+    Wait,
+}
+
+impl Matching {
+    /// Approves or refuses a query that waits for a person. `by` names that person.
+    pub async fn decide(
+        self: &Arc<Self>,
+        by: String,
+        id: ObjectUuid,
+        approves: bool,
+    ) -> Result<ReceivedQuery, ServiceError> {
+        self.blocking(move |matching| {
+            let absent = || {
+                ServiceError::not_found_text("no such query waits for approval")
+                    .hint("`cresset match list` shows those that do; a query ends after two days")
+            };
+            let handle = matching.messages().current(&id)?.ok_or_else(absent)?;
+            {
+                let _answering = matching.answering.lock();
+                let waiting = matching.received(&handle)?.filter(|query| query.awaits_approval(matching.now()));
+                let decision =
+                    if approves { Decision::Approved } else { Decision::Refused(Cause::Declined.name().to_owned()) };
+                matching.records.put(&Received { decision, by: Some(by.clone()), ..waiting.ok_or_else(absent)? })?;
+            }
+            tracing::info!(query = %id.hyphenated(), by, approves, "a person has decided on a query");
+            // The decision stands, and the background task tries again.
+            if let Err(error) = matching.take_query(&handle) {
+                tracing::warn!(query = %id.hyphenated(), %error, "the reply to a query waits");
+            }
+            Ok(matching.received_query(&matching.received(&handle)?.ok_or_else(absent)?))
+        })
+        .await
+    }
+
+    /// Does what can be done about another hub's query, and says whether that was all.
+    pub(crate) fn take_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
+        // The asker may have a roster that this hub has not got yet.
+        if !self.takes_part(&handle.origin) {
+            return Ok(false);
+        }
+        let _answering = self.answering.lock();
+        let (known, usage) = (self.received(handle)?, self.usage(&handle.origin)?);
+        match &known {
+            Some(query) if query.is_closed || self.now() >= query.until => return Ok(true),
+            Some(query) if query.decision == Decision::Open && self.needs_approval() => return Ok(false),
+            Some(query) if self.has_replied(query)? => return self.close(query.clone(), None),
+            None if usage.refusals >= REFUSALS_MAX => return Ok(true),
+            _ => self.check_ready()?,
+        }
+        let Some(MatchMessage { id, at, body: Body::Query { elements }, .. }) = self.open(handle)? else {
+            return Ok(true);
+        };
+        let query = known.unwrap_or_else(|| Received {
+            id: id.hyphenated(),
+            hub: handle.origin.to_string(),
+            at: handle.stored.0,
+            until: at.0.min(handle.stored.0).saturating_add(LIFETIME_S),
+            size: elements.len(),
+            reply: reply_id(&id).0,
+            decision: Decision::Open,
+            by: None,
+            is_closed: false,
+            withheld: None,
+        });
+        let plan = |body| self.plan(ObjectUuid(query.reply), body, [handle.origin].into());
+        match self.reply_to(&handle.origin, &query, &elements, &usage)? {
+            Reply::Wait => Ok(false),
+            Reply::AskPerson => self.records.put(&query).map(|()| false),
+            Reply::Answer(offer, elements) => {
+                let outgoing = plan(Body::Answer { query: id, offer, elements })?;
+                let cost = if query.decision == Decision::Charged { 0 } else { query.size as u64 };
+                let usage = Usage { elements: usage.elements + cost, ..usage };
+                self.send_reply(outgoing, Received { decision: Decision::Charged, ..query }, &usage)
+            }
+            Reply::Refuse(cause) => {
+                let outgoing = plan(Body::Refusal { query: id, cause })?;
+                let is_counted = matches!(query.decision, Decision::Refused(_));
+                let usage = Usage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
+                let decision = Decision::Refused(cause.name().to_owned());
+                self.send_reply(outgoing, Received { decision, ..query }, &usage)
+            }
+        }
+    }
+
+    pub(crate) fn received_query(&self, query: &Received) -> ReceivedQuery {
+        let (state, detail) = match &query.decision {
+            _ if query.withheld.is_some() => (ReceivedState::Unanswered, query.withheld.clone()),
+            Decision::Refused(cause) if query.is_closed => (ReceivedState::Refused, Some(cause.clone())),
+            _ if query.is_closed => (ReceivedState::Answered, None),
+            _ if self.now() >= query.until => (ReceivedState::Unanswered, Some("it has expired".to_owned())),
+            Decision::Open => (ReceivedState::Waiting, None),
+            _ => (ReceivedState::Sending, None),
+        };
+        let (id, from, by) = (query.id.clone(), self.name_of(&query.hub), query.by.clone());
+        ReceivedQuery { id, from, at: query.at, size: query.size, state, detail, by }
+    }
+
+    fn reply_to(
+        &self,
+        asker: &HubId,
+        query: &Received,
+        elements: &[Element],
+        usage: &Usage,
+    ) -> Result<Reply, ServiceError> {
+        if let Decision::Refused(cause) = &query.decision {
+            return Ok(Reply::Refuse(Cause::from_name(cause)));
+        }
+        let Some(config) = &self.config else { return Ok(Reply::Refuse(Cause::NoOffer)) };
+        let Some((offered, key)) = self.current_offer()?.filter(|(it, _)| it.recipients.contains(&query.hub)) else {
+            return match self.offer_recipients() {
+                Ok(recipients) if recipients.contains(asker) => Ok(Reply::Wait),
+                Err(error) if error.kind != ErrorKind::Invalid => Err(error),
+                _ => Ok(Reply::Refuse(Cause::NoOffer)),
+            };
+        };
+        let needs_person = query.decision == Decision::Open && self.needs_approval();
+        // Nobody is asked about more than the quota would allow.
+        let wanted = query.size as u64 + if needs_person { self.waiting_elements(&query.hub)? } else { 0 };
+        let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.quota_of(hub));
+        if query.decision != Decision::Charged && usage.elements + wanted > quota {
+            return Ok(Reply::Refuse(Cause::Quota));
+        }
+        let evaluated: Option<Vec<Element>> = elements.iter().map(|element| key.blind_evaluate(element)).collect();
+        let offer = ObjectUuid::parse_hyphenated(&offered.id).map_err(ServiceError::internal)?;
+        Ok(match evaluated {
+            None => Reply::Refuse(Cause::Invalid),
+            Some(_) if needs_person => Reply::AskPerson,
+            Some(evaluated) => Reply::Answer(offer, evaluated),
+        })
+    }
+
+    /// The charge and the decision are one durable write before the reply, so that no crash lets a query be free or cost twice.
+    fn send_reply(&self, outgoing: Outgoing, query: Received, usage: &Usage) -> Result<bool, ServiceError> {
+        if let Err(error) = outgoing.recipients() {
+            return self.close(query, Some(error.message));
+        }
+        self.records.apply(vec![written(&query)?, written(usage)?])?;
+        self.release(outgoing)?;
+        self.close(query, None)
+    }
+
+    fn close(&self, query: Received, withheld: Option<String>) -> Result<bool, ServiceError> {
+        self.records.put(&Received { is_closed: true, withheld, ..query }).map(|()| true)
+    }
+
+    fn has_replied(&self, query: &Received) -> Result<bool, ServiceError> {
+        Ok(!self.publisher.known_versions(&ObjectUuid(query.reply))?.is_empty())
+    }
+
+    fn received(&self, handle: &ObjectHandle) -> Result<Option<Received>, ServiceError> {
+        self.records.get(&format!("{}/{}", handle.origin, handle.object.uuid.hyphenated()))
+    }
+
+    fn usage(&self, hub: &HubId) -> Result<Usage, ServiceError> {
+        let (hub, day) = (hub.to_string(), self.now() / DAY_S);
+        let stored = self.records.get(&format!("{hub}/{day}"))?;
+        Ok(stored.unwrap_or(Usage { day, hub, elements: 0, refusals: 0 }))
+    }
+
+    fn waiting_elements(&self, hub: &str) -> Result<u64, ServiceError> {
+        let queries: Vec<Received> = self.records.all(&format!("{hub}/"))?;
+        Ok(queries.iter().filter(|query| query.awaits_approval(self.now())).map(|query| query.size as u64).sum())
+    }
+}
+
+/// It begins like the query's, and the rest cannot be guessed: another hub could otherwise take it first.
+fn reply_id(query: &ObjectUuid) -> ObjectUuid {
+    let (range, mut id) = (answer_ids(query), new_id());
+    for ((byte, low), high) in id.0.iter_mut().zip(range.start().0).zip(range.end().0) {
+        *byte = (*byte).clamp(low, high);
+    }
+    id
+}

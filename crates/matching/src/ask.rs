@@ -1,0 +1,146 @@
+//! Sends a query, and turns the replies into results.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_hub::access::ObjectHandle;
+use cresset_hub::error::ServiceError;
+use cresset_interop::matching::{Body, Element, LIFETIME_S, MatchMessage, QUERY_SIZES};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use zeroize::Zeroizing;
+
+use crate::oprf::{self, Blind};
+use crate::records::{Asked, KEPT_S, Outcome, Question, decode, removed};
+use crate::secrets::new_seed;
+use crate::service::{Matching, new_id};
+use crate::values::{VALUES_MAX, answered_tag, blinded, read_values};
+use crate::views::AskForm;
+
+/// Characters of a reason.
+const REASON_CHARS_MAX: usize = 500;
+
+impl Matching {
+    /// Sends one query to all holders, and returns its UUID. `by` names who asks.
+    pub async fn ask(self: &Arc<Self>, by: String, form: AskForm) -> Result<ObjectUuid, ServiceError> {
+        self.blocking(move |matching| matching.send_query(by, &form)).await
+    }
+
+    fn send_query(&self, by: String, form: &AskForm) -> Result<ObjectUuid, ServiceError> {
+        let question = Question { reason: form.reason.trim().to_owned(), values: read_values(&form.values)? };
+        if question.values.is_empty() {
+            return Err(ServiceError::usage("there is no value to ask for").hint("give one value on each line"));
+        }
+        if question.reason.chars().count() > REASON_CHARS_MAX {
+            return Err(ServiceError::usage(format!("a reason has at most {REASON_CHARS_MAX} characters")));
+        }
+        let to = self.holders(&form.to)?;
+        self.check_ready()?;
+        let size = QUERY_SIZES.into_iter().find(|size| *size >= question.values.len()).unwrap_or(VALUES_MAX);
+        let (id, seed) = (new_id(), new_seed()?);
+        // Any input under a fresh blind is a random element, so the empty key pads.
+        let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
+        let elements = (0..size).map(|position| blinded(&Blind::of_seed(&seed, position), key(position))).collect();
+        let outgoing = self.plan(id, Body::Query { elements }, to.clone())?;
+        outgoing.recipients()?;
+        let outcome = |hub: &HubId| outgoing.withheld_from(hub).map_or(Outcome::Waiting, Outcome::NotAsked);
+        let (at, text) = (self.now(), Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?));
+        let asked = Asked {
+            id: id.hyphenated(),
+            at,
+            by,
+            size,
+            question: self.secrets.put(&text, at.saturating_add(KEPT_S))?,
+            blinds: self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?,
+            holders: to.iter().map(|hub| (hub.to_string(), outcome(hub))).collect(),
+            reveals: Vec::new(),
+        };
+        // Before the query is out, because an answer can be here within milliseconds.
+        self.records.put(&asked)?;
+        if let Err(error) = self.release(outgoing) {
+            self.forget(&asked)?;
+            return Err(error);
+        }
+        Ok(id)
+    }
+
+    fn holders(&self, names: &[String]) -> Result<BTreeSet<HubId>, ServiceError> {
+        let others = self.others()?;
+        let named = |name: &String| {
+            Some(self.find_hub(name)?).filter(|hub| others.contains(hub)).ok_or_else(|| {
+                ServiceError::usage(format!("`{name}` is not another active hub with the roster role `matching`"))
+                    .hint("`cresset match list` shows the hubs that take part")
+            })
+        };
+        if names.is_empty() { Ok(others.clone()) } else { names.iter().map(named).collect() }
+    }
+
+    /// Destroys a query's values, blinds and results.
+    pub(crate) fn forget(&self, asked: &Asked) -> Result<(), ServiceError> {
+        self.secrets.destroy(&[asked.question, asked.blinds])?;
+        self.records.apply(vec![removed(asked)])
+    }
+
+    /// `None` once it is destroyed, or due to be.
+    pub(crate) fn question(&self, asked: &Asked) -> Result<Option<Question>, ServiceError> {
+        let text = self.secrets.get(asked.question)?.filter(|_| self.now() < asked.at.saturating_add(KEPT_S));
+        text.map(|text| decode(&text)).transpose()
+    }
+
+    /// Notes what an answer or a refusal says, and returns whether that is final. Only a hub's first reply counts.
+    pub(crate) fn take_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
+        let Some(MatchMessage { body, .. }) = self.open(handle)? else { return Ok(true) };
+        let (Body::Answer { query, .. } | Body::Refusal { query, .. }) = &body else { return Ok(true) };
+        let (_asking, hub) = (self.asking.lock(), handle.origin.to_string());
+        let Some(mut asked) = self.records.get::<Asked>(&query.hyphenated())? else { return Ok(true) };
+        let Some(position) = asked.holders.iter().position(|(id, outcome)| *id == hub && outcome.is_open()) else {
+            return Ok(true);
+        };
+        let outcome = match &body {
+            Body::Answer { offer, elements, .. } => self.outcome(&asked, &handle.origin, offer, elements)?,
+            Body::Refusal { cause, .. } => Some(Outcome::Refused(cause.name().to_owned())),
+            Body::Offer { .. } | Body::Query { .. } => None,
+        };
+        let (Some(outcome), Some((_, known))) = (outcome, asked.holders.get_mut(position)) else { return Ok(true) };
+        let is_final = !outcome.is_open();
+        if *known != outcome {
+            *known = outcome;
+            self.records.put(&asked)?;
+            self.results.send_replace(());
+        }
+        if !asked.holders.iter().any(|(_, outcome)| outcome.is_open()) {
+            self.secrets.destroy(&[asked.blinds])?;
+        }
+        Ok(is_final)
+    }
+
+    /// `None` if the answer comes too late.
+    fn outcome(
+        &self,
+        asked: &Asked,
+        holder: &HubId,
+        offer: &ObjectUuid,
+        elements: &[Element],
+    ) -> Result<Option<Outcome>, ServiceError> {
+        let (Some(seed), Some(question)) = (self.secrets.seed(asked.blinds)?, self.question(asked)?) else {
+            return Ok(None);
+        };
+        // Only the offer that the answer names: under any other key, every value would read as absent.
+        let Some(handle) = self.messages().current(offer)?.filter(|handle| handle.origin == *holder) else {
+            return Ok(Some(Outcome::OfferMissing));
+        };
+        let Some(MatchMessage { at, body: Body::Offer { tags, .. }, .. }) = self.open(&handle)? else {
+            return Ok(Some(Outcome::OfferMissing));
+        };
+        if elements.len() != asked.size || !elements.iter().skip(question.values.len()).all(oprf::is_valid) {
+            return Ok(Some(Outcome::Invalid));
+        }
+        let mut matches = Vec::new();
+        for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
+            let Some(tag) = answered_tag(&Blind::of_seed(&seed, position), &value.key, element) else {
+                return Ok(Some(Outcome::Invalid));
+            };
+            matches.extend(tags.binary_search(&tag).is_ok().then_some(position));
+        }
+        Ok(Some(Outcome::Answered { offer_at: at.min(handle.stored).0, matches }))
+    }
+}

@@ -1,0 +1,179 @@
+//! The background work: keeping the offer up to date, handling messages as they arrive, and destroying what has had its time.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_gateway::connector::{self, Connector, Failure, Progress, Trigger};
+use cresset_gateway::{Gateway, TargetStatus};
+use cresset_hub::access::Query;
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
+use cresset_interop::matching::MATCH_MEDIA_TYPE;
+use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::ids::ObjectUuid;
+use futures::future::BoxFuture;
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use crate::records::{Asked, DAY_S, KEPT_S, Received, Usage, removed};
+use crate::service::{Matching, is_of_kind};
+
+/// Rows of the change feed that are read at a time.
+const FEED_PAGE: usize = 1_024;
+/// How often secrets and records are looked through for those to destroy.
+const SWEEP_EVERY_S: u64 = 300;
+
+/// The messages that are not dealt with. Nothing of it is stored: after a start, all messages of the last two days are looked at again.
+#[derive(Default)]
+pub(crate) struct Inbox {
+    cursor: Option<String>,
+    waiting: BTreeSet<ObjectUuid>,
+    swept: Option<u64>,
+}
+
+/// Each has a task of its own, so that a large offer delays no answer.
+enum Task {
+    Offer(Arc<Matching>),
+    Messages(Arc<Matching>, Inbox),
+}
+
+impl Connector for Task {
+    async fn step(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
+        match self {
+            Self::Offer(matching) => match block_in_place(|| matching.tend_offer(false)) {
+                Ok(offered) => matching.offer_health.set_problem(offered.and_then(|it| matching.offer_problem(&it))),
+                Err(_) if matching.stop.is_cancelled() => {}
+                Err(error) => return Err(error.into()),
+            },
+            Self::Messages(matching, inbox) => {
+                block_in_place(|| matching.take_messages(inbox, trigger == Trigger::Schedule))?;
+            }
+        }
+        Ok(Progress::Idle)
+    }
+}
+
+impl Gateway for Matching {
+    fn targets(&self) -> Vec<TargetStatus> {
+        let offer = self.config.is_some().then(|| self.offer_health.status());
+        offer.into_iter().chain(self.takes_part(&self.hub.id()).then(|| self.message_health.status())).collect()
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let tasks = vec![
+                (self.offer_health.clone(), Task::Offer(self.clone())),
+                (self.message_health.clone(), Task::Messages(self.clone(), Inbox::default())),
+            ];
+            let waking = async {
+                stop.run_until_cancelled(self.wake_on_changes()).await;
+                self.stop.cancel();
+            };
+            tokio::join!(connector::run(tasks, stop.clone()), waking);
+        })
+    }
+}
+
+impl GatewayData for Matching {
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        for asked in self.records.all::<Asked>("")? {
+            let Some(question) = self.question(&asked)? else { continue };
+            let has_it = needle.is_in(&question.reason) || question.values.iter().any(|it| needle.is_in(&it.text));
+            let item = Item { kind: "match query".to_owned(), id: asked.id.clone(), object: None, keeps_rest: false };
+            if has_it && visit(item)? {
+                let _asking = self.asking.lock();
+                self.forget(&asked)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Matching {
+    async fn wake_on_changes(&self) {
+        let (mut commits, mut members) = (self.access.commits(), self.publisher.membership.changes());
+        loop {
+            // Both senders live as long as this service.
+            tokio::select! {
+                _ = commits.changed() => {
+                    if self.takes_part(&self.hub.id()) {
+                        self.message_health.wake();
+                    }
+                }
+                _ = members.changed() => self.offer_health.wake(),
+            }
+        }
+    }
+
+    /// Handles the messages that have arrived. Those that had to wait are tried again if `retries`, or if anything came that they may
+    /// have waited for.
+    pub(crate) fn take_messages(&self, inbox: &mut Inbox, retries: bool) -> Result<(), ServiceError> {
+        let now = self.now();
+        if inbox.swept.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
+            self.sweep(now)?;
+            inbox.swept = Some(now);
+        }
+        if !self.takes_part(&self.hub.id()) {
+            inbox.cursor = None;
+            return Ok(());
+        }
+        if !self.note_arrivals(inbox)? && !retries {
+            return Ok(());
+        }
+        let mut problem = None;
+        inbox.waiting.retain(|id| {
+            self.stop.is_cancelled()
+                || !self.take_message(id).unwrap_or_else(|error| {
+                    problem = Some(error.problem());
+                    false
+                })
+        });
+        self.message_health.set_problem(problem);
+        self.message_health.set_backlog(inbox.waiting.len() as u64);
+        Ok(())
+    }
+
+    /// Returns whether there were any.
+    fn note_arrivals(&self, inbox: &mut Inbox) -> Result<bool, ServiceError> {
+        let Some(mut cursor) = inbox.cursor.clone() else {
+            let head = self.access.encode_cursor(self.access.feed_head()?)?;
+            for handle in self.messages().scan(&Query::default()) {
+                inbox.waiting.insert(handle?.object.uuid);
+            }
+            inbox.cursor = Some(head);
+            return Ok(true);
+        };
+        let mut has_any = false;
+        loop {
+            let page = self.access.changed_objects_in(&[MATCH_MEDIA_TYPE], &cursor, FEED_PAGE)?;
+            has_any |= !page.objects.is_empty();
+            inbox.waiting.extend(page.objects);
+            cursor = page.cursor;
+            if !page.more {
+                inbox.cursor = Some(cursor);
+                return Ok(has_any);
+            }
+        }
+    }
+
+    /// Returns whether it is dealt with.
+    fn take_message(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        match self.messages().current(id)?.filter(|handle| handle.origin != self.hub.id()) {
+            Some(handle) if is_of_kind(&handle, "query") => self.take_query(&handle),
+            // An offer is opened when an answer names it.
+            Some(handle) if !is_of_kind(&handle, "offer") => self.take_reply(&handle),
+            _ => Ok(true),
+        }
+    }
+
+    fn sweep(&self, now: u64) -> Result<(), ServiceError> {
+        self.secrets.destroy_expired(now)?;
+        let (_asking, is_old) = (self.asking.lock(), |at: u64| at.saturating_add(KEPT_S) <= now);
+        let (asked, received, usage): (Vec<Asked>, Vec<Received>, Vec<Usage>) =
+            (self.records.all("")?, self.records.all("")?, self.records.all("")?);
+        let mut changes = Vec::from_iter(asked.iter().filter(|query| is_old(query.at)).map(removed));
+        changes.extend(received.iter().filter(|query| is_old(query.at)).map(removed));
+        changes.extend(usage.iter().filter(|usage| is_old(usage.day.saturating_mul(DAY_S))).map(removed));
+        self.records.apply(changes)
+    }
+}

@@ -1,0 +1,193 @@
+//! Makes this hub's offer, and replaces it when it is due.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_crypto::random_bytes;
+use cresset_hub::error::ServiceError;
+use cresset_interop::matching::{Body, LIFETIME_S, TAGS_MAX, TAGS_MIN};
+use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+
+use crate::config::MatchingConfig;
+use crate::oprf::Key;
+use crate::records::{DAY_S, Offered, removed};
+use crate::secrets::new_seed;
+use crate::service::{Candidates, Matching, new_id};
+use crate::sources::Tagged;
+use crate::views::OwnOffer;
+
+/// How often the objects are compared with the offer.
+const SURVEY_EVERY_S: u64 = 300;
+/// The least age at which a large offer is replaced because a value may have left it. With a survey and the work, that is within an hour.
+const CHANGE_PAUSE_S: u64 = 1_800;
+
+impl Matching {
+    /// Replaces key and offer now.
+    pub async fn refresh(self: &Arc<Self>) -> Result<OwnOffer, ServiceError> {
+        self.blocking(|matching| {
+            let offers_nothing = || {
+                ServiceError::usage("this hub makes no offer")
+                    .hint("add a [matching] section to the configuration, and restart the hub")
+            };
+            let offered = matching.tend_offer(true)?.ok_or_else(offers_nothing)?;
+            matching.offer_health.wake();
+            Ok(matching.own_offer(&offered))
+        })
+        .await
+    }
+
+    /// Makes a new offer if one is due or wanted, and returns the one in force. If that fails, the old key is destroyed all the same:
+    /// its offer may have a value that must no longer match.
+    pub(crate) fn tend_offer(&self, is_wanted: bool) -> Result<Option<Offered>, ServiceError> {
+        let mut candidates = self.offering.lock();
+        let offered = self.config.as_ref().map(|config| self.replace_if_due(config, &mut candidates, is_wanted));
+        if !matches!(offered, Some(Ok(_)))
+            && let Some(old) = self.records.get::<Offered>("")?
+        {
+            self.secrets.destroy(&[old.key])?;
+            self.records.apply(vec![removed(&old)])?;
+        }
+        offered.transpose()
+    }
+
+    /// The offer in force with its key.
+    pub(crate) fn current_offer(&self) -> Result<Option<(Offered, Key)>, ServiceError> {
+        let is_live = |offered: &Offered| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
+        let Some(offered) = self.records.get::<Offered>("")?.filter(is_live) else { return Ok(None) };
+        Ok(self.secrets.seed(offered.key)?.map(|seed| (offered, Key::of_seed(&seed))))
+    }
+
+    /// The hubs that would get an offer now. Policy decides on the marking alone, so the smallest one tells.
+    pub(crate) fn offer_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
+        let empty = Body::Offer { per_day: 0, needs_approval: false, tags: vec![0; TAGS_MIN] };
+        self.plan(new_id(), empty, self.others()?)?.recipients()
+    }
+
+    /// What an operator should correct although the offer is out.
+    pub(crate) fn offer_problem(&self, offered: &Offered) -> Option<Problem> {
+        if offered.is_cut {
+            return Some(Problem::hinted(
+                format!("the offer holds only the newest {TAGS_MAX} matchable values"),
+                "withdraw old matchable objects, or publish them with `--retention`",
+            ));
+        }
+        let snapshot = self.hub.membership();
+        let unknown = self.config.as_ref()?.unknown_hub(snapshot.roster.hubs())?;
+        Some(Problem::hinted(
+            format!("`per_day_for` names `{unknown}`, which is no hub"),
+            "`cresset peers` lists the hubs",
+        ))
+    }
+
+    pub(crate) fn own_offer(&self, offered: &Offered) -> OwnOffer {
+        let mut recipients = Vec::from_iter(offered.recipients.iter().map(|hub| self.name_of(hub)));
+        recipients.sort();
+        let Offered { at, values, held_back, is_cut, .. } = *offered;
+        OwnOffer { id: offered.id.clone(), at, values, held_back, is_cut, recipients }
+    }
+
+    fn replace_if_due(
+        &self,
+        config: &MatchingConfig,
+        candidates: &mut Candidates,
+        is_wanted: bool,
+    ) -> Result<Offered, ServiceError> {
+        let recipients = self.offer_recipients()?;
+        if !is_wanted
+            && let Some((offered, _)) = self.current_offer()?
+            && offered.recipients == texts(&recipients)
+            && (offered.per_day, offered.needs_approval) == (config.per_day, self.needs_approval())
+            && !self.is_outdated(config, candidates, &offered)?
+        {
+            return Ok(offered);
+        }
+        self.check_ready()?;
+        self.replace(config, candidates, recipients)
+    }
+
+    fn is_outdated(
+        &self,
+        config: &MatchingConfig,
+        candidates: &mut Candidates,
+        offered: &Offered,
+    ) -> Result<bool, ServiceError> {
+        let (now, age) = (self.now(), self.now().abs_diff(offered.at));
+        if age >= DAY_S - SURVEY_EVERY_S {
+            return Ok(true);
+        }
+        if age < SURVEY_EVERY_S || candidates.scanned.is_some_and(|scanned| now.abs_diff(scanned) < SURVEY_EVERY_S) {
+            return Ok(false);
+        }
+        let sources = self.sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
+        let id = ObjectUuid::parse_hyphenated(&offered.id).map_err(ServiceError::internal)?;
+        let has_changed =
+            self.basis(&sources, offered.newest) != offered.basis || self.messages().current(&id)?.is_none();
+        let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offered.newest);
+        // Every recipient stores each offer for two days. New values alone cost it no more than one of the largest offers a day.
+        let pause = DAY_S * offered.size as u64 / TAGS_MAX as u64;
+        Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
+    }
+
+    /// The old key goes on answering while the tags are computed.
+    fn replace(
+        &self,
+        config: &MatchingConfig,
+        candidates: &mut Candidates,
+        recipients: BTreeSet<HubId>,
+    ) -> Result<Offered, ServiceError> {
+        let reader = self.offer_reader(config.account.as_deref())?;
+        let (sources, seed) = (self.sources(&reader, candidates)?, new_seed()?);
+        let newest = sources.first().map_or(0, |source| source.handle.stored.0);
+        let basis = self.basis(&sources, newest);
+        let Tagged { tags, held_back, is_cut } =
+            self.tags((&reader, &sources), &Key::of_seed(&seed), &recipients, TAGS_MAX)?;
+        let (id, values, tags) = (new_id(), tags.len(), padded(tags)?);
+        let (size, per_day, needs_approval) = (tags.len(), config.per_day, self.needs_approval());
+        let outgoing = self.plan(id, Body::Offer { per_day, needs_approval, tags }, recipients)?;
+        let (at, recipients) = (self.now(), texts(&outgoing.recipients()?));
+        // First, so that no crash leaves the old key without a record.
+        let old = self.records.get::<Offered>("")?;
+        self.secrets.destroy(old.map(|old| old.key).as_slice())?;
+        let key = self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?;
+        let mut offered = Offered {
+            id: id.hyphenated(),
+            at,
+            key,
+            is_sent: false,
+            recipients,
+            per_day,
+            needs_approval,
+            newest,
+            basis,
+            size,
+            values,
+            held_back,
+            is_cut,
+        };
+        self.records.put(&offered)?;
+        self.release(outgoing)?;
+        offered.is_sent = true;
+        self.records.put(&offered)?;
+        tracing::info!(offer = offered.id, size, "a new offer for private matching is out");
+        // Queries may have waited for it.
+        self.message_health.wake();
+        Ok(offered)
+    }
+}
+
+/// Sorted among random tags, which nobody can tell from them.
+fn padded(mut tags: Vec<u64>) -> Result<Vec<u64>, ServiceError> {
+    let size = tags.len().next_power_of_two().max(TAGS_MIN);
+    while tags.len() < size {
+        let random: [u8; 8 * TAGS_MIN] = random_bytes().map_err(ServiceError::internal)?;
+        let missing = size - tags.len();
+        tags.extend(random.as_chunks::<8>().0.iter().take(missing).map(|tag| u64::from_be_bytes(*tag)));
+    }
+    tags.sort_unstable();
+    Ok(tags)
+}
+
+fn texts(hubs: &BTreeSet<HubId>) -> BTreeSet<String> {
+    hubs.iter().map(HubId::to_string).collect()
+}

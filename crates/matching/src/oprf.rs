@@ -1,0 +1,124 @@
+//! The oblivious pseudorandom function of RFC 9497: base mode, with the suite ristretto255-SHA512.
+
+use cresset_interop::matching::Element;
+use curve25519_dalek::ristretto::{CompressedRistretto, RistrettoPoint};
+use curve25519_dalek::scalar::Scalar;
+use curve25519_dalek::traits::IsIdentity;
+use sha2::{Digest, Sha512};
+use zeroize::Zeroizing;
+
+/// `contextString` (section 3.1).
+const CONTEXT: &[u8] = b"OPRFV1-\x00-ristretto255-SHA512";
+
+/// What the function gives for an input.
+pub type Output = [u8; 64];
+
+/// An input: at most 65,535 bytes.
+#[derive(Clone, Copy)]
+pub struct Input<'a> {
+    bytes: &'a [u8],
+    length: [u8; 2],
+}
+
+/// The holder's secret.
+pub struct Key(Zeroizing<Scalar>);
+
+/// The asker's secret for one input.
+pub struct Blind(Zeroizing<Scalar>);
+
+impl<'a> Input<'a> {
+    /// `None` if it is too long.
+    pub fn new(bytes: &'a [u8]) -> Option<Self> {
+        Some(Self { bytes, length: u16::try_from(bytes.len()).ok()?.to_be_bytes() })
+    }
+
+    /// `HashToGroup`. Nobody can find an input that gives the identity.
+    fn point(self) -> RistrettoPoint {
+        RistrettoPoint::from_uniform_bytes(&expand(&[self.bytes], b"HashToGroup-"))
+    }
+
+    /// The last step of `Evaluate` and `Finalize`.
+    fn output(self, point: RistrettoPoint) -> Output {
+        let element = point.compress().to_bytes();
+        sha512(&[&self.length, self.bytes, &[0, 32], &element, b"Finalize"])
+    }
+}
+
+impl Key {
+    /// `DeriveKeyPair`, without the public key.
+    pub fn derive(seed: &[u8; 32], info: Input<'_>) -> Self {
+        Self(derive(seed, info))
+    }
+
+    /// The key of an offer.
+    pub(crate) fn of_seed(seed: &[u8; 32]) -> Self {
+        Self::derive(seed, Input { bytes: &[], length: [0; 2] })
+    }
+
+    /// `Evaluate`.
+    pub fn evaluate(&self, input: Input<'_>) -> Output {
+        input.output(input.point() * *self.0)
+    }
+
+    /// `BlindEvaluate`; `None` if the element is invalid.
+    pub fn blind_evaluate(&self, blinded: &Element) -> Option<Element> {
+        Some((decode(blinded)? * *self.0).compress().to_bytes())
+    }
+}
+
+impl Blind {
+    /// A scalar as the RFC serialises it; `None` if it is zero or not canonical.
+    pub fn from_bytes(bytes: [u8; 32]) -> Option<Self> {
+        let scalar: Option<Scalar> = Scalar::from_canonical_bytes(bytes).into();
+        scalar.filter(|scalar| *scalar != Scalar::ZERO).map(|scalar| Self(Zeroizing::new(scalar)))
+    }
+
+    /// The blind for one position of a query, so that one random seed is all that has to be kept.
+    pub(crate) fn of_seed(seed: &[u8; 32], position: usize) -> Self {
+        Self(derive(seed, Input { bytes: &(position as u64).to_be_bytes(), length: [0, 8] }))
+    }
+
+    /// `Blind`.
+    pub fn blind(&self, input: Input<'_>) -> Element {
+        (input.point() * *self.0).compress().to_bytes()
+    }
+
+    /// `Finalize`; `None` if the element is invalid.
+    pub fn finalize(&self, input: Input<'_>, evaluated: &Element) -> Option<Output> {
+        Some(input.output(decode(evaluated)? * self.0.invert()))
+    }
+}
+
+/// Whether this is the canonical encoding of an element other than the identity.
+pub fn is_valid(element: &Element) -> bool {
+    decode(element).is_some()
+}
+
+/// `DeserializeElement`.
+fn decode(element: &Element) -> Option<RistrettoPoint> {
+    CompressedRistretto(*element).decompress().filter(|point| !point.is_identity())
+}
+
+fn derive(seed: &[u8; 32], info: Input<'_>) -> Zeroizing<Scalar> {
+    let candidate = |counter: u8| {
+        let wide = Zeroizing::new(expand(&[seed, &info.length, info.bytes, &[counter]], b"DeriveKeyPair"));
+        Scalar::from_bytes_mod_order_wide(&wide)
+    };
+    let scalar = (0..=u8::MAX).map(candidate).find(|scalar| *scalar != Scalar::ZERO);
+    Zeroizing::new(scalar.expect("nobody can find one hash that is zero, let alone 256"))
+}
+
+/// `expand_message_xmd` of RFC 9380 for 64 bytes, which is one block. The tag is `purpose` followed by the context.
+fn expand(message: &[&[u8]], purpose: &[u8]) -> [u8; 64] {
+    let tag_length = [(purpose.len() + CONTEXT.len()) as u8];
+    let before: &[&[u8]] = &[&[0; 128]];
+    let after: &[&[u8]] = &[&[0, 64, 0], purpose, CONTEXT, &tag_length];
+    let first = sha512(&[before, message, after].concat());
+    sha512(&[&first, &[1], purpose, CONTEXT, &tag_length])
+}
+
+fn sha512(parts: &[&[u8]]) -> [u8; 64] {
+    let mut hash = Sha512::new();
+    parts.iter().for_each(|part| hash.update(part));
+    hash.finalize().into()
+}

@@ -1,0 +1,72 @@
+//! Offers, own queries, other hubs' queries and revealed values, on one page.
+
+use std::cmp::Reverse;
+
+use cresset_alerts::{Filter, LIMIT_MAX};
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::records::{Asked, Received};
+use crate::results::verdict_of_all;
+use crate::reveal::holding;
+use crate::service::Matching;
+use crate::views::{Overview, PeerOffer, QuerySummary, ReceivedQuery, RevealedHere};
+
+impl Matching {
+    /// The state of private matching, with up to `limit` entries in each list. Objects are read with `reader`.
+    pub fn overview(&self, reader: &Reader<'_>, limit: usize) -> Result<Overview, ServiceError> {
+        let others = self.others().unwrap_or_default();
+        let offers = self.offers_of(others.iter().copied().collect())?;
+        let peer = |id: String| PeerOffer { hub: self.name_of(&id), offer: offers.get(&id).copied() };
+        let mut hubs = Vec::from_iter(others.iter().map(|hub| peer(hub.to_string())));
+        hubs.sort_by(|one, other| one.hub.cmp(&other.hub));
+        let mut received: Vec<Received> = self.records.all("")?;
+        let now = self.now();
+        received.sort_by_key(|query| Reverse((query.awaits_approval(now), query.at)));
+        Ok(Overview {
+            takes_part: self.takes_part(&self.hub.id()),
+            offers: self.config.is_some(),
+            offer: self.current_offer()?.map(|(offered, _)| self.own_offer(&offered)),
+            hubs,
+            queries: self.queries(limit)?,
+            received: received.iter().take(limit).map(|query| self.received_query(query)).collect(),
+            revealed: self.revealed_here(reader, limit)?,
+        })
+    }
+
+    /// The queries that wait for a person's approval, each with the time at which it ends.
+    pub fn waiting(&self) -> Result<Vec<(ReceivedQuery, u64)>, ServiceError> {
+        let received: Vec<Received> = if self.needs_approval() { self.records.all("")? } else { Vec::new() };
+        let waiting = received.iter().filter(|query| query.awaits_approval(self.now()));
+        Ok(waiting.map(|query| (self.received_query(query), query.until)).collect())
+    }
+
+    fn queries(&self, limit: usize) -> Result<Vec<QuerySummary>, ServiceError> {
+        let mut all: Vec<Asked> = self.records.all("")?;
+        all.sort_by_key(|asked| Reverse((asked.at, asked.question)));
+        let mut summaries = Vec::new();
+        for asked in all.into_iter().take(limit) {
+            let (Some(question), verdict) = (self.question(&asked)?, verdict_of_all(&asked)) else { continue };
+            let (values, reason) = (question.values.len(), question.reason);
+            summaries.push(QuerySummary { id: asked.id, at: asked.at, by: asked.by, reason, values, verdict });
+        }
+        Ok(summaries)
+    }
+
+    fn revealed_here(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<RevealedHere>, ServiceError> {
+        let mut revealed = Vec::new();
+        for request in self.alerts.messages(reader, &Filter { open: true, since: None, limit: LIMIT_MAX })? {
+            if revealed.len() == limit {
+                break;
+            }
+            let Some(about) = request.about.and_then(|about| ObjectUuid::parse_hyphenated(&about).ok()) else {
+                continue;
+            };
+            let Some(holding) = holding(&self.access, self.hub.id(), reader, &about)? else { continue };
+            let text = request.message.map(|message| message.text).unwrap_or_default();
+            revealed.push(RevealedHere { request: request.id, from: request.from, at: request.stored, text, holding });
+        }
+        Ok(revealed)
+    }
+}

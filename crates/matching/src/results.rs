@@ -1,0 +1,175 @@
+//! The results of an own query, for people. Only a valid answer ever reads as "no match".
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query};
+use cresset_hub::error::ServiceError;
+use cresset_interop::matching::{Body, Cause, LIFETIME_S, MatchMessage};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use tokio::time::{Instant, timeout_at};
+
+use crate::records::{Asked, Outcome, Question};
+use crate::service::{Matching, is_of_kind};
+use crate::values::Value;
+use crate::views::{HolderState, HolderView, OfferTerms, QueryView, Revealed, ValueView, Verdict};
+
+/// Longest wait for answers in one call.
+const WAIT_S_MAX: u64 = 300;
+
+impl Memo for OfferTerms {
+    fn bytes(&self) -> usize {
+        0
+    }
+}
+
+impl Matching {
+    /// An own query, as soon as no hub is waited for, and at the latest after some seconds.
+    pub async fn show(self: &Arc<Self>, id: ObjectUuid, wait_s: u64) -> Result<QueryView, ServiceError> {
+        let deadline = Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
+        let mut changes = self.results.subscribe();
+        while self.blocking(move |matching| Ok(matching.is_awaited(&matching.asked(&id)?))).await? {
+            let change = self.stop.run_until_cancelled(timeout_at(deadline, changes.changed())).await;
+            if !matches!(change, Some(Ok(Ok(())))) {
+                break;
+            }
+        }
+        self.blocking(move |matching| {
+            let asked = matching.asked(&id)?;
+            matching.query_view(&asked, matching.question(&asked)?.ok_or_else(no_query)?)
+        })
+        .await
+    }
+
+    pub(crate) fn asked(&self, id: &ObjectUuid) -> Result<Asked, ServiceError> {
+        self.records.get(&id.hyphenated())?.ok_or_else(no_query)
+    }
+
+    /// The newest offer of each of these hubs that has one. Each is opened once, and then remembered with the object.
+    pub(crate) fn offers_of(&self, hubs: Vec<HubId>) -> Result<BTreeMap<String, OfferTerms>, ServiceError> {
+        let (reader, mut offers) = (self.messages(), BTreeMap::new());
+        if hubs.is_empty() {
+            return Ok(offers);
+        }
+        let mut newest = BTreeMap::<HubId, ObjectHandle>::new();
+        let order = |handle: &ObjectHandle| (handle.stored, handle.object.index);
+        for handle in reader.scan(&Query { origins: hubs, ..Query::default() }) {
+            let handle = handle?;
+            if is_of_kind(&handle, "offer") && newest.get(&handle.origin).is_none_or(|it| order(it) < order(&handle)) {
+                newest.insert(handle.origin, handle);
+            }
+        }
+        for (hub, handle) in newest {
+            offers.extend(reader.derive(&handle, terms)?.map(|terms| (hub.to_string(), *terms)));
+        }
+        Ok(offers)
+    }
+
+    fn is_awaited(&self, asked: &Asked) -> bool {
+        self.now() < asked.at.saturating_add(LIFETIME_S) && asked.holders.iter().any(|(_, outcome)| outcome.is_open())
+    }
+
+    fn query_view(&self, asked: &Asked, question: Question) -> Result<QueryView, ServiceError> {
+        let is_awaited = self.is_awaited(asked);
+        let waiting = asked.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == Outcome::Waiting);
+        let offers = self.offers_of(waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect())?;
+        let mut holders = Vec::from_iter(asked.holders.iter().map(|(id, outcome)| (self.name_of(id), id, outcome)));
+        holders.sort_by(|one, other| one.0.cmp(&other.0));
+        let value_view = |(position, value): (usize, &Value)| {
+            let having = holders.iter().filter(|(_, _, outcome)| matches_of(outcome).binary_search(&position).is_ok());
+            let hubs = Vec::from_iter(having.map(|(name, _, _)| name.clone()));
+            let (value, kind, verdict) = (value.text.clone(), value.kind.clone(), verdict(asked, !hubs.is_empty()));
+            ValueView { value, kind, verdict, hubs }
+        };
+        let values: Vec<ValueView> = question.values.iter().enumerate().map(value_view).collect();
+        let revealed = asked.reveals.iter().filter_map(|reveal| {
+            let (value, to) = (values.get(reveal.value)?.value.clone(), self.name_of(&reveal.hub));
+            Some(Revealed { value, to, object: reveal.object.clone(), request: reveal.request.clone() })
+        });
+        let revealed = revealed.collect();
+        let hubs = holders.into_iter().map(|(hub, id, outcome)| {
+            let offer = offers.get(id);
+            let (state, detail) = state(outcome, is_awaited, offer);
+            let (cause, offer_at) = match outcome {
+                Outcome::Answered { offer_at, .. } => (None, Some(*offer_at)),
+                Outcome::Refused(cause) => (Some(cause.clone()), None),
+                _ => (None, offer.map(|offer| offer.at)),
+            };
+            HolderView { hub, state, matches: matches_of(outcome).len(), cause, detail, offer_at }
+        });
+        Ok(QueryView {
+            id: asked.id.clone(),
+            at: asked.at,
+            by: asked.by.clone(),
+            reason: question.reason,
+            size: asked.size,
+            verdict: verdict_of_all(asked),
+            values,
+            hubs: hubs.collect(),
+            revealed,
+        })
+    }
+}
+
+pub(crate) fn no_query() -> ServiceError {
+    ServiceError::not_found_text("this hub has asked no such query")
+        .hint("`cresset match list` shows its queries; results are destroyed after 30 days")
+}
+
+/// The positions of the values that a hub has.
+pub(crate) fn matches_of(outcome: &Outcome) -> &[usize] {
+    match outcome {
+        Outcome::Answered { matches, .. } => matches,
+        _ => &[],
+    }
+}
+
+pub(crate) fn verdict_of_all(asked: &Asked) -> Verdict {
+    verdict(asked, asked.holders.iter().any(|(_, outcome)| !matches_of(outcome).is_empty()))
+}
+
+fn verdict(asked: &Asked, has_match: bool) -> Verdict {
+    if has_match {
+        Verdict::Match
+    } else if asked.holders.iter().all(|(_, outcome)| matches!(outcome, Outcome::Answered { .. })) {
+        Verdict::NoMatch
+    } else {
+        Verdict::Unknown
+    }
+}
+
+fn state(outcome: &Outcome, is_awaited: bool, offer: Option<&OfferTerms>) -> (HolderState, Option<String>) {
+    let (state, detail) = match outcome {
+        Outcome::Answered { matches, .. } if matches.is_empty() => return (HolderState::NoMatch, None),
+        Outcome::Answered { .. } => return (HolderState::Match, None),
+        Outcome::NotAsked(reason) => return (HolderState::Unknown, Some(format!("it was not asked: {reason}"))),
+        Outcome::Waiting if !is_awaited => (HolderState::Unknown, "it did not answer within two days"),
+        Outcome::Waiting => match offer {
+            Some(offer) if offer.needs_approval => (HolderState::Waiting, "a person there approves each query"),
+            Some(_) => (HolderState::Waiting, "it has not answered yet"),
+            None => (HolderState::Waiting, "it has not answered yet, and no offer of it is here"),
+        },
+        Outcome::OfferMissing if is_awaited => (HolderState::Waiting, "it has answered, but its offer is not here"),
+        Outcome::OfferMissing => (HolderState::Unknown, "it answered for an offer that is not here"),
+        Outcome::Invalid => (HolderState::Unknown, "its answer is invalid"),
+        Outcome::Refused(cause) => (HolderState::Refused, refusal(Cause::from_name(cause))),
+    };
+    (state, Some(detail.to_owned()))
+}
+
+const fn refusal(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Quota => "the query exceeds what is left of its quota for today (UTC)",
+        Cause::Declined => "a person there declined",
+        Cause::NoOffer => "it makes no offer to this hub",
+        Cause::Invalid => "it found an invalid element in the query",
+        _ => "for a cause that this version does not know",
+    }
+}
+
+fn terms(opened: AuthorisedView) -> Option<OfferTerms> {
+    let MatchMessage { at, body, .. } = MatchMessage::from_view(opened.view()).ok()?;
+    let Body::Offer { per_day, needs_approval, tags } = body else { return None };
+    Some(OfferTerms { at: at.min(opened.handle().stored).0, size: tags.len(), per_day, needs_approval })
+}

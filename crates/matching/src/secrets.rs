@@ -1,0 +1,58 @@
+//! Keys, blinds and asked values. Each is encrypted under a data key of its own, so destroying it also makes backups of it unreadable.
+
+use cresset_crypto::random_secret;
+use cresset_gateway::storage::{DocumentQueue, Storage};
+use cresset_hub::error::ServiceError;
+use cresset_provenance::queues::QueueNumber;
+use zeroize::Zeroizing;
+
+/// What a key or the blinds of a query are derived from.
+pub(crate) type Seed = Zeroizing<[u8; 32]>;
+
+/// Secrets by number. A number is never given again.
+pub(crate) struct Secrets(DocumentQueue);
+
+pub(crate) fn new_seed() -> Result<Seed, ServiceError> {
+    random_secret().map_err(ServiceError::internal)
+}
+
+impl Secrets {
+    pub(crate) fn new(storage: &Storage) -> Self {
+        Self(storage.queue("matching"))
+    }
+
+    /// Stores a secret with the time at which it is destroyed, whether or not a record names it by then.
+    pub(crate) fn put(&self, secret: &[u8], until: u64) -> Result<u64, ServiceError> {
+        Ok(self.0.push(until.to_be_bytes().to_vec(), secret.to_vec())?.0)
+    }
+
+    /// `None` if it is destroyed.
+    pub(crate) fn get(&self, number: u64) -> Result<Option<Zeroizing<Vec<u8>>>, ServiceError> {
+        Ok(self.0.document(QueueNumber(number))?.map(Zeroizing::new))
+    }
+
+    pub(crate) fn seed(&self, number: u64) -> Result<Option<Seed>, ServiceError> {
+        Ok(self.get(number)?.and_then(|bytes| <[u8; 32]>::try_from(bytes.as_slice()).ok()).map(Zeroizing::new))
+    }
+
+    pub(crate) fn destroy(&self, numbers: &[u64]) -> Result<(), ServiceError> {
+        self.destroy_where(|number, _| numbers.contains(&number))
+    }
+
+    pub(crate) fn destroy_expired(&self, now: u64) -> Result<(), ServiceError> {
+        self.destroy_where(|_, until| until <= now)
+    }
+
+    /// Only own entries are looked at: other gateways' have numbers of the same series.
+    fn destroy_where(&self, is_due: impl Fn(u64, u64) -> bool) -> Result<(), ServiceError> {
+        let until = |entry: &[u8]| entry.try_into().map_or(0, u64::from_be_bytes);
+        let due = self.0.entries()?.into_iter().filter(|(number, entry)| is_due(number.0, until(entry)));
+        let due = Vec::from_iter(due.map(|(number, _)| number));
+        if due.is_empty() { Ok(()) } else { Ok(self.0.remove(&due)?) }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn count(&self) -> usize {
+        self.0.entries().unwrap().len()
+    }
+}

@@ -1,0 +1,83 @@
+//! Plans and releases one object to named hubs.
+
+use std::collections::BTreeSet;
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::{Planned, plan_as_marked};
+use cresset_interop::Format;
+use cresset_interop::matching::{Body, MATCH_MEDIA_TYPE, MatchFormat, MatchMessage};
+use cresset_policy::Addressing;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+
+use crate::service::Matching;
+
+/// An object with its plan.
+pub(crate) struct Outgoing {
+    planned: Planned,
+    order: PublishOrder,
+}
+
+impl Matching {
+    /// Plans a message. It has no text for the detectors to read, and they could find a word in its random digits.
+    pub(crate) fn plan(&self, id: ObjectUuid, body: Body, to: BTreeSet<HubId>) -> Result<Outgoing, ServiceError> {
+        let document = MatchMessage::new(id, self.hub.now(), body).to_json();
+        let parsed = MatchFormat.parse_one(&document).map_err(ServiceError::internal)?;
+        drop(document);
+        let order = order(MATCH_MEDIA_TYPE, to);
+        let planned = plan_as_marked(&self.publisher, parsed, &order)?.pop();
+        Ok(Outgoing { planned: planned.ok_or_else(|| ServiceError::internal("a message has no plan"))?, order })
+    }
+
+    /// Plans a document with content, which is examined like any other.
+    pub(crate) fn plan_document(&self, media_type: &str, document: &[u8], to: HubId) -> Result<Outgoing, ServiceError> {
+        let order = order(media_type, [to].into());
+        Ok(Outgoing { planned: self.publisher.plan_above(document, None, &order)?, order })
+    }
+
+    pub(crate) fn release(&self, Outgoing { planned, order }: Outgoing) -> Result<(), ServiceError> {
+        self.publisher.release_now(planned, &order)
+    }
+
+    /// Fails during an emergency stop, and whenever else nothing can be published.
+    pub(crate) fn check_ready(&self) -> Result<(), ServiceError> {
+        let not_yet = |reason: String| ServiceError::not_yet(format!("this hub sends nothing at the moment: {reason}"));
+        self.publisher.check_ready().map_err(not_yet)
+    }
+}
+
+impl Outgoing {
+    /// Why a hub does not get all of it.
+    pub(crate) fn withheld_from(&self, hub: &HubId) -> Option<String> {
+        let plan = &self.planned.plan;
+        if plan.audit.needs_second_person() {
+            return Some("a rule demands a second person, and private matching has none".to_owned());
+        }
+        let Some(of_hub) = plan.hubs.iter().find(|planned| planned.hub == *hub) else {
+            return Some("it is not in the roster".to_owned());
+        };
+        let rule = of_hub.held.iter().flat_map(|unit| unit.rules.iter()).next();
+        let reason = rule.map_or_else(|| "no rule permits it".to_owned(), |rule| rule.words.clone());
+        (of_hub.view.is_none() || !of_hub.held.is_empty()).then_some(reason)
+    }
+
+    /// The hubs that get it; an error with policy's reason if there is none.
+    pub(crate) fn recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
+        let addressed = &self.order.addressing.to;
+        let recipients = BTreeSet::from_iter(addressed.iter().copied().filter(|hub| self.withheld_from(hub).is_none()));
+        if !recipients.is_empty() {
+            return Ok(recipients);
+        }
+        Err(match addressed.first().and_then(|hub| self.withheld_from(hub)) {
+            Some(reason) => ServiceError::usage(format!("policy lets no hub have it: {reason}"))
+                .hint("`cresset policy show` lists the rules in force"),
+            None => ServiceError::usage("no other active hub has the roster role `matching`")
+                .hint("the officers give the role with `cresset-pki roster next --roles HUB=matching`"),
+        })
+    }
+}
+
+fn order(media_type: &str, to: BTreeSet<HubId>) -> PublishOrder {
+    let addressing = Addressing { to, only: true, ..Addressing::default() };
+    PublishOrder { addressing, media_type: Some(media_type.to_owned()), ..PublishOrder::default() }
+}

@@ -1,0 +1,167 @@
+//! Which objects an offer is made from, and which of their values it may hold (`protocol-spec/19-matching.md`, 19.3).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashSet};
+
+use cresset_gateway::connector::AccountPin;
+use cresset_hub::access::{AccountId, ObjectHandle, Principal, Query, Reader};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::membership::Snapshot;
+use cresset_interop::matching::MATCHABLE_PURPOSE;
+use cresset_interop::observable::of_unit_in;
+use cresset_policy::{Client, ClientKind};
+use cresset_protocol::hash::sha256;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::cti::ObjectKind;
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::schema::UnitRole;
+
+use crate::oprf::Key;
+use crate::records::DAY_S;
+use crate::service::{Candidates, Matching};
+use crate::values::{offered_key, tag};
+
+/// How far a scan goes back before the last one: an object has its time before it is stored.
+const SCAN_OVERLAP_S: u64 = 3_600;
+
+/// A matchable object that the offer's account sees.
+pub(crate) struct Source {
+    pub(crate) handle: ObjectHandle,
+    /// Changes with the version, with what policy shows of it, and when an embargo ends.
+    digest: [u8; 32],
+}
+
+/// The tags of the values that may be offered.
+#[derive(Default)]
+pub(crate) struct Tagged {
+    pub(crate) tags: Vec<u64>,
+    pub(crate) held_back: usize,
+    pub(crate) is_cut: bool,
+}
+
+impl Matching {
+    /// The reader whose view is offered.
+    pub(crate) fn offer_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
+        let Some(setting) = setting else {
+            let (account, client) = (AccountId::of_connector("matching"), Client::new(ClientKind::Organisation));
+            return Ok(self.reader(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }));
+        };
+        let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
+        let mut pin = AccountPin { setting: setting.to_owned(), id: pinned.clone() };
+        let account = pin.resolve(&self.accounts.snapshot(), setting);
+        let account = account.map_err(|error| ServiceError::of(ErrorKind::Invalid, &error))?;
+        if pinned.is_none() {
+            self.pins.apply([(setting.to_owned(), pin.id.map(String::into_bytes))])?;
+        }
+        if !account.is_enabled() {
+            return Err(ServiceError::usage(format!("the account `{setting}` is disabled"))
+                .hint("`cresset account enable` enables it"));
+        }
+        Ok(self.reader(account.principal()).without_red())
+    }
+
+    /// The objects to offer, the most recently stored first.
+    pub(crate) fn sources(&self, reader: &Reader<'_>, known: &mut Candidates) -> Result<Vec<Source>, ServiceError> {
+        let (me, now) = (self.hub.id(), self.now());
+        let is_matchable = |handle: &ObjectHandle| handle.origin == me && handle.has_purpose(MATCHABLE_PURPOSE);
+        // All are looked through once a day, in case the clock went back or a publish took very long.
+        let today = known.scanned.filter(|scanned| scanned / DAY_S == now / DAY_S);
+        let since = today.map_or(0, |scanned| scanned.min(now).saturating_sub(SCAN_OVERLAP_S));
+        for handle in reader.scan(&Query { origins: vec![me], stored: since..=u64::MAX, ..Query::default() }) {
+            known.ids.extend(Some(handle?).filter(is_matchable).map(|handle| handle.object.uuid));
+        }
+        known.scanned = Some(now);
+        let mut sources = Vec::new();
+        for id in known.ids.clone() {
+            let Some(live) = self.access.live_version(&id)?.filter(|live| is_matchable(&live.handle)) else {
+                known.ids.remove(&id);
+                continue;
+            };
+            // The values of a notification are those of victims, whatever their markings say.
+            let grant = reader.visibility(&live.handle)?.grant();
+            let Some(grant) = grant.filter(|grant| grant.kind() != ObjectKind::VictimNotification) else { continue };
+            let numbers = [live.handle.object.version.0, grant.digest(), live.embargo_ends.map_or(0, |end| end.0)];
+            let digest = sha256(&[&id.0, numbers.map(u64::to_be_bytes).as_flattened()]);
+            sources.push(Source { handle: live.handle, digest });
+        }
+        sources.sort_by_key(|source| Reverse((source.handle.stored, source.handle.object.index)));
+        Ok(sources)
+    }
+
+    /// A digest of the sources that were stored up to a time, and of the rules for them. If it changes, a value may have left the offer.
+    pub(crate) fn basis(&self, sources: &[Source], newest: u64) -> [u8; 32] {
+        let rules = self.publisher.release_rules();
+        let earlier = sources.iter().filter(|source| source.handle.stored.0 <= newest);
+        sha256(&Vec::from_iter(rules.iter().map(Vec::as_slice).chain(earlier.map(|source| source.digest.as_slice()))))
+    }
+
+    /// Evaluates up to `limit` distinct values, holding one object in memory at a time.
+    pub(crate) fn tags(
+        &self,
+        (reader, sources): (&Reader<'_>, &[Source]),
+        key: &Key,
+        recipients: &BTreeSet<HubId>,
+        limit: usize,
+    ) -> Result<Tagged, ServiceError> {
+        let (snapshot, now) = (self.hub.membership(), self.now());
+        let (mut tagged, mut seen) = (Tagged::default(), HashSet::<[u8; 12]>::new());
+        for source in sources {
+            let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
+            let view = opened.view();
+            // It came by transfer, so the purpose is somebody else's consent.
+            if view.share().origin_proof.is_some() {
+                continue;
+            }
+            let schema = self.access.formats().schema(&view.share().media_type);
+            for unit in view.units().iter() {
+                let is_listed = schema.unit_role(&unit) == UnitRole::Indicator && !schema.is_deleted(&unit);
+                if !is_listed || !unit.marking.purposes.contains(MATCHABLE_PURPOSE) {
+                    continue;
+                }
+                if !may_offer(&unit.marking, now) || excludes_any(&unit.marking, &snapshot, recipients) {
+                    tagged.held_back += 1;
+                    continue;
+                }
+                if self.stop.is_cancelled() {
+                    return Err(ServiceError::not_yet("the hub is stopping"));
+                }
+                for value in of_unit_in(schema, &unit).into_iter().filter_map(offered_key) {
+                    // A digest costs a hundredth of a tag, and many URLs have one host.
+                    if !seen.insert(sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default()) {
+                        continue;
+                    }
+                    if tagged.tags.len() == limit {
+                        return Ok(Tagged { is_cut: true, ..tagged });
+                    }
+                    tagged.tags.push(tag(key, &value));
+                }
+            }
+        }
+        Ok(tagged)
+    }
+}
+
+/// What holds whatever policy says.
+fn may_offer(marking: &Marking, now: u64) -> bool {
+    marking.tlp != Tlp::Red
+        && marking.pap != Pap::Red
+        && marking.held.is_none()
+        && !marking.exercise
+        && marking.identifier_role.is_none_or(|role| role == IdentifierRole::Attacker)
+        && marking.not_before.is_none_or(|end| end.0 <= now)
+        && marking.destroy_by.is_none_or(|end| end.0 > now)
+}
+
+/// A limit to no group at all only says that the object stays at home, as matchable ones do.
+fn excludes_any(marking: &Marking, snapshot: &Snapshot, recipients: &BTreeSet<HubId>) -> bool {
+    let groups = marking.groups.as_ref().filter(|groups| !groups.is_empty());
+    recipients.iter().any(|id| {
+        snapshot.roster.hub(id).is_none_or(|hub| {
+            marking.not_releasable_to.contains(&hub.country)
+                || marking.not_releasable_to_hubs.contains(id)
+                || marking.releasable_to.as_ref().is_some_and(|countries| !countries.contains(&hub.country))
+                || marking.releasable_to_hubs.as_ref().is_some_and(|hubs| !hubs.contains(id))
+                || groups.is_some_and(|groups| groups.is_disjoint(&snapshot.groups_of(hub)))
+        })
+    })
+}

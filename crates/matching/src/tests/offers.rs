@@ -1,0 +1,86 @@
+//! What an offer holds, and when it is replaced.
+
+use cresset_hub::withdrawal::{Class, Order};
+
+use super::*;
+use crate::oprf::Key;
+use crate::records::DAY_S;
+
+/// The UUID of the offer after the background task has looked at it.
+fn tended(net: &Net, seconds_later: u64) -> String {
+    net.gateway.hub.pass(seconds_later);
+    block_in_place(|| net.at.tend_offer(false)).unwrap().unwrap().id
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offer_holds_only_what_may_be_offered() {
+    let net = Net::start(MatchingConfig::default()).await;
+    let tags = [
+        "tlp:red",
+        "PAP:RED",
+        "exercise:cresset",
+        "cresset:not-before=\"2099-01-01\"",
+        "cresset:identifier=\"victim\"",
+        "cresset:identifier=\"bystander\"",
+        "cresset:not-releasable-to=\"EE\"",
+        "cresset:releasable-to=\"LU\"",
+        "cresset:not-releasable-to=\"CH\"",
+    ];
+    let names = Vec::from_iter((0..tags.len()).map(|number| format!("host{number}.example")));
+    net.publish(names.iter().zip(tags).map(|(name, tag)| attribute("domain", name, &[tag])).collect(), true).await;
+    let plain = json!({ "Event": {
+        "uuid": new_id().hyphenated(), "timestamp": "1790000000", "info": "Shared", "Tag": [{ "name": "tlp:amber" }],
+        "Attribute": [attribute("domain", "shared.example", &[])],
+    }});
+    net.gateway.publish(cresset_interop::misp::MISP_MEDIA_TYPE, plain.to_string()).await;
+    let foreign = plain.to_string().replace("shared.example", "foreign.example");
+    let foreign = foreign.replace(plain["Event"]["uuid"].as_str().unwrap(), &new_id().hyphenated());
+    let query = PublishQuery { to: Some("AT".into()), matchable: true, ..PublishQuery::default() };
+    net.lu.publisher.publish(None, foreign.into_bytes(), query).await.unwrap();
+    net.sync();
+    assert_eq!(net.at.refresh().await.unwrap().values, 1);
+    let asked = Vec::from_iter(names.iter().map(String::as_str).chain(["shared.example", "foreign.example"]));
+    assert_eq!(matched(&net.ask(&asked).await), ["host8.example"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offer_is_replaced_after_a_change_and_every_day() {
+    let net = Net::start(MatchingConfig::default()).await;
+    let object = net.hold(&["gone.example"]).await;
+    let first = tended(&net, 0);
+    assert_eq!(tended(&net, 3_600), first);
+    net.publish(vec![attribute("domain", "new.example", &[])], true).await;
+    let grown = tended(&net, 300);
+    assert_ne!(grown, first);
+    let order = Order { uuid: object, class: Class::Error, reason: "wrong".into(), by: "anna".into() };
+    block_in_place(|| net.gateway.context.withdrawals.withdraw(&order)).unwrap();
+    let shrunk = tended(&net, 300);
+    assert_ne!(shrunk, grown);
+    assert_eq!(matched(&net.ask(&["gone.example", "new.example"]).await), ["new.example"]);
+    let net = net.restart_holder().await;
+    assert_eq!(tended(&net, 300), shrunk);
+    let daily = tended(&net, DAY_S - 300);
+    assert_ne!(daily, shrunk);
+    net.give_role(&["LU"]);
+    assert_ne!(tended(&net, 0), daily);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_the_limit_the_newest_values_are_taken() {
+    let net = Net::holding(&["old.example"]).await;
+    net.gateway.hub.pass(1);
+    net.hold(&["new.example"]).await;
+    let (reader, key) = (net.at.offer_reader(None).unwrap(), Key::of_seed(&[1; 32]));
+    let sources = net.at.sources(&reader, &mut net.at.offering.lock()).unwrap();
+    let tagged = net.at.tags((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
+    assert_eq!((tagged.tags, tagged.is_cut), (vec![crate::values::tag(&key, "domain:example.new")], true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_key_is_destroyed_when_no_offer_can_be_made() {
+    let mut net = Net::holding(&["held.example"]).await;
+    let config = MatchingConfig { account: Some("nobody".into()), ..MatchingConfig::default() };
+    net.at = Hub::new(&net.gateway.context, Some(config));
+    assert!(net.at.refresh().await.unwrap_err().message.contains("`nobody`"));
+    assert_eq!(net.at.secrets.count(), 0);
+}
