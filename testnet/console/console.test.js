@@ -4,6 +4,7 @@ import * as admin from "./admin.js";
 import { launch } from "./browser.js";
 import * as constituents from "./constituents.js";
 import * as duty from "./duty.js";
+import * as matching from "./matching.js";
 import { up } from "./network.js";
 import * as objects from "./objects.js";
 import * as pages from "./pages.js";
@@ -38,6 +39,7 @@ const TESTS = [
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
   objects.aValueIsSightedDownloadedAndItsCopyDestroyed,
   duty.anEarlyWarningGoesToTheCsirtsNetwork,
+  matching.aValueIsMatchedApprovedAndRevealed,
   admin.aConstituentIsAddedWithItsAssets,
   admin.constituentsAreImportedAfterADryRun,
   admin.aSubscriptionIsChanged,

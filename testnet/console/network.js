@@ -64,5 +64,6 @@ export async function upWith(...options) {
   const directory = join(tmpdir(), `cresset-console-${process.pid}`);
   const { hubs } = JSON.parse(await testnet("up", "--json", "--dir", directory, ...options));
   const [at, lu, ee] = hubs.map((entry) => new Hub(directory, entry));
-  return { at, lu, ee, down: () => testnet("down", "--dir", directory) };
+  const changeRoster = (...changes) => testnet("roster", "--dir", directory, "--", ...changes);
+  return { at, lu, ee, changeRoster, down: () => testnet("down", "--dir", directory) };
 }

@@ -11,6 +11,7 @@ use cresset_api::console::{Link, LinkRequest};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
+use cresset_matching::Matching;
 use cresset_notify::Notifier;
 use cresset_report::Reports;
 use parking_lot::Mutex;
@@ -33,6 +34,7 @@ pub struct Console {
     sign_in: Arc<SignIn>,
     reports: Arc<Reports>,
     alerts: Arc<Alerts>,
+    matching: Arc<Matching>,
     /// `None` in a process that has only a [`GatewayContext`].
     operations: Option<Operations>,
     notifier: Option<Arc<Notifier>>,
@@ -51,6 +53,7 @@ impl Console {
             sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
             reports: Arc::new(Reports::new(context, alerts.clone())),
+            matching: Arc::new(Matching::new(context, alerts.clone(), None)),
             alerts,
             operations: None,
             notifier: None,
@@ -75,6 +78,11 @@ impl Console {
             reports.link_to(&self.sign_in.url);
         }
         Self { reports, ..self }
+    }
+
+    /// With the node's private matching, which has its configuration and runs in the background.
+    pub fn with_matching(self, matching: Arc<Matching>) -> Self {
+        Self { matching, ..self }
     }
 
     /// With the listener that it serves when it runs.
@@ -124,10 +132,11 @@ impl Console {
         let queue = self.operations.as_ref().map(|operations| operations.queue.clone());
         let pages = pages.merge(situation::routes(self.alerts.clone(), self.reports.activity.clone()));
         let pages = pages.merge(crate::report::routes(self.reports.clone(), self.operations.clone()));
-        let pages = pages.merge(inbox::routes(self.alerts.clone(), queue));
+        let pages = pages.merge(inbox::routes(self.alerts.clone(), self.matching.clone(), queue));
         let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
         let pages = pages.merge(crate::search::routes()).merge(crate::pivot::routes());
+        let pages = pages.merge(crate::matching::routes(self.matching.clone()));
 
         // Objects and the operation of the hub.
         let pages = self.operations.iter().fold(pages.merge(objects::routes()), |pages, operations| {

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
 use cresset_alerts::{AlertEntry, Alerts, Escalation, Filter, MessageEntry};
+use cresset_matching::{Matching, ReceivedQuery};
 use cresset_protocol::object::marking::Tlp;
 
 use crate::alerts::present::{self, ShowAlert, ShowMessage};
@@ -41,18 +42,19 @@ struct Task {
 }
 
 /// Without a queue, it shows warnings and requests only.
-pub(crate) fn routes(alerts: Arc<Alerts>, queue: Option<Arc<Queues>>) -> Router {
-    Router::new().route("/inbox", get(show)).with_state(Sources { alerts, queue })
+pub(crate) fn routes(alerts: Arc<Alerts>, matching: Arc<Matching>, queue: Option<Arc<Queues>>) -> Router {
+    Router::new().route("/inbox", get(show)).with_state(Sources { alerts, matching, queue })
 }
 
 #[derive(Clone)]
 struct Sources {
     alerts: Arc<Alerts>,
+    matching: Arc<Matching>,
     queue: Option<Arc<Queues>>,
 }
 
-async fn show(State(Sources { alerts, queue }): State<Sources>, viewer: Viewer) -> PageResult {
-    let page = viewer.page(Nav::Inbox, "Inbox");
+async fn show(State(Sources { alerts, matching, queue }): State<Sources>, viewer: Viewer) -> PageResult {
+    let (page, context) = (viewer.page(Nav::Inbox, "Inbox"), viewer.context().clone());
     let reading = viewer.read(move |reader| {
         let open = |limit| Filter { open: true, since: None, limit };
         let (mut escalations, mut warnings) =
@@ -62,8 +64,18 @@ async fn show(State(Sources { alerts, queue }): State<Sources>, viewer: Viewer) 
         warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));
         let waiting = queue.map(|queue| queue.waiting(reader, ROWS_MAX + 1)).transpose()?.unwrap_or_default();
         let requests = alerts.messages(reader, &open(ROWS_MAX + 1))?;
-        let mut tasks: Vec<Task> =
-            waiting.into_iter().map(Task::from).chain(requests.into_iter().map(Task::from)).collect();
+        let mut tasks: Vec<Task> = waiting.into_iter().map(Task::from).collect();
+        for request in requests {
+            let holding =
+                request.about.as_deref().map(|about| present::holding(&context, reader, about)).transpose()?;
+            let mut task = Task::from(request);
+            if let Some(holding) = holding.flatten() {
+                let objects = crate::ui::text::counted(holding.objects.len(), "object");
+                task.summary += &format!(" · It reveals a value that is in {objects} of yours");
+            }
+            tasks.push(task);
+        }
+        tasks.extend(matching.waiting()?.into_iter().map(|(query, due)| Task::of_query(&query, due)));
         tasks.sort_by_key(|task| (task.due.unwrap_or(u64::MAX), task.since));
         let is_cut = escalations.len().max(warnings.len()).max(tasks.len()) > ROWS_MAX;
         escalations.truncate(ROWS_MAX);
@@ -72,6 +84,20 @@ async fn show(State(Sources { alerts, queue }): State<Sources>, viewer: Viewer) 
         Ok(InboxPage { page, escalations, warnings, tasks, is_cut })
     });
     render(&reading.await?)
+}
+
+impl Task {
+    fn of_query(query: &ReceivedQuery, due: u64) -> Self {
+        Self {
+            kind: "Query",
+            path: Nav::Matching.path().to_owned(),
+            title: format!("Private matching of up to {} values", query.size),
+            summary: format!("{} · Waits for your approval", present::hub_name(&query.from)),
+            tlp: Tlp::AmberStrict,
+            since: query.at,
+            due: Some(due),
+        }
+    }
 }
 
 impl From<Waiting> for Task {

@@ -21,6 +21,7 @@ mod error;
 mod fixture;
 pub mod frame;
 mod inbox;
+mod matching;
 mod objects;
 mod operate;
 pub mod operations;

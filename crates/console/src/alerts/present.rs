@@ -1,8 +1,11 @@
 //! How alerts and messages read in lists.
 
 use cresset_alerts::{AlertEntry, AlertKind, HubName, MessageEntry, MessageKind, Severity};
+use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
+use cresset_matching::Holding;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -137,6 +140,16 @@ pub(super) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String,
     let is_red = grant.strictest_tlp() == Tlp::Red;
     let title = if is_red { None } else { reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) };
     Ok(Some((format!("/{section}/{id}"), title.unwrap_or(id).to_owned())))
+}
+
+/// The own objects with a value that another hub has revealed; `None` if the object reveals none.
+pub(crate) fn holding(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    id: &str,
+) -> Result<Option<Holding>, ServiceError> {
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
+    cresset_matching::holding(&context.access, context.hub.id(), reader, &uuid)
 }
 
 /// Draws what a sensor reported; `false` if that is nothing, or lies outside the map.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{Alerts, Author, Filter, MessageEntry, MessageForm, MessageKind};
+use cresset_matching::Holding;
 
 use super::forms::{self, Options, finish, prose, reject, uuid};
 use super::present::{self, ShowMessage};
@@ -35,6 +36,8 @@ struct ThreadPage {
     messages: Vec<MessageEntry>,
     /// Path and title of the object that it is about, if the viewer sees that.
     subject: Option<(String, String)>,
+    /// If that object reveals a value after a private match.
+    holding: Option<Holding>,
     form: Fields,
 }
 
@@ -100,14 +103,17 @@ fn ask_page(viewer: &Viewer, form: Fields) -> PageResult {
 
 async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Fields) -> PageResult {
     let (id, mut page) = (uuid(id)?, viewer.page(Nav::Alerts, ""));
+    let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
         let messages = alerts.thread(reader, &id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
         let subject = first.about.as_deref().map(|about| present::reference(reader, about)).transpose()?.flatten();
-        Ok((first, messages, subject))
+        let holding =
+            first.about.as_deref().map(|about| present::holding(&context, reader, about)).transpose()?.flatten();
+        Ok((first, messages, subject, holding))
     });
-    let (first, messages, subject) = read.await?;
+    let (first, messages, subject, holding) = read.await?;
     page.title = format!("{} from {}", first.kind_name(), present::hub_name(&first.from));
-    render_with(form.status(), &ThreadPage { page, first, messages, subject, form })
+    render_with(form.status(), &ThreadPage { page, first, messages, subject, holding, form })
 }

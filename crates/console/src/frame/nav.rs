@@ -10,6 +10,7 @@ pub enum Nav {
     Report,
     /// Also for `/objects/{uuid}`.
     Search,
+    Matching,
     Release,
     Withdrawals,
     Consortium,
@@ -24,7 +25,7 @@ pub enum Nav {
 
 /// The entries under their headings.
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
-    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Search, Nav::Report]),
+    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Search, Nav::Matching, Nav::Report]),
     ("Share", &[Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
     ("Operate", &[Nav::Health, Nav::Connections, Nav::Accounts, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
@@ -52,6 +53,7 @@ impl Nav {
             Self::Alerts => ("Alerts", "/alerts", "siren"),
             Self::Report => ("Report", "/report", "file-text"),
             Self::Search => ("Search", "/search", "search"),
+            Self::Matching => ("Matching", "/matching", "lock"),
             Self::Release => ("Release", "/release", "send"),
             Self::Withdrawals => ("Withdrawals", "/withdrawals", "undo-2"),
             Self::Consortium => ("Consortium", "/consortium", "network"),

@@ -41,6 +41,7 @@ impl Connection {
             "taxii" => "TAXII",
             "csaf" => "CSAF",
             "exploited" => "Exploited vulnerabilities",
+            "matching" => "Private matching",
             "notify" => "Notifications",
             "lake" => "Data lake",
             "siem" => "SIEM",

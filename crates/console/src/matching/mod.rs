@@ -1,0 +1,203 @@
+//! Private matching: asking, results, revealing and approving. Asked values and reasons are for operators, and stay out of URLs.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect};
+use axum::routing::{get, post};
+use cresset_alerts::Author;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_matching::{
+    AskForm, HolderState, HolderView, Matching, Overview, QueryView, ReceivedQuery, ReceivedState, RevealForm, Verdict,
+};
+use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::alerts::present;
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::ui::text;
+
+/// Rows of each list.
+const ROWS_MAX: usize = 100;
+/// How long the form waits for answers before it shows the results.
+const WAIT_S: u64 = 3;
+
+type Service = State<Arc<Matching>>;
+
+#[derive(Template)]
+#[template(path = "matching/overview.html")]
+struct OverviewPage {
+    page: Page,
+    overview: Overview,
+    form: Fields,
+    hubs: Vec<(String, String)>,
+}
+
+#[derive(Template)]
+#[template(path = "matching/query.html")]
+struct QueryPage {
+    page: Page,
+    query: QueryView,
+    form: Fields,
+    /// Each match as the hub's domain and the value, and in words.
+    choices: Vec<(String, String)>,
+}
+
+/// A state as the macro `ui::status` takes it.
+trait Status {
+    fn status(&self) -> (&'static str, &'static str);
+}
+
+pub(crate) fn routes(matching: Arc<Matching>) -> Router {
+    Router::new()
+        .route("/matching", get(overview).post(ask))
+        .route("/matching/{id}", get(query).post(reveal))
+        .route("/matching/{id}/decision", post(decide))
+        .with_state(matching)
+}
+
+async fn overview(State(matching): Service, viewer: Viewer) -> PageResult {
+    overview_page(matching, &viewer, Fields::default()).await
+}
+
+async fn ask(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    let values = fields.raw("values").lines().map(str::to_owned).collect();
+    let form = AskForm { values, reason: fields.text("reason").to_owned(), to: fields.all("to") };
+    match matching.ask(viewer.account.name.clone(), form).await {
+        Ok(id) => {
+            matching.show(id, WAIT_S).await?;
+            Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response())
+        }
+        Err(error) => {
+            reject(&mut fields, error)?;
+            overview_page(matching, &viewer, fields).await
+        }
+    }
+}
+
+async fn query(State(matching): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    viewer.require_operator()?;
+    let id = uuid(&id)?;
+    query_page(&matching, &viewer, id, Fields::default()).await
+}
+
+async fn reveal(
+    State(matching): Service,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    let id = uuid(&id)?;
+    let Some((to, value)) = fields.text("match").split_once(' ') else {
+        fields.reject("match", "Choose a value and a hub.");
+        return query_page(&matching, &viewer, id, fields).await;
+    };
+    let form =
+        RevealForm { value: value.to_owned(), to: to.to_owned(), text: fields.text("text").replace("\r\n", "\n") };
+    match matching.reveal(&Author::in_console(&viewer.account), id, form).await {
+        Ok(_) => Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response()),
+        Err(error) => {
+            reject(&mut fields, error)?;
+            query_page(&matching, &viewer, id, fields).await
+        }
+    }
+}
+
+async fn decide(
+    State(matching): Service,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { fields, .. }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    let (id, approves) = (uuid(&id)?, fields.has("decision", "approve"));
+    if !approves && !fields.has("decision", "refuse") {
+        return Err(PageError::bad_request("Choose whether to approve or to refuse."));
+    }
+    matching.decide(viewer.account.name.clone(), id, approves).await?;
+    Ok(Redirect::to("/matching").into_response())
+}
+
+async fn overview_page(matching: Arc<Matching>, viewer: &Viewer, form: Fields) -> PageResult {
+    let mut overview = viewer.read(move |reader| Ok(matching.overview(&reader.without_red(), ROWS_MAX)?)).await?;
+    if !viewer.may_act() {
+        overview.queries.clear();
+    }
+    let hubs = overview.hubs.iter().map(|peer| (peer.hub.domain.clone(), present::hub_name(&peer.hub))).collect();
+    let page = viewer.page(Nav::Matching, "Private matching");
+    render_with(form.status(), &OverviewPage { page, overview, form, hubs })
+}
+
+async fn query_page(matching: &Arc<Matching>, viewer: &Viewer, id: ObjectUuid, form: Fields) -> PageResult {
+    let mut query = matching.show(id, 0).await?;
+    query.values.sort_by_key(|value| value.verdict != Verdict::Match);
+    let mut choices = vec![(String::new(), "Choose a match".to_owned())];
+    for value in &query.values {
+        for hub in &value.hubs {
+            let words = format!("{} to {}", text::defang(value.value.clone()), present::hub_name(hub));
+            choices.push((format!("{} {}", hub.domain, value.value), words));
+        }
+    }
+    let page = viewer.page(Nav::Matching, format!("Query for {}", text::counted(query.values.len(), "value")));
+    render_with(form.status(), &QueryPage { page, query, form, choices })
+}
+
+/// What the person can correct, or try again, is shown above the form.
+fn reject(form: &mut Fields, error: ServiceError) -> Result<(), PageError> {
+    if !matches!(error.kind, ErrorKind::Invalid | ErrorKind::Busy) {
+        return Err(error.into());
+    }
+    form.reject("", text::sentence(error.problem().one_line()));
+    Ok(())
+}
+
+fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
+    ObjectUuid::parse_hyphenated(text).map_err(|_| PageError::not_found())
+}
+
+impl Status for Verdict {
+    fn status(&self) -> (&'static str, &'static str) {
+        match self {
+            Self::Match => ("warn", "Match"),
+            Self::NoMatch => ("ok", "No match"),
+            Self::Unknown => ("idle", "Unknown"),
+        }
+    }
+}
+
+impl Status for HolderView {
+    fn status(&self) -> (&'static str, &'static str) {
+        match self.state {
+            HolderState::Match => Verdict::Match.status(),
+            HolderState::NoMatch => Verdict::NoMatch.status(),
+            HolderState::Waiting => ("info", "Waiting"),
+            HolderState::Refused => ("bad", "Refused"),
+            HolderState::Unknown => Verdict::Unknown.status(),
+        }
+    }
+}
+
+impl Status for ReceivedQuery {
+    fn status(&self) -> (&'static str, &'static str) {
+        match self.state {
+            ReceivedState::Waiting => ("warn", "Waits for approval"),
+            ReceivedState::Sending => ("info", "Being sent"),
+            ReceivedState::Answered => ("ok", "Answered"),
+            ReceivedState::Refused => ("bad", "Refused"),
+            ReceivedState::Unanswered => ("idle", "Not answered"),
+        }
+    }
+}
+
+impl OverviewPage {
+    fn may_decide(&self, query: &ReceivedQuery) -> bool {
+        self.page.may_act && query.state == ReceivedState::Waiting
+    }
+}
