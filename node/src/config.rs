@@ -61,6 +61,8 @@ pub(crate) struct Config {
     pub(crate) csaf: Vec<SourceConfig>,
     /// Files and URLs with lists of exploited vulnerabilities.
     pub(crate) exploited: Vec<exploited::SourceConfig>,
+    /// The consent to private matching; without it the hub offers nothing.
+    pub(crate) matching: Option<cresset_matching::MatchingConfig>,
     /// Search engines and syslog servers that get indicators.
     pub(crate) siem: Vec<cresset_siem::SiemConfig>,
     /// Directories and buckets that hold tables or the log.
@@ -107,6 +109,7 @@ struct File {
     csaf: Vec<SourceConfig>,
     #[serde(default)]
     exploited: Vec<exploited::SourceConfig>,
+    matching: Option<cresset_matching::MatchingConfig>,
     #[serde(default)]
     siem: Vec<cresset_siem::SiemConfig>,
     #[serde(default)]
@@ -151,6 +154,7 @@ impl From<File> for Config {
             csaf_provider: file.csaf_provider,
             csaf: file.csaf,
             exploited: file.exploited,
+            matching: file.matching,
             siem: file.siem,
             lake: file.lake,
         }
@@ -465,6 +469,18 @@ mod tests {
         let config = Config::parse(&format!("{before}[national.oidc]{section}")).unwrap();
         let oidc = config.national.oidc.unwrap();
         assert_eq!((oidc.claim.as_str(), oidc.keys.is_some(), oidc.keys_url.is_some()), ("sub", false, true));
+    }
+
+    #[test]
+    fn private_matching_is_configured_as_the_example_says() {
+        let (before, section) = EXAMPLE.split_once("# [matching]").unwrap();
+        let section = section.split("\n\n").next().unwrap().replace("\n# ", "\n");
+        let matching = Config::parse(&format!("{before}[matching]{section}")).unwrap().matching.unwrap();
+        assert_eq!(
+            cresset_matching::MatchingConfig { account: None, per_day_for: [].into(), ..matching },
+            Default::default()
+        );
+        assert!(Config::parse(EXAMPLE).unwrap().matching.is_none());
     }
 
     #[test]

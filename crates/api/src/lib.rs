@@ -30,6 +30,7 @@ pub mod legal_holds;
 pub mod list;
 pub mod listing;
 pub mod log;
+pub mod matching;
 pub mod notify;
 pub mod objects;
 pub mod orders;

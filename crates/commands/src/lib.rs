@@ -31,6 +31,7 @@ pub mod legal_hold;
 pub mod list;
 pub mod lookup;
 pub mod marking;
+pub mod matching;
 pub mod misp;
 pub mod notify;
 pub mod orders;

@@ -31,6 +31,7 @@ pub mod legal_holds;
 pub mod list;
 pub mod listing;
 pub mod log;
+pub mod matching;
 pub mod notify;
 pub mod object_search;
 pub mod objects;

@@ -46,6 +46,9 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     cresset_lake::check_config(&config.lake).map_err(crate::config::ConfigError::from)?;
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
     settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
+    settings.extend(
+        config.matching.iter().map(|it| ("matching", format!("answers {} elements a day for each hub", it.per_day))),
+    );
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
     let warnings = sources(&config, &mut settings);
     let checked = Checked { config: path.display().to_string(), settings, warnings };

@@ -132,6 +132,9 @@ pub(crate) enum Command {
     Lookup(lookup::LookupArguments),
     /// List the objects that share values or techniques with one, and why.
     Related(related::RelatedArguments),
+    /// Learn which hubs hold a value, without showing it to them.
+    #[command(subcommand)]
+    Match(cresset_commands::matching::MatchCommand),
     /// List the constituents that an object concerns, or what concerns one of them.
     Concerns(cresset_commands::concerns::ConcernsArguments),
     /// Write the situation report, or share it with other hubs.
@@ -259,6 +262,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Search(arguments) => search::run(&client(config)?, arguments, output),
         Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
+        Command::Match(command) => cresset_commands::matching::run(&client(config)?, command, output),
         Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
         Command::Report(arguments) => report::run(&client(config)?, arguments, output),
         Command::Benign(command) => benign::run(&client(config)?, command, output),

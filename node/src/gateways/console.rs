@@ -38,7 +38,7 @@ impl Gateways {
         let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;
         let console =
             Console::new(&self.context, &config.console, self.alerts.clone())?.with_notifier(self.notify.clone());
-        let console = console.with_reports(self.reports.clone());
+        let console = console.with_reports(self.reports.clone()).with_matching(self.matching.clone());
         Ok(Self { console: Some(Arc::new(console.with_operations(operations).listening(listener))), ..self })
     }
 }

@@ -21,6 +21,7 @@ use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
 use cresset_lake::Lakes;
+use cresset_matching::Matching;
 use cresset_mcp::McpGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::{MispGateway, OpenError};
@@ -41,6 +42,7 @@ pub(crate) struct Gateways {
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) taxii: Arc<TaxiiGateway>,
     pub(crate) alerts: Arc<Alerts>,
+    pub(crate) matching: Arc<Matching>,
     pub(crate) reports: Arc<Reports>,
     pub(crate) notify: Option<Arc<Notifier>>,
     pub(crate) csaf: Arc<CsafGateway>,
@@ -72,6 +74,7 @@ impl Gateways {
         let intelmq = Arc::new(IntelMqGateway::new(&context));
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
         let alerts = Arc::new(Alerts::new(&context));
+        let matching = Arc::new(Matching::new(&context, alerts.clone(), None));
         let reports = Arc::new(Reports::new(&context, alerts.clone()));
         let siem = Arc::new(SiemGateway::new(&context, &[]));
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
@@ -86,6 +89,7 @@ impl Gateways {
             misp,
             taxii,
             alerts,
+            matching,
             reports,
             notify: None,
             lakes,
@@ -110,6 +114,7 @@ impl Gateways {
             taxii: Arc::new(TaxiiGateway::new(&self.context, &config.taxii)),
             siem: Arc::new(SiemGateway::new(&self.context, &config.siem)),
             exploited: Arc::new(ExploitedGateway::new(&self.context, &config.exploited)),
+            matching: Arc::new(Matching::new(&self.context, self.alerts.clone(), config.matching.clone())),
             ..self
         }
     }
@@ -134,6 +139,7 @@ impl Gateways {
             self.intelmq.clone(),
             self.mcp.clone(),
             self.alerts.clone(),
+            self.matching.clone(),
             self.exploited.clone(),
             self.reports.clone(),
             self.feeds.clone(),
@@ -146,7 +152,13 @@ impl Gateways {
 
     /// Those that keep content beside the stored objects, or know who got one.
     pub(crate) fn data(&self) -> Vec<Arc<dyn GatewayData>> {
-        vec![self.misp.clone(), self.context.submissions.clone(), self.intelmq.clone(), self.siem.clone()]
+        vec![
+            self.misp.clone(),
+            self.context.submissions.clone(),
+            self.intelmq.clone(),
+            self.siem.clone(),
+            self.matching.clone(),
+        ]
     }
 
     /// Everything that the HTTPS listener serves.

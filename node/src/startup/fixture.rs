@@ -43,6 +43,7 @@ impl TestNode {
             csaf_provider: ProviderConfig::default(),
             csaf: Vec::new(),
             exploited: Vec::new(),
+            matching: None,
             siem: Vec::new(),
             lake: Vec::new(),
         };

@@ -1,0 +1,120 @@
+//! `cresset match`.
+
+mod text;
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::matching::ROUTE;
+use cresset_hub::duration;
+use cresset_matching::{AskForm, QueryView, RevealForm, Verdict, check_values};
+
+use crate::{CommandError, ExitCode, Outcome, Output, files};
+
+/// Largest list.
+const LIST_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Debug, Subcommand)]
+pub enum MatchCommand {
+    /// Ask which hubs have these values, without showing them. Exits with 0 for a match, 5 for no match, 3 if unknown.
+    Ask(AskArguments),
+    /// Show the results of a query, with the same exit codes.
+    Show {
+        /// The query.
+        id: String,
+        /// Wait this long for hubs that have not answered (10s, 5m).
+        #[arg(long, value_name = "DURATION", value_parser = duration::seconds, default_value = "0")]
+        wait: u64,
+    },
+    /// Show a value to a hub that has it, as TLP:AMBER+STRICT, and ask that hub about it.
+    Reveal {
+        /// The query.
+        id: String,
+        /// One of its values.
+        value: String,
+        /// The hub, by country, domain or id.
+        #[arg(long, value_name = "HUB")]
+        to: String,
+        /// Your question.
+        #[arg(long)]
+        text: Option<String>,
+    },
+    /// List the offers, your queries, other hubs' queries, and values that were revealed to you.
+    List {
+        /// Entries of each list [default: 20].
+        #[arg(long)]
+        limit: Option<usize>,
+    },
+    /// Answer another hub's query that waits for approval.
+    Approve {
+        /// The query.
+        id: String,
+    },
+    /// Refuse another hub's query that waits for approval.
+    Refuse {
+        /// The query.
+        id: String,
+    },
+    /// Replace this hub's key and offer now.
+    Refresh,
+}
+
+#[derive(Debug, Args)]
+pub struct AskArguments {
+    /// Addresses, domains, URLs, hashes or other values, defanged or not. No networks and no wildcards.
+    #[arg(value_name = "VALUE", required_unless_present = "file")]
+    values: Vec<String>,
+    /// Read more values from this file, one per line; `-` for standard input. 1,024 values at most.
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Why you ask. It stays at this hub.
+    #[arg(long)]
+    reason: Option<String>,
+    /// Ask only these hubs, by country, domain or id [default: all that take part].
+    #[arg(long, value_name = "HUB,..", value_delimiter = ',')]
+    to: Vec<String>,
+    /// Wait this long for the answers (10s, 5m; 0 for no wait).
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds, default_value = "5s")]
+    wait: u64,
+}
+
+pub fn run(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
+    let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
+    let waiting = |seconds: u64| Query::default().with("wait_s", Some(seconds));
+    match command {
+        MatchCommand::Ask(AskArguments { values, file, reason, to, wait }) => {
+            let listed = file.as_deref().map(read_values).transpose()?.unwrap_or_default();
+            let values = values.iter().cloned().chain(listed).collect();
+            let form = AskForm { values, reason: reason.clone().unwrap_or_default(), to: to.clone() };
+            Ok(results(&client.post(&format!("{ROUTE}?wait_s={wait}"), &form)?, output))
+        }
+        MatchCommand::Show { id, wait } => Ok(results(&client.get_with(&path(id, ""), waiting(*wait))?, output)),
+        MatchCommand::Reveal { id, value, to, text: question } => {
+            let form = RevealForm { value: value.clone(), to: to.clone(), text: question.clone().unwrap_or_default() };
+            output.finish(&client.post(&path(id, "/reveal"), &form)?, text::revealed)
+        }
+        MatchCommand::List { limit } => {
+            output.finish(&client.get_with(ROUTE, Query::default().with("limit", *limit))?, text::overview)
+        }
+        MatchCommand::Approve { id } => output.finish(&client.post(&path(id, "/approve"), &())?, text::decided),
+        MatchCommand::Refuse { id } => output.finish(&client.post(&path(id, "/refuse"), &())?, text::decided),
+        MatchCommand::Refresh => output.finish(&client.post(&path("offer", ""), &())?, text::offer),
+    }
+}
+
+/// The lines of a file. They are checked here, so that an error counts them from the file's first.
+fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
+    let lines = Vec::from_iter(files::read_list(file, LIST_BYTES_MAX)?.lines().map(str::to_owned));
+    check_values(&lines).map_err(|error| CommandError::input(file, error.to_string(), error.hint()))?;
+    Ok(lines)
+}
+
+fn results(query: &QueryView, output: Output) -> ExitCode {
+    output.print(query, text::query);
+    match query.verdict {
+        Verdict::Match => ExitCode::Ok,
+        Verdict::NoMatch => ExitCode::NotFound,
+        Verdict::Unknown => ExitCode::Pending,
+    }
+}

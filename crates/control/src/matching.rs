@@ -1,0 +1,82 @@
+//! Private matching, for the operator. Values travel in bodies, never in paths.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_alerts::Author;
+use cresset_api::matching::{ListQuery, ROUTE, Wait};
+use cresset_hub::error::ServiceError;
+use cresset_matching::{Matching, Overview, OwnOffer, QueryView, ReceivedQuery, Revealed};
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::http::{Answer, Asked, asked, read_json};
+use crate::socket::Caller;
+
+/// More than a full query of the longest values.
+const FORM_BYTES_MAX: usize = 32 << 20;
+/// Entries of each list, unless the request says otherwise.
+const LIMIT: usize = 20;
+
+type Service = State<Arc<Matching>>;
+
+pub fn routes(matching: Arc<Matching>) -> Router {
+    Router::new()
+        .route(ROUTE, get(list).post(ask))
+        .route(&format!("{ROUTE}/offer"), post(refresh))
+        .route(&format!("{ROUTE}/{{id}}"), get(show))
+        .route(&format!("{ROUTE}/{{id}}/reveal"), post(reveal))
+        .route(&format!("{ROUTE}/{{id}}/approve"), post(approve))
+        .route(&format!("{ROUTE}/{{id}}/refuse"), post(refuse))
+        .with_state(matching)
+}
+
+async fn list(State(matching): Service, query: Asked<ListQuery>) -> Answer<Overview> {
+    let limit = asked(query)?.limit.unwrap_or(LIMIT);
+    let overview = matching.blocking(move |it| it.overview(&it.reader(Author::operator().principal()), limit));
+    Ok(Json(overview.await?))
+}
+
+async fn ask(State(matching): Service, caller: Caller, query: Asked<Wait>, body: Body) -> Answer<QueryView> {
+    let Wait { wait_s } = asked(query)?;
+    let form = read_json(body, FORM_BYTES_MAX).await?;
+    let id = matching.ask(name(caller), form).await?;
+    Ok(Json(matching.show(id, wait_s).await?))
+}
+
+async fn show(State(matching): Service, Path(id): Path<String>, query: Asked<Wait>) -> Answer<QueryView> {
+    let (id, Wait { wait_s }) = (uuid(&id)?, asked(query)?);
+    Ok(Json(matching.show(id, wait_s).await?))
+}
+
+async fn reveal(State(matching): Service, Path(id): Path<String>, body: Body) -> Answer<Revealed> {
+    let id = uuid(&id)?;
+    let form = read_json(body, FORM_BYTES_MAX).await?;
+    Ok(Json(matching.reveal(&Author::operator(), id, form).await?))
+}
+
+async fn approve(State(matching): Service, caller: Caller, Path(id): Path<String>) -> Answer<ReceivedQuery> {
+    let id = uuid(&id)?;
+    caller.person()?;
+    Ok(Json(matching.decide(name(caller), id, true).await?))
+}
+
+async fn refuse(State(matching): Service, caller: Caller, Path(id): Path<String>) -> Answer<ReceivedQuery> {
+    let id = uuid(&id)?;
+    Ok(Json(matching.decide(name(caller), id, false).await?))
+}
+
+async fn refresh(State(matching): Service) -> Answer<OwnOffer> {
+    Ok(Json(matching.refresh().await?))
+}
+
+fn name(caller: Caller) -> String {
+    caller.uid.map_or_else(|| "the operator".to_owned(), |uid| format!("user {uid}"))
+}
+
+fn uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
+    ObjectUuid::parse_hyphenated(&text.to_lowercase())
+        .map_err(|_| ServiceError::usage("invalid id: expected a UUID").hint("`cresset match list` shows the ids"))
+}
