@@ -130,10 +130,12 @@ impl Objects {
     pub(crate) fn empty_object(&self, batch: &mut Batch<'_>, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        // Withdrawing a copy that was never admitted must not hide the object of the hub that owns the uuid.
-        let is_unadmitted = matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
-        let standing =
-            if is_unadmitted && self.catalog.has_other_owner(&record)? { ObjectStatus::Dropped } else { standing };
+        // Destroying a copy that does not count must not hide the view that replaced it, or the object of the hub that owns the uuid.
+        let standing = match record.standing {
+            ObjectStatus::Dropped => ObjectStatus::Dropped,
+            ObjectStatus::Held if self.catalog.has_other_owner(&record)? => ObjectStatus::Dropped,
+            _ => standing,
+        };
         let before = ChangeKind::of(&record);
         entry::delete(batch, &key)?;
         batch.let_go(Cf::Payload, &key)?;

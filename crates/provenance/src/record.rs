@@ -60,7 +60,7 @@ pub enum ObjectStatus {
     /// Withdrawn by its owner; not served, destroyed under national rules.
     #[n(3)]
     Withdrawn,
-    /// A person looked at it and decided against it; destroyed.
+    /// A person looked at it and decided against it, or a later view of its version replaced it. It does not count.
     #[n(4)]
     Dropped,
 }
