@@ -23,6 +23,7 @@
 //! | [`sightings`] | Recording and forwarding sightings |
 //! | [`detection`] | Whether an indicator is fit for detection, and its score |
 //! | [`subject`] | Requests of data subjects |
+//! | [`imports`] | Publishing and withdrawing what came by transfer |
 //! | [`ingest`] | Open, admit, store |
 //! | [`sync`] | Replication |
 //! | [`lifecycle`] | Enrol, rotate, recover, leave |
@@ -41,6 +42,7 @@ pub mod detection;
 pub mod duration;
 pub mod error;
 pub mod http;
+pub mod imports;
 pub mod ingest;
 pub mod inputs;
 pub mod lifecycle;

@@ -4,7 +4,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::handle::ObjectHandle;
-use super::reader::Reader;
+use super::reader::{AuthorisedView, Reader};
+use crate::catalog::Transferred;
 use crate::error::ServiceError;
 use crate::inputs::{Input, Inputs};
 
@@ -26,6 +27,15 @@ impl Reader<'_> {
         let mut uuids = Vec::from_iter(named.into_iter().map(|(uuid, _)| uuid));
         uuids.dedup();
         uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
+    }
+
+    /// Where an object comes from if it came by transfer, unless its origin must not be named.
+    pub fn transferred(&self, shown: &AuthorisedView) -> Result<Option<Transferred>, StoreError> {
+        if shown.grant().is_anonymous() {
+            return Ok(None);
+        }
+        let snapshot = self.access.log.membership.snapshot();
+        self.access.catalog.transferred(&snapshot.roster, &shown.handle().origin, shown.view().share())
     }
 
     /// The current versions of objects that the principal names as inputs. A hidden one is refused in the same words as an absent one.

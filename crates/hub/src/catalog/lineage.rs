@@ -73,7 +73,9 @@ impl Catalog {
             return Ok(sources.iter().map(|source| (source.uuid, source.version)).collect());
         }
         let opening = self.store.logs.opening(&object.log, object.index)?;
-        let parents = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()?.parents);
+        let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+        // The parent of an imported object is the object itself, at its origin.
+        let parents = share.filter(|share| share.origin_proof.is_none()).and_then(|share| share.parents);
         let mut inputs = BTreeSet::new();
         for parent in parents.into_iter().flatten() {
             match self.store.logs.index_of(&parent.log, &parent.leaf) {

@@ -9,7 +9,9 @@ mod follower;
 mod indexing;
 pub(crate) mod lineage;
 mod links;
+mod origins;
 pub mod ownership;
+pub(crate) mod partner_rosters;
 mod rare;
 pub mod stored_view;
 mod summary;
@@ -41,6 +43,8 @@ use tokio::sync::watch;
 pub use find::{Found, Matcher, Order};
 pub use follower::{Follower, Removal};
 pub(crate) use indexing::Indexed;
+pub(crate) use origins::OriginFault;
+pub use origins::Transferred;
 use stored_view::StoredViewError;
 pub use summary::{Classification, Summary, SummaryTag, source_name, title};
 use terms::Hasher;
@@ -74,6 +78,7 @@ pub struct Catalog {
     linked_since: links::LinkedSince,
     newest_graph: links::NewestGraph,
     additions: additions::Additions,
+    origins: origins::Origins,
     objects_opened: AtomicU64,
     summaries_read: AtomicU64,
 }
@@ -100,7 +105,7 @@ impl Catalog {
         Self {
             me,
             store,
-            formats,
+            formats: formats.with(partner_rosters::PartnerRosters),
             proven: Proven::default(),
             changed,
             is_indexing: AtomicBool::new(!is_indexed),
@@ -108,6 +113,7 @@ impl Catalog {
             linked_since: links::LinkedSince::default(),
             newest_graph: links::NewestGraph::default(),
             additions: additions::Additions::default(),
+            origins: origins::Origins::default(),
             objects_opened: AtomicU64::new(0),
             summaries_read: AtomicU64::new(0),
         }

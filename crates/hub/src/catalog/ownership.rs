@@ -1,5 +1,6 @@
 //! Who owns an object or a STIX id, and what this hub published of an object.
 
+mod imported;
 mod register;
 mod seniority;
 mod stix;
@@ -11,6 +12,7 @@ use cresset_provenance::{Store, StoreError};
 
 use super::Catalog;
 
+pub(crate) use imported::{Import, returnable_row};
 pub(crate) use register::Claimant;
 pub use register::{Owner, source_organisation};
 pub use seniority::Seniority;

@@ -6,6 +6,8 @@ use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, ObjectVersion};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::slot::LeafRef;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use minicbor::{Decode, Encode};
@@ -30,6 +32,16 @@ pub(crate) struct View {
     /// `None` for the RELEASE leaf of a version that went to nobody.
     #[n(4)]
     pub(crate) envelope: Option<HeaderDigest>,
+}
+
+/// The units of an own copy as its decision table numbers them. The container comes first, which in an imported view it need not.
+pub(crate) fn in_planned_order(units: &Units) -> Units {
+    let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
+    if container == 0 {
+        return units.clone();
+    }
+    let others = units.iter().enumerate().filter(|(number, _)| *number != container).map(|(_, unit)| unit);
+    units.get(container).into_iter().chain(others).map(|unit| unit.into_owned()).collect()
 }
 
 impl Catalog {

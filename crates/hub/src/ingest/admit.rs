@@ -17,6 +17,7 @@ use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 use cresset_provenance::{Reception, StoreError};
 
 use super::open::OpenedView;
+use super::origin::{self, Checked};
 use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
 use crate::catalog::ownership;
 use crate::review::not_taken::NotTaken;
@@ -47,6 +48,7 @@ impl Intake<'_> {
         if origin == self.ingest.me {
             // An own view that another hub kept: it was decided on when it was published.
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
+            origin::remember(self.ingest, view.share())?;
             object.record.standing = ObjectStatus::Own;
             reception.object = Some(object);
             reception.opening = Some(opening);
@@ -65,6 +67,14 @@ impl Intake<'_> {
         }
         let decision = match decide(self.ingest, origin, received, &view)? {
             Decision::Admit => check(self.ingest, share, view.units().len() as u64, format_fault),
+            decision => decision,
+        };
+        let decision = match decision {
+            Decision::Admit => match origin::check(self.ingest, &object.record, share)? {
+                Checked::Verified => Decision::Admit,
+                Checked::Waits => return Ok(Disposition::Postponed),
+                Checked::Failed(words) => Decision::Hold(NotTaken::Origin, words),
+            },
             decision => decision,
         };
         let before = self.ingest.store.objects.object(&object.record.object)?.map(|record| record.standing);

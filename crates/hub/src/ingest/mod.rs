@@ -8,6 +8,7 @@ mod checks;
 mod error;
 mod inbox;
 mod open;
+mod origin;
 mod slice;
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,7 @@ use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{Reception, Store, StoreError};
 
-use crate::catalog::{Catalog, lineage};
+use crate::catalog::{Catalog, lineage, partner_rosters};
 use crate::counted_lock::{CountedLock, Guard};
 use crate::log::LocalLog;
 use crate::membership::Membership;
@@ -165,6 +166,8 @@ pub enum Disposition {
     KeyLearnt,
     /// The audience's grant is not here yet.
     AwaitsKey,
+    /// It came by transfer, and is tried again: its partner's roster is not here yet, or an earlier withdrawal not applied.
+    Postponed,
     /// Stored for other hubs; it is opened next from the inbox.
     KeptFirst,
     /// This version cannot read it; it is tried again after the next start.
@@ -225,6 +228,7 @@ impl<'a> Intake<'a> {
         }
         let awaits = match &outcome {
             Ok(Disposition::AwaitsKey) => Some(Awaits::Key),
+            Ok(Disposition::Postponed) => Some(Awaits::Opening),
             Err(error) if !error.is_final() => Some(Awaits::Opening),
             _ => None,
         };
@@ -249,9 +253,13 @@ impl<'a> Intake<'a> {
             let expires = UnixSeconds(self.ingest.log.now().0.saturating_add(self.ingest.relay_retention_s));
             reception.envelope = Some(ForeignEnvelope { digest, bytes, expires });
         }
+        let has_rosters = reception.object.as_ref().is_some_and(|it| it.record.format == partner_rosters::MEDIA_TYPE);
         self.pending.push(reception);
-        if self.pending_bytes >= PENDING_BYTES_MAX || matches!(outcome, Ok(Disposition::KeyLearnt)) {
+        if self.pending_bytes >= PENDING_BYTES_MAX || has_rosters || matches!(outcome, Ok(Disposition::KeyLearnt)) {
             self.settle()?;
+        }
+        if has_rosters {
+            self.ingest.store.queues.wake_inbox(&received.log, Awaits::Opening, inbox::ROUND)?;
         }
         outcome
     }

@@ -16,7 +16,8 @@ use super::Lifecycle;
 use crate::catalog::stored_view;
 use crate::log::is_kept;
 use crate::order::PublishOrder;
-use crate::publish::{self, InputError, InputFault, Outcome, PublishError};
+use crate::publish::imported::{self, ForeignView};
+use crate::publish::{self, InputError, InputFault, Outcome, Planned, PublishError};
 
 /// How often the gate is polled.
 const GATE_PERIOD: Duration = Duration::from_secs(1);
@@ -74,9 +75,14 @@ fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
     let for_good = |error: &dyn std::error::Error| Refused::ForGood(error.to_string());
     let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| for_good(&error))?;
     let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| for_good(&error))?;
+    let order = PublishOrder::of(&asked, Overrides::of_record(&closed.audit.audit));
+    if view.share().origin_proof.is_some() {
+        let foreign = ForeignView::of_stored(&lifecycle.publisher, &closed.object).map_err(|error| for_good(&error))?;
+        let plans = imported::plan_all(&lifecycle.publisher, vec![foreign], &order).map_err(refused)?;
+        return execute(lifecycle, plans.into_iter().collect::<Result<_, _>>().map_err(refused)?, &order);
+    }
     let object = publish::embargo::stored_object(&lifecycle.publisher, &view, &asked);
     let mut object = object.ok_or_else(|| Refused::ForGood("the object is not complete".to_owned()))?;
-    let order = PublishOrder::of(&asked, Overrides::of_record(&closed.audit.audit));
     let was_kept_at_home = asked.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.
     lifecycle.publisher.policy.current().label(&mut object);
@@ -93,7 +99,11 @@ fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
             planned.plan.audit.approval = None;
         }
     }
-    match publish::execute(&lifecycle.publisher, plans, &order).into_iter().next() {
+    execute(lifecycle, plans, &order)
+}
+
+fn execute(lifecycle: &Lifecycle, plans: Vec<Planned>, order: &PublishOrder) -> Result<(), Refused> {
+    match publish::execute(&lifecycle.publisher, plans, order).into_iter().next() {
         Some(Outcome::Published(published)) if is_kept(&published.answer) => Ok(()),
         Some(Outcome::Published(_)) => Err(Refused::ForNow("the log takes nothing more at the moment".to_owned())),
         Some(Outcome::Refused(_, error)) => Err(refused(error)),
@@ -109,6 +119,7 @@ fn refused(error: PublishError) -> Refused {
         | PublishError::Withdrawn { .. }
         | PublishError::Input(InputError { fault: InputFault::Withdrawn | InputFault::Stricter(_), .. })
         | PublishError::ForeignObject { .. }
+        | PublishError::Imported { .. }
         | PublishError::OtherContent { .. } => Refused::ForGood(error.to_string()),
         error => Refused::ForNow(error.to_string()),
     }

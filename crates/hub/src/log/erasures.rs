@@ -7,6 +7,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::{ErasedExtent, PublicShare};
 use cresset_protocol::object::publish_share::PublishShare;
+use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
 use super::{LocalLog, mark, set_mark};
@@ -89,9 +90,27 @@ pub(crate) fn version_at(
 fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> {
     let Some((uuid, version)) = version_at(&local.store, &local.id, target)? else { return Ok(()) };
     for record in local.store.catalog.object_records(&uuid)? {
-        if record.object.log == local.id && record.object.version == version && record.data_key.is_some() {
+        if record.object.log == local.id
+            && record.object.version == version
+            && record.data_key.is_some()
+            && !is_later_release(local, &record, target)?
+        {
             local.store.objects.erase_object(&record.object)?;
         }
     }
     Ok(())
+}
+
+/// Whether a copy may belong to a later release, which has ERASE leaves of its own: an imported version can follow its own withdrawal.
+fn is_later_release(local: &LocalLog, record: &ObjectRecord, target: LeafIndex) -> Result<bool, StoreError> {
+    if record.object.index <= target {
+        return Ok(false);
+    }
+    // A copy without an envelope stands at its RELEASE.
+    if record.header.is_none() {
+        return Ok(true);
+    }
+    let opening = local.store.logs.opening(&local.id, record.object.index)?;
+    let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+    Ok(share.is_some_and(|share| share.origin_proof.is_some()))
 }

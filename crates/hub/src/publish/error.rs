@@ -108,6 +108,11 @@ pub enum PublishError {
         /// Who owns it.
         owner: String,
     },
+    /// An object that this hub has imported.
+    Imported {
+        /// Its UUID.
+        uuid: String,
+    },
     /// The same version with another content.
     OtherContent {
         /// Its UUID.
@@ -210,6 +215,10 @@ impl Diagnostic for PublishError {
             Self::ForeignObject { uuid, owner } => Problem::hinted(
                 format!("object `{uuid}` belongs to `{owner}`"),
                 "add a sighting or a note instead; only its owner versions it",
+            ),
+            Self::Imported { uuid } => Problem::hinted(
+                format!("object `{uuid}` came by transfer from another consortium"),
+                "add a sighting or a note instead; only its origin versions it",
             ),
             Self::OtherContent { uuid, version } => Problem::hinted(
                 format!("object `{uuid}` was published as version {version} with another content or other markings"),

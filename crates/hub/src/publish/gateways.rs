@@ -133,11 +133,14 @@ impl Publisher {
     }
 
     /// The newest version of an object that this hub published, unless it is withdrawn, with its content if all of that can be read. The
-    /// content is unfiltered: it is the base of the next version, never to be served.
+    /// content is unfiltered: it is the base of the next version, never to be served. An imported object has no such version.
     pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live().filter(|record| record.origin == self.me) else {
             return Ok(None);
         };
+        if self.catalog.is_imported(id)? {
+            return Ok(None);
+        }
         let view = match stored_view::open(&self.catalog, &record.object) {
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
             view => view.ok().flatten(),

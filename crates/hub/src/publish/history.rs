@@ -11,8 +11,9 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use super::Publisher;
+use super::{PublishError, Publisher};
 use crate::catalog::stored_view;
+use crate::catalog::views::in_planned_order;
 use crate::error::ServiceError;
 use crate::order::PublishOrder;
 
@@ -21,7 +22,8 @@ pub struct Published {
     /// All of its units.
     pub units: Units,
     media_type: String,
-    native_digest: [u8; 32],
+    /// `None` if it is imported.
+    native_digest: Option<[u8; 32]>,
     /// Its releases whose records are stored, newest first.
     pub releases: Vec<Release>,
 }
@@ -52,12 +54,16 @@ impl Published {
         }
         let view = stored_view::open(&service.catalog, &newest)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
-        let native_digest =
-            view.native_digest().ok_or_else(|| ServiceError::integrity("the stored object is not whole"))?;
+        let native_digest = match view.share().origin_proof {
+            Some(_) => None,
+            None => {
+                Some(*view.native_digest().ok_or_else(|| ServiceError::integrity("the stored object is not whole"))?)
+            }
+        };
         Ok(Self {
-            units: view.units().clone(),
+            units: in_planned_order(view.units()),
             media_type: view.share().media_type.clone(),
-            native_digest: *native_digest,
+            native_digest,
             releases,
         })
     }
@@ -65,6 +71,7 @@ impl Published {
     /// The object with its released markings, and its last addressing.
     pub fn again(&self) -> Result<(Parsed, PublishOrder), ServiceError> {
         let (newest, container) = self.releases.first().zip(self.units.first()).ok_or_else(no_record)?;
+        let imported = || PublishError::Imported { uuid: newest.table.object.hyphenated() };
         let object = CtiObject {
             uuid: newest.table.object,
             version: newest.table.version,
@@ -74,7 +81,7 @@ impl Published {
             source: None,
             marking: container.marking.clone(),
             units: self.units.clone(),
-            native_digest: self.native_digest,
+            native_digest: self.native_digest.ok_or_else(imported)?,
         };
         Ok((Parsed { object, warnings: Vec::new() }, PublishOrder::of(&newest.table, newest.overrides)))
     }

@@ -1,6 +1,7 @@
 //! The leaves of one object: the decision record, then for each view its envelope, its commitment and, where a new audience
 //! begins, the grant of its key.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
-use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::view::View;
 use cresset_protocol::suite::Suite;
@@ -27,6 +29,7 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{Bulk, NewLeaf, StoreError};
 
 use super::derived::{parents_of_views, share_with};
+use super::imported::ForeignView;
 use super::supersede::{Notice, notice_key};
 use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
 use crate::catalog::ownership::versions_taken;
@@ -62,6 +65,31 @@ impl Made {
     }
 }
 
+/// What the views of an object are cut from.
+enum Content<'p> {
+    /// The tree over an own object.
+    Tree(Box<AttributeTree<'p>>),
+    /// A view that came by transfer.
+    Foreign(&'p ForeignView),
+}
+
+impl Content<'_> {
+    fn share(&self, object: &CtiObject, marking: Marking) -> PublishShare {
+        match self {
+            Self::Tree(tree) => PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, tree), marking),
+            Self::Foreign(foreign) => foreign.share(marking),
+        }
+    }
+
+    fn cut(&self, keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool) -> Result<Sent<'_>, PublishError> {
+        let sent = match self {
+            Self::Tree(tree) => Sent::View(tree.view_attributes(keep)?),
+            Self::Foreign(foreign) => Sent::Bytes(foreign.cut(keep)?),
+        };
+        sent.within_limit()
+    }
+}
+
 /// Makes the leaves of one object: views are encrypted, decisions recorded; nothing is logged yet. `has_versions` says whether the
 /// store has any record of its UUID.
 pub(super) fn make(
@@ -79,16 +107,27 @@ pub(super) fn make(
         let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
         let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, index).ok()).flatten();
         let indexed = || helper.map_or_else(index, |it| it.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
-        let tree = tree_of(service, planned, has_versions)?;
-        let mut made = leaves_of(service, snapshot, maker, planned, &tree)?;
+        let content = content_of(service, planned, has_versions)?;
+        let mut made = leaves_of(service, snapshot, maker, planned, &content)?;
         // Keys that were granted for this object never reach the log.
         let forget_keys = |_: &PublishError| made.granted.iter().for_each(|key| service.log.audiences.forget(key));
-        let own_copy = own_object(service, object, &tree, indexed).inspect_err(forget_keys)?;
+        let own_copy = own_object(service, object, &content, indexed).inspect_err(forget_keys)?;
         if let Some(release) = made.leaves.first_mut() {
             release.object = Some(own_copy);
         }
         Ok(made)
     })
+}
+
+fn content_of<'p>(service: &Publisher, planned: &'p Planned, has_versions: bool) -> Result<Content<'p>, PublishError> {
+    let Some(foreign) = planned.foreign.as_deref() else {
+        return Ok(Content::Tree(Box::new(tree_of(service, planned, has_versions)?)));
+    };
+    if has_versions {
+        refuse_foreign_version(service, &planned.parsed.object)?;
+        refuse_other_content(service, &planned.parsed.object, foreign.view.share().object_root)?;
+    }
+    Ok(Content::Foreign(foreign))
 }
 
 fn tree_of<'p>(
@@ -115,8 +154,8 @@ pub(super) fn add_notice(
     to: &mut Made,
 ) -> Result<(), PublishError> {
     let Notice { held, planned } = notice;
-    let tree = tree_of(service, planned, false)?;
-    let mut made = leaves_of(service, snapshot, maker, planned, &tree)?;
+    let content = content_of(service, planned, false)?;
+    let mut made = leaves_of(service, snapshot, maker, planned, &content)?;
     let keyed = made.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
     keyed.zip(&planned.plan.views).for_each(|(key, view)| *key = notice_key(&planned.plan.object, *held, &view.hubs));
     to.leaves.append(&mut made.leaves);
@@ -129,10 +168,9 @@ fn leaves_of(
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     planned: &Planned,
-    tree: &AttributeTree<'_>,
+    whole: &Content<'_>,
 ) -> Result<Made, PublishError> {
     let object = &planned.parsed.object;
-    let published = || PublishedObject::new(object, tree);
     let strictest = object.strictest_marking();
     // The RELEASE comes first: every PUBLISH names it, and a replay meets the decision before what it permits.
     let release = release_leaf(maker, snapshot, planned)?;
@@ -143,14 +181,10 @@ fn leaves_of(
     let schema = service.catalog.formats.schema(&object.media_type);
     let parents = parents_of_views(service, planned)?;
     let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
-        let payload = tree.view_attributes(&view.payload_filter_in(schema, object))?;
-        if payload.bytes() > OBJECT_BYTES_MAX {
-            return Err(PublishError::TooLarge(payload.bytes()));
-        }
-        let share = PublishShare::new(Suite::Hybrid2026, published(), view.marking.clone());
-        let share = share_with(share, parents.get(number));
+        let payload = whole.cut(&view.payload_filter_in(schema, object))?;
+        let share = share_with(whole.share(object, view.marking.clone()), parents.get(number));
         let audit = PublishAudit { release: release_commitment, strictest: strictest.clone() };
-        let content = ViewContent { share, audit: audit.to_bytes(), payload: Sent(&payload) };
+        let content = ViewContent { share, audit: audit.to_bytes(), payload };
         let leaf = match view.carriage {
             Carriage::Audience => {
                 let grant = service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
@@ -166,7 +200,7 @@ fn leaves_of(
         views.push(PublishedViewLeaf { view: number, position: leaves.len(), bytes });
         let key = publish_key(object, view);
         leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
-        Ok(())
+        Ok::<(), PublishError>(())
     });
     // Their grants never reach the log, and must not count against the hourly limit.
     added.inspect_err(|_| granted.iter().for_each(|key| service.log.audiences.forget(key)))?;
@@ -180,15 +214,31 @@ struct ViewContent<'v> {
 }
 
 /// A view as the payload of an envelope.
-struct Sent<'v>(&'v View<'v>);
+enum Sent<'v> {
+    View(View<'v>),
+    Bytes(Cow<'v, [u8]>),
+}
+
+impl Sent<'_> {
+    fn within_limit(self) -> Result<Self, PublishError> {
+        let bytes = self.payload_bytes();
+        if bytes > OBJECT_BYTES_MAX { Err(PublishError::TooLarge(bytes)) } else { Ok(self) }
+    }
+}
 
 impl Payload for Sent<'_> {
     fn payload_bytes(&self) -> u64 {
-        self.0.bytes()
+        match self {
+            Self::View(view) => view.bytes(),
+            Self::Bytes(bytes) => bytes.len() as u64,
+        }
     }
 
     fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
-        self.0.write_to(out)
+        match self {
+            Self::View(view) => view.write_to(out),
+            Self::Bytes(bytes) => out.write_all(bytes),
+        }
     }
 }
 
@@ -245,25 +295,30 @@ fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -
 fn own_object(
     service: &Publisher,
     object: &CtiObject,
-    tree: &AttributeTree<'_>,
+    content: &Content<'_>,
     indexed: impl FnOnce() -> Result<Indexed, StoreError>,
 ) -> Result<NewObject, PublishError> {
     let strictest = object.strictest_marking();
-    let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, tree), strictest.clone());
+    let (share, full, verified) = match content {
+        Content::Tree(tree) => {
+            let (share, full) = (content.share(object, strictest.clone()), tree.full_view());
+            let verified = service.catalog.proven.note_digested(&full, &share);
+            (share, Sent::View(full), verified)
+        }
+        Content::Foreign(foreign) => {
+            (foreign.view.share().clone(), Sent::Bytes(Cow::Borrowed(foreign.payload.as_slice())), Some(foreign.digest))
+        }
+    };
     let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
-    let (full, mut payload) = (tree.full_view(), service.store.objects.payload_writer(&name)?);
-    if full.bytes() > OBJECT_BYTES_MAX {
-        return Err(PublishError::TooLarge(full.bytes()));
-    }
-    let written = stored_view::write_front(&share.to_bytes(), full.bytes(), &mut payload);
+    let (full, mut payload) = (full.within_limit()?, service.store.objects.payload_writer(&name)?);
+    let written = stored_view::write_front(&share.to_bytes(), full.payload_bytes(), &mut payload);
     written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
-    let verified = service.catalog.proven.note_digested(&full, &share);
     let record = ObjectRecord {
         object: name,
         origin: service.me,
         standing: ObjectStatus::Own,
         stored: service.log.now(),
-        object_root: tree.object_root(),
+        object_root: share.object_root,
         header: None,
         format: object.media_type.clone(),
         title: String::new(),

@@ -13,6 +13,7 @@ mod follow_up;
 mod gateways;
 pub mod history;
 pub mod hold;
+pub mod imported;
 pub mod intake;
 mod make;
 mod marks;
@@ -134,6 +135,8 @@ pub struct Planned {
     pub quality: Quality,
     /// The seed of its attribute tree, if this version was published before and is no longer stored.
     pub seed: Option<AttributeSeed>,
+    /// What its views are cut from, if it came by transfer.
+    pub(crate) foreign: Option<Arc<imported::ForeignView>>,
     /// Why it releases nothing, if it was planned from a document.
     pub(crate) obstacle: Option<Obstacle>,
     /// Why it is refused, if it has something that was erased or withdrawn.
@@ -313,33 +316,62 @@ fn plan_under(
     objects: Vec<Parsed>,
     order: &PublishOrder,
 ) -> Result<Vec<Planned>, PublishError> {
-    let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
-    let recipients = recipients(snapshot, &service.me);
-    let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
-    let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
-    let planned = parallel::PUBLISH.map(objects, |mut parsed| {
+    let planner = Planner::new(service, snapshot, engine, order)?;
+    let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan(parsed, order));
+    let mut plans = planned.into_iter().collect::<Result<Vec<Planned>, PublishError>>()?;
+    derived::attach(service, &mut plans, order.derived_from.as_deref())?;
+    Ok(plans)
+}
+
+/// Plans objects under one roster and policy, at one time.
+struct Planner<'a> {
+    service: &'a Publisher,
+    engine: &'a Engine,
+    roster: RosterDigest,
+    recipients: Vec<Recipient>,
+    origin: Origin,
+}
+
+impl<'a> Planner<'a> {
+    fn new(
+        service: &'a Publisher,
+        snapshot: &Snapshot,
+        engine: &'a Engine,
+        order: &PublishOrder,
+    ) -> Result<Self, PublishError> {
+        let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
+        let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
+        let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
+        Ok(Self {
+            service,
+            engine,
+            roster: snapshot.roster.digest(),
+            recipients: recipients(snapshot, &service.me),
+            origin,
+        })
+    }
+
+    fn plan(&self, mut parsed: Parsed, order: &PublishOrder) -> Result<Planned, PublishError> {
+        let Self { service, engine, roster, recipients, origin } = self;
         let schema = service.catalog.formats.schema(&parsed.object.media_type);
-        let plan = plan_release_in(schema, engine, &parsed.object, &recipients, &order.addressing, &origin)?;
+        let plan = plan_release_in(schema, engine, &parsed.object, recipients, &order.addressing, origin)?;
         let amended = order.amendments.get(&(plan.object, plan.version));
         parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
-        let overrides = amended.and_then(|amended| amended.overrides);
         Ok(Planned {
-            roster: snapshot.roster.digest(),
+            roster: *roster,
             parsed,
             plan,
-            overrides,
+            overrides: amended.and_then(|amended| amended.overrides),
             quality: Quality::default(),
             seed: None,
+            foreign: None,
             obstacle: None,
             suppressed: None,
             derivation: Derivation::None,
             keep_at_home: false,
             earlier: Vec::new(),
         })
-    });
-    let mut plans = planned.into_iter().collect::<Result<Vec<Planned>, PublishError>>()?;
-    derived::attach(service, &mut plans, order.derived_from.as_deref())?;
-    Ok(plans)
+    }
 }
 
 /// Every hub that could be a recipient, as policy sees it.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cresset_interop::Category;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
@@ -23,7 +23,13 @@ pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u3
             continue;
         }
         let has_stated_version = || Ok(!intake::is_numbered_here(service, &object.uuid, object.version)?);
-        let arrival = Arrival { by_operator: user.is_some(), has_stated_version: &has_stated_version };
+        let is_imported = planned.foreign.is_some();
+        let may_return = |uuid: &ObjectUuid, version: ObjectVersion| match is_imported {
+            true => service.catalog.may_return(uuid, version),
+            false => Ok(false),
+        };
+        let arrival =
+            Arrival { by_operator: user.is_some(), has_stated_version: &has_stated_version, may_return: &may_return };
         planned.suppressed = screening.check(object, arrival)?;
     }
     Ok(())

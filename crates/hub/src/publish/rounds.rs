@@ -156,6 +156,9 @@ fn prepare<'a>(
     let (uuid, version) = (planned.plan.object, planned.plan.version);
     let records = service.store.catalog.object_records(&uuid)?;
     let has_versions = !records.is_empty();
+    if records.iter().any(|record| record.origin == service.me) {
+        check_author(service, planned)?;
+    }
     let mut own = records.iter().filter(|record| record.origin == service.me && record.object.version == version);
     if own.any(|record| record.standing == ObjectStatus::Withdrawn) {
         return Err(PublishError::Withdrawn { uuid: uuid.hyphenated(), version });
@@ -163,6 +166,7 @@ fn prepare<'a>(
     if has_versions
         && before.is_none()
         && !releases_nothing
+        && planned.foreign.is_none()
         && adopt_stored_digest(service, &mut planned.parsed.object)?
     {
         before = published_before(service, planned)?;
@@ -210,6 +214,18 @@ fn prepare<'a>(
         return Err(error);
     }
     Ok(Prepared::Now(made))
+}
+
+/// Only imports continue an imported object, and they continue no other that this hub has published.
+fn check_author(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+    let uuid = planned.plan.object;
+    match (service.catalog.is_imported(&uuid)?, planned.foreign.is_some()) {
+        (true, false) => Err(PublishError::Imported { uuid: uuid.hyphenated() }),
+        (false, true) => {
+            Err(PublishError::ForeignObject { uuid: uuid.hyphenated(), owner: service.log.origin.domain().to_owned() })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Fails if policy requires a second person and none has approved exactly this release.

@@ -56,6 +56,10 @@ pub(super) fn examine(
     planned: &Planned,
     order: &PublishOrder,
 ) -> Result<Succession, PublishError> {
+    if let Some(foreign) = &planned.foreign {
+        // A notice is a version, and only the origin makes those.
+        return Ok(Succession { keep: planned.plan.releases_nothing() && !foreign.is_stored, ..Succession::default() });
+    }
     let (uuid, version) = (planned.plan.object, planned.plan.version);
     let records = own_versions(&service.catalog, &uuid)?;
     let newest = records.last().map(|record| record.object.version);

@@ -160,6 +160,10 @@ impl Retention {
         let Some(current) = current.filter(|record| record.origin == publisher.me && is_expired(record, now)) else {
             return Ok(false);
         };
+        // It goes as a whole, like a received one. Its origin publishes the rest.
+        if publisher.catalog.is_imported(uuid)? {
+            return Ok(false);
+        }
         let has_passed = |time: Option<UnixSeconds>| time.is_some_and(|time| time <= now);
         let Some(summary) = publisher.catalog.summary(&current)? else { return Ok(false) };
         if !has_passed(summary.classes.get(summary.container).and_then(|class| class.destroy_by)) {

@@ -53,6 +53,8 @@ reasons! {
     9 Size = "size", None;
     /// It carries a classification mark, for which this network is not approved.
     10 Classified = "classified", Some("its owner withdraws it");
+    /// It came by transfer, and the proof of its origin does not verify.
+    11 Origin = "origin", None;
 }
 
 /// Counts per reason since the start.

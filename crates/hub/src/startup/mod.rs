@@ -30,6 +30,7 @@ use crate::benign::Benign;
 use crate::catalog::{Catalog, unreadable};
 use crate::cleanup;
 use crate::config::HubConfig;
+use crate::imports::Imports;
 use crate::ingest::{self, Ingest};
 use crate::lifecycle::{Lifecycle, current_log, leaving, own_envelopes, pull, renewal, repair, republish, succession};
 use crate::log::audiences::{self, Audiences};
@@ -108,6 +109,8 @@ pub struct Services {
     pub publisher: Arc<Publisher>,
     /// Withdrawals, destruction and legal holds.
     pub withdrawals: Arc<Withdrawals>,
+    /// What came by transfer.
+    pub imports: Arc<Imports>,
     /// Requests of data subjects.
     pub subjects: Arc<Subjects>,
     /// Sightings.
@@ -295,6 +298,7 @@ impl Services {
         let ledger = Arc::new(Ledger::open(backend.fence(config), backend.lease().is_some())?);
         let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
         let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), ledger));
+        let imports = Arc::new(Imports::new(publisher.clone(), recalls.clone()));
         let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
         let ingest = Arc::new(Ingest {
             me,
@@ -343,6 +347,7 @@ impl Services {
             review,
             publisher,
             withdrawals: recalls,
+            imports,
             subjects,
             sightings,
             ingest,

@@ -131,6 +131,9 @@ impl Subjects {
     ) -> Result<Option<Revised>, ServiceError> {
         let publisher = &*self.publisher;
         let prepare = |method| {
+            if publisher.catalog.is_imported(uuid)? {
+                return Err(ServiceError::usage("it came by transfer, and only its origin can publish it again"));
+            }
             let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
             let view = view.ok_or_else(|| ServiceError::usage("only a part of it came back after a restore"))?;
             let schema = publisher.catalog.formats.schema(&view.share().media_type);

@@ -138,8 +138,10 @@ impl Subjects {
             legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
             ..FoundObject::default()
         };
+        // The record of an import numbers the units in another order than its stored view.
+        let is_imported = found.own && publisher.catalog.is_imported(&uuid)?;
         for hit in own() {
-            let hubs = match Release::read(publisher, &hit.record.object)? {
+            let hubs = match Release::read(publisher, &hit.record.object)?.filter(|_| !is_imported) {
                 Some(release) => {
                     let recipients = release.table.recipients.iter().enumerate();
                     let given = recipients.filter(|(number, _)| !release.given(*number).is_disjoint(&hit.units));

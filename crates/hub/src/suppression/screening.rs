@@ -74,6 +74,8 @@ pub(crate) struct Arrival<'a> {
     pub(crate) by_operator: bool,
     /// Whether its version comes from its source, and not from this hub.
     pub(crate) has_stated_version: &'a dyn Fn() -> Result<bool, StoreError>,
+    /// Whether it may bring back the content of a withdrawn version.
+    pub(crate) may_return: &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>,
 }
 
 /// The check of one request's objects. It keeps what it has learned about served objects.
@@ -107,7 +109,7 @@ impl Suppressions {
 impl Screening<'_> {
     /// Checks a part of a client's request, so that a gateway can refuse it and take the others. Publishing checks them again.
     pub fn check_part(&mut self, part: &CtiObject) -> Result<Option<Cause>, StoreError> {
-        let arrival = Arrival { by_operator: false, has_stated_version: &|| Ok(true) };
+        let arrival = Arrival { by_operator: false, has_stated_version: &|| Ok(true), may_return: &|_, _| Ok(false) };
         Ok(self.check(part, arrival)?.map(|suppressed| suppressed.cause))
     }
 
@@ -169,6 +171,9 @@ impl Screening<'_> {
         let (is_stated, mut details) = ((arrival.has_stated_version)()?, None);
         for (position, hits) in by_version.into_iter().rev() {
             let Some(withdrawn) = list.withdrawn(position) else { continue };
+            if (arrival.may_return)(&withdrawn.object, withdrawn.version)? {
+                continue;
+            }
             let cause = Cause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
             let is_same = withdrawn.is_own && withdrawn.object == object.uuid;
             if is_same && is_stated && object.version <= withdrawn.version {

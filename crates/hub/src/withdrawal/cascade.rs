@@ -61,11 +61,12 @@ pub(super) fn queue(source: &Source, class: Class, update: &mut Update) {
 }
 
 impl Withdrawals {
-    /// Queues the copy of a case. Another hub's mass withdrawal is passed on as an error until a person confirms it, so that a stolen
-    /// key cannot have copies destroyed in this hub's name.
+    /// Queues the copy of a case. A mass withdrawal by another hub or a partner is passed on as an error until a person confirms it, so
+    /// that a stolen key cannot have copies destroyed in this hub's name.
     pub(super) fn queue_case(&self, case: &Case, update: &mut Update) {
         let Some(object) = case.object else { return };
-        let class = if case.origin != self.log.me && case.is_stopped() { Class::Error } else { case.class.0 };
+        let is_own = || case.origin == self.log.me && matches!(self.partner_of(case.origin, case.object), Ok(None));
+        let class = if case.is_stopped() && !is_own() { Class::Error } else { case.class.0 };
         queue(&Source { uuid: object.uuid, version: object.version, origin: case.origin }, class, update);
     }
 

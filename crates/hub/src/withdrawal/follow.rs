@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::{LeafRef, Statement};
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::queues::Queue;
 use cresset_provenance::withdrawal::Update;
+use cresset_provenance::{Store, StoreError};
 
 use super::class::asks_more;
 use super::mass::Recent;
@@ -33,6 +33,11 @@ pub(super) struct Found {
     pub(super) at: UnixSeconds,
     /// The copy is destroyed only if a person confirms it.
     pub(super) needs_person: bool,
+}
+
+/// The size of a log up to which its withdrawals are applied.
+pub(super) fn followed(store: &Store, log: &LogId) -> Result<u64, StoreError> {
+    Ok(store.cursors.number(&format!("{FOLLOWED}/{log}"))?.unwrap_or(0))
 }
 
 impl Withdrawals {
@@ -58,7 +63,7 @@ impl Withdrawals {
     }
 
     fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
-        let (size, followed) = (self.store.logs.log_size(log)?.0, self.followed(log)?);
+        let (size, followed) = (self.store.logs.log_size(log)?.0, followed(&self.store, log)?);
         if followed >= size {
             return self.follow_again_from(log, LeafIndex(size)).map(|()| false);
         }
@@ -125,7 +130,11 @@ impl Withdrawals {
     ) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
         let (now, mut update) = (self.log.now(), Update::default());
-        let mut recent = Recent::of(&self.store, &origin, now)?;
+        // Own copies come one object at a time. All that a partner withdraws counts together, and apart from this hub's own objects.
+        let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
+        let partner = self.partner_of(origin, first)?;
+        let counted = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
+        let mut recent = Recent::of(&self.store, &counted, now)?;
         let was_mass = recent.is_mass(log_size);
         let copies = withdrawn.iter().filter_map(|(found, copy)| Some((copy.as_ref()?, found.class)));
         update.cursors = suppression::pending_rows(copies);
@@ -165,7 +174,9 @@ impl Withdrawals {
         if !was_mass && recent.is_mass(log_size) {
             tracing::warn!(hub = %origin, "a mass withdrawal: nothing more is destroyed until a person confirms it");
             for case in self.open_cases()?.into_iter().filter(|case| case.origin == origin) {
-                cases.entry((case.log, case.index)).or_insert(case);
+                if self.partner_of(origin, case.object)? == partner {
+                    cases.entry((case.log, case.index)).or_insert(case);
+                }
             }
         }
         for case in cases.values_mut() {
@@ -173,13 +184,23 @@ impl Withdrawals {
             case.save(true, &mut update);
             self.queue_case(case, &mut update);
         }
-        recent.save(&origin, &mut update);
+        recent.save(&counted, &mut update);
         self.store.update(update)?;
         self.publisher.suppressions.notice_pending();
         self.due.notify_one();
         self.cascading.notify_one();
         tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
         Ok(())
+    }
+
+    /// The partner that a copy came from, if this hub imported it.
+    pub(super) fn partner_of(
+        &self,
+        origin: HubId,
+        copy: Option<ObjectRef>,
+    ) -> Result<Option<ConsortiumId>, StoreError> {
+        let Some(copy) = copy.filter(|_| origin == self.log.me) else { return Ok(None) };
+        Ok(self.publisher.catalog.import(&copy.uuid)?.map(|import| import.partner))
     }
 
     fn stop_serving(&self, record: &ObjectRecord, update: &mut Update) -> Result<(), StoreError> {
@@ -222,11 +243,7 @@ impl Withdrawals {
     }
 
     pub(super) fn follow_again_from(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
-        if index.0 < self.followed(log)? { self.set_followed(log, index.0) } else { Ok(()) }
-    }
-
-    fn followed(&self, log: &LogId) -> Result<u64, StoreError> {
-        Ok(self.store.cursors.number(&format!("{FOLLOWED}/{log}"))?.unwrap_or(0))
+        if index.0 < followed(&self.store, log)? { self.set_followed(log, index.0) } else { Ok(()) }
     }
 
     fn set_followed(&self, log: &LogId, size: u64) -> Result<(), StoreError> {

@@ -1,6 +1,6 @@
 //! The limit on withdrawals, so that a stolen key cannot have every hub delete what it holds.
 
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::withdrawal::Update;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
@@ -13,7 +13,7 @@ const WINDOW_S: u64 = 86_400;
 const LIMIT_MIN: u64 = 10;
 const LIMIT_MAX: u64 = 100;
 
-/// What one origin has had deleted within the window, by this hub's clock: a thief could backdate the leaves.
+/// What one origin, a hub or a partner, has had deleted within the window, by this hub's clock: a thief could backdate the leaves.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Recent {
@@ -26,7 +26,7 @@ pub(super) struct Recent {
 }
 
 impl Recent {
-    pub(super) fn of(store: &Store, origin: &HubId, now: UnixSeconds) -> Result<Self, StoreError> {
+    pub(super) fn of(store: &Store, origin: &str, now: UnixSeconds) -> Result<Self, StoreError> {
         let mut recent: Self = rows::get(store, &format!("{RECENT}{origin}"))?.unwrap_or_default();
         recent.objects.retain(|(at, _)| at.0.saturating_add(WINDOW_S) > now.0);
         recent.envelopes.retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
@@ -59,7 +59,7 @@ impl Recent {
         }
     }
 
-    pub(super) fn save(&self, origin: &HubId, update: &mut Update) {
+    pub(super) fn save(&self, origin: &str, update: &mut Update) {
         update.cursors.push(rows::put(format!("{RECENT}{origin}"), self));
     }
 }

@@ -16,7 +16,7 @@ use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
 
 use super::follow::Found;
 use super::{Class, Withdrawals};
-use crate::catalog::ownership::{own_versions, versions_taken};
+use crate::catalog::ownership::{own_versions, returnable_row, versions_taken};
 use crate::catalog::views::View;
 use crate::error::ServiceError;
 use crate::log::erasures::version_at;
@@ -76,11 +76,21 @@ impl Withdrawals {
 
     /// [`Self::withdraw`] for the versions up to and including `last`.
     pub fn withdraw_up_to(&self, order: &Order, last: ObjectVersion) -> Result<Withdrawn, ServiceError> {
+        self.withdraw_copies(order, last, false)
+    }
+
+    /// With `may_return`, the partner may send the versions of an imported object again.
+    pub(super) fn withdraw_copies(
+        &self,
+        order: &Order,
+        last: ObjectVersion,
+        may_return: bool,
+    ) -> Result<Withdrawn, ServiceError> {
         if order.reason.trim().is_empty() || order.reason.len() > REASON_BYTES_MAX {
             return Err(ServiceError::usage(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
         }
         let covered = || {
-            let records = own_versions(&self.publisher.catalog, &order.uuid)?;
+            let records = self.publisher.catalog.own_copies(&order.uuid)?;
             Ok::<Vec<_>, StoreError>(records.into_iter().filter(|record| record.object.version <= last).collect())
         };
         if covered()?.is_empty() {
@@ -89,12 +99,26 @@ impl Withdrawals {
         hold::withhold(&self.publisher, |(uuid, version)| *uuid == order.uuid && *version <= last)?;
         // One of those may have gone out just now.
         let records = covered()?;
+        if self.publisher.catalog.is_imported(&order.uuid)? {
+            self.note_returnable(&records, may_return)?;
+        }
         let views = self.publisher.catalog.views_of_all(&records)?;
         let signed = self.withdraw_views(order, &views, &records)?;
         let versions = records.iter().map(|record| record.object.version).collect::<BTreeSet<_>>().len();
         let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
         let is_signed = signed.unwrap_or_else(|| self.log.writer.status().gate_open);
         Ok(Withdrawn { versions, hubs, is_repeated: signed.is_none(), is_signed })
+    }
+
+    /// Says of imported copies that are about to be withdrawn whether their version may come back. What is gone for good stays so.
+    fn note_returnable(&self, copies: &[ObjectRecord], may_return: bool) -> Result<(), StoreError> {
+        let mut rows = Vec::new();
+        for copy in copies.iter().filter(|copy| !may_return || copy.standing == ObjectStatus::Own) {
+            if self.publisher.catalog.is_returnable(&copy.object)? != may_return {
+                rows.push(returnable_row(&copy.object, may_return));
+            }
+        }
+        if rows.is_empty() { Ok(()) } else { self.store.cursors.change_cursors(rows) }
     }
 
     /// Logs the withdrawal of those views that are not withdrawn yet, and stops serving `own`. Returns whether it is signed; `None` if

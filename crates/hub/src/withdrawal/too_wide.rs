@@ -15,6 +15,7 @@ use super::{Class, Order, Withdrawals, cascade};
 use crate::catalog::ChangeKind;
 use crate::catalog::lineage::Source;
 use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::views::in_planned_order;
 use crate::error::ServiceError;
 
 /// The position in the change feed up to which new versions were examined.
@@ -105,13 +106,13 @@ impl Withdrawals {
         // One version at a time, since either may be large.
         let mut old_classes = BTreeSet::new();
         if let Some(view) = catalog.open_if_readable(&old.object)? {
-            for (unit, class) in view.units().iter().zip(before.unit_classes()) {
+            for (unit, class) in in_planned_order(view.units()).iter().zip(before.unit_classes()) {
                 old_classes.insert((identity(&unit), class));
             }
         }
         let mut changed = BTreeSet::new();
         if let Some(view) = catalog.open_if_readable(&new.object)? {
-            for (unit, class) in view.units().iter().zip(now.unit_classes()) {
+            for (unit, class) in in_planned_order(view.units()).iter().zip(now.unit_classes()) {
                 let identity = identity(&unit);
                 let was: Vec<u32> = old_classes.range((identity, 0)..=(identity, u32::MAX)).map(|was| was.1).collect();
                 // Equal units may have different markings in both versions.

@@ -13,7 +13,7 @@ const CLAIMS: &str = "submission-owner/";
 /// Who owns an object, or who asks to change one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
-    /// Another hub. Which of its organisations is not known here.
+    /// Another hub, or this one for what it has imported. Which organisation is behind it is not known here.
     Hub(HubId),
     /// This hub's operators, who own whatever no organisation has claimed.
     Operator,
@@ -67,6 +67,9 @@ impl Catalog {
         let Some(first) = versions.first() else { return Ok(None) };
         if let Some(foreign) = versions.iter().find(|record| record.origin != self.me) {
             return Ok(Some(Owner::Hub(foreign.origin)));
+        }
+        if self.is_imported(&first.object.uuid)? {
+            return Ok(Some(Owner::Hub(self.me)));
         }
         let is_stored = |version| versions.iter().any(|record| record.object.version == version);
         let claimant = self.claimant(&first.object.uuid)?.filter(|claimant| claimant.version.is_none_or(is_stored));

@@ -142,6 +142,10 @@ fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
 /// first.
 fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let (related, uuid, index) = (&service.related, new.object.uuid, new.object.index.0);
+    // Like a received document, it changes none of this hub's, and follows none.
+    if service.catalog.is_imported(&uuid)? {
+        return Ok(BTreeSet::new());
+    }
     let _spreading = related.spreading.enter([uuid].into());
     let done = {
         // Whoever has just made this version notes it before unlocking the document.
@@ -313,6 +317,9 @@ fn known_objects(
 /// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
 fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Result<Option<Marked>, ServiceError> {
     let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
+    if service.catalog.is_imported(uuid)? {
+        return Ok(None);
+    }
     let (current, progress) = (record.object.version, &service.related.progress);
     if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
         return Err(ServiceError::not_yet("the previous change is not signed yet"));

@@ -1,0 +1,157 @@
+//! Verifies the origin of an object that came by transfer, from the partner's consortium id in this hub's own roster.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use cresset_crypto::Verifier;
+use cresset_federation::{Barred, Link, Origin, OriginError, OriginProof, Partner, Partners, RememberingVerifier};
+use cresset_protocol::ids::{ConsortiumId, HubId, RosterDigest, UnixSeconds};
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::{Catalog, partner_rosters};
+
+/// The importer has compared the rosters with its clock. Whether they verify must not depend on this hub's.
+const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX);
+
+/// What is the same for all objects of a partner.
+#[derive(Default)]
+pub(super) struct Origins {
+    partners: Mutex<Option<(RosterDigest, Partners)>>,
+    chains: Mutex<BTreeMap<ConsortiumId, Loaded>>,
+    verifier: RememberingVerifier,
+}
+
+/// A partner's chain as it was read from an object; `None` if it does not verify.
+struct Loaded {
+    from: ObjectRef,
+    chain: Option<Arc<RosterChain>>,
+}
+
+/// Why an origin is not verified.
+#[derive(Debug, Error)]
+pub(crate) enum OriginFault {
+    #[error("the roster does not name its hub for a partner with the consortium id {0}")]
+    NoPartner(ConsortiumId),
+    #[error("its hub has published no roster of the partner that covers its origin")]
+    NoRoster,
+    #[error("its hub has published rosters that are not the partner's")]
+    Rosters,
+    #[error("it does not name its origin's leaf as its only parent")]
+    Parents,
+    #[error(transparent)]
+    Barred(Barred),
+    #[error(transparent)]
+    Proof(#[from] OriginError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Where an object comes from that a hub of this consortium has imported.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transferred {
+    /// The roster's name for the partner; absent unless the origin is verified.
+    pub partner: Option<String>,
+    /// Country of the partner's hub that stands behind it; absent unless that is verified and may be named.
+    pub country: Option<String>,
+    /// Country of the hub that imported it.
+    pub through: String,
+    /// Whether the proof of its origin verifies.
+    pub verified: bool,
+    /// Whether the partner's hub says that it has imported the object itself.
+    pub passed_on: bool,
+}
+
+/// What follows the word "from".
+impl fmt::Display for Transferred {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (hub, through) = (self.country.as_deref().unwrap_or("a hub"), &self.through);
+        match (&self.partner, self.passed_on) {
+            (None, _) => write!(f, "another consortium, through {through}; ORIGIN NOT VERIFIED"),
+            (Some(partner), false) => write!(f, "{hub} in {partner}, through {through}; origin verified"),
+            (Some(partner), true) => {
+                write!(f, "a partner of {partner}, through {hub} there and {through}; verified back to {partner}")
+            }
+        }
+    }
+}
+
+impl Catalog {
+    /// Where a view comes from, verified just now; `None` unless it came by transfer. `publisher` is the hub that published it here.
+    pub fn transferred(
+        &self,
+        roster: &VerifiedRoster,
+        publisher: &HubId,
+        share: &PublishShare,
+    ) -> Result<Option<Transferred>, StoreError> {
+        if share.origin_proof.is_none() {
+            return Ok(None);
+        }
+        let (partner, origin) = match self.verify_origin(roster, publisher, share) {
+            Err(OriginFault::Store(error)) => return Err(error),
+            verified => verified.ok().flatten().unzip(),
+        };
+        let named = origin.as_ref().filter(|_| !share.marking.strip_attribution);
+        Ok(Some(Transferred {
+            partner: partner.map(|partner| partner.name),
+            country: named.map(|origin| origin.country.to_string()),
+            through: roster.hub(publisher).map(|hub| hub.country.to_string()).unwrap_or_default(),
+            verified: origin.is_some(),
+            passed_on: origin.is_some_and(|origin| origin.imported_from.is_some()),
+        }))
+    }
+
+    /// The partner and the origin that a share proves; `None` if it claims none.
+    pub(crate) fn verify_origin(
+        &self,
+        roster: &VerifiedRoster,
+        publisher: &HubId,
+        share: &PublishShare,
+    ) -> Result<Option<(Partner, Origin)>, OriginFault> {
+        let Some(proof) = OriginProof::of_share(share)? else { return Ok(None) };
+        let partner = self.partner(roster, &proof.consortium()).filter(|partner| partner.hub == *publisher);
+        let partner = partner.ok_or(OriginFault::NoPartner(proof.consortium()))?;
+        let chain = self.chain_of(&partner)?;
+        let origin = match proof.verify(share, &chain, &self.origins.verifier) {
+            Err(error) if error.needs_newer_roster() => return Err(OriginFault::NoRoster),
+            origin => origin?,
+        };
+        if share.parents != Some(vec![origin.leaf]) {
+            return Err(OriginFault::Parents);
+        }
+        if partner.link == Link::Bridge && origin.imported_from.is_some() {
+            return Err(OriginFault::Barred(Barred::SecondHop));
+        }
+        Ok(Some((partner, origin)))
+    }
+
+    fn partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {
+        let mut cached = self.origins.partners.lock();
+        cached.take_if(|(digest, _)| *digest != roster.digest());
+        let read = || (roster.digest(), Partners::of_roster(roster).unwrap_or_default());
+        cached.get_or_insert_with(read).1.of_consortium(consortium).cloned()
+    }
+
+    /// The newest chain that the partner's hub here has published. It verifies itself, so a copy that is held for review will do.
+    fn chain_of(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginFault> {
+        let records = self.store.catalog.object_records(&partner_rosters::uuid(&partner.hub, &partner.consortium))?;
+        // The notice that a version is superseded has one unit.
+        let usable = records.iter().filter(|it| it.origin == partner.hub && it.data_key.is_some() && it.units > 1);
+        let newest = usable.map(|record| record.object).max_by_key(|object| (object.version, object.index));
+        let from = newest.ok_or(OriginFault::NoRoster)?;
+        let mut chains = self.origins.chains.lock();
+        if chains.get(&partner.consortium).is_none_or(|loaded| loaded.from != from) {
+            let view = self.open_if_readable(&from)?.ok_or(OriginFault::NoRoster)?;
+            let verify = |file| RosterChain::verify_file(&partner.consortium, &file, ANY_TIME, &Verifier).ok();
+            let chain = partner_rosters::file(&view).and_then(verify).map(Arc::new);
+            chains.insert(partner.consortium, Loaded { from, chain });
+        }
+        chains.get(&partner.consortium).and_then(|loaded| loaded.chain.clone()).ok_or(OriginFault::Rosters)
+    }
+}

@@ -1,0 +1,92 @@
+//! Which objects this hub has imported from a partner. It publishes them, and is not their author.
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ConsortiumId, HubId, ObjectRoot, ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use minicbor::{Decode, Encode};
+
+use crate::catalog::Catalog;
+
+/// An [`Import`] for each UUID.
+const IMPORTS: &str = "import/object/";
+/// Names the withdrawn copies whose version the partner may send again.
+const RETURNABLE: &str = "import/returnable/";
+
+/// A row to write, or to delete.
+type Row = (String, Option<Vec<u8>>);
+
+/// Whose an imported object is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Import {
+    #[n(0)]
+    pub(crate) partner: ConsortiumId,
+    /// Unknown if the object came back from another hub before the partner's roster did.
+    #[n(1)]
+    pub(crate) origin: Option<HubId>,
+    /// The row is written first, and counts only once a copy with this root is stored.
+    #[n(2)]
+    pub(crate) root: ObjectRoot,
+}
+
+impl Import {
+    pub(crate) fn row(&self, uuid: &ObjectUuid) -> Row {
+        (format!("{IMPORTS}{uuid}"), Some(codec::encode(self)))
+    }
+}
+
+/// The row that lets the version of a withdrawn copy come back, or keeps it from that.
+pub(crate) fn returnable_row(copy: &ObjectRef, is_returnable: bool) -> Row {
+    (returnable_name(copy), is_returnable.then(Vec::new))
+}
+
+fn returnable_name(copy: &ObjectRef) -> String {
+    format!("{RETURNABLE}{}/{:016x}", copy.log, copy.index.0)
+}
+
+impl Catalog {
+    /// Whether this hub has imported an object, withdrawn or not. One that another hub imported counts as that hub's.
+    pub fn is_imported(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        Ok(self.import(uuid)?.is_some())
+    }
+
+    pub(crate) fn import(&self, uuid: &ObjectUuid) -> Result<Option<Import>, StoreError> {
+        let Some(row) = self.store.cursors.cursor(&format!("{IMPORTS}{uuid}"))? else { return Ok(None) };
+        let import: Import = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "import" })?;
+        Ok(self.own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
+    }
+
+    /// All that this hub published of an object, with the withdrawn copies that a later view has replaced.
+    pub(crate) fn own_copies(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+        let mut records = self.store.catalog.object_records(uuid)?;
+        records.retain(|record| record.origin == self.me);
+        Ok(records)
+    }
+
+    /// The own copies of a version that are no longer served.
+    pub(crate) fn withdrawn_copies(
+        &self,
+        uuid: &ObjectUuid,
+        version: ObjectVersion,
+    ) -> Result<Vec<ObjectRecord>, StoreError> {
+        let mut records = self.own_copies(uuid)?;
+        records.retain(|record| record.object.version == version && record.standing != ObjectStatus::Own);
+        Ok(records)
+    }
+
+    pub(crate) fn is_returnable(&self, copy: &ObjectRef) -> Result<bool, StoreError> {
+        Ok(self.store.cursors.cursor(&returnable_name(copy))?.is_some())
+    }
+
+    /// Whether a version was withdrawn here, and only in ways that its partner can take back.
+    pub(crate) fn may_return(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+        let copies = self.withdrawn_copies(uuid, version)?;
+        for record in &copies {
+            if !self.is_returnable(&record.object)? {
+                return Ok(false);
+            }
+        }
+        Ok(!copies.is_empty())
+    }
+}

@@ -1,0 +1,105 @@
+//! The object by which an importer gives its consortium a partner's roster chain (`protocol-spec/18-transfers.md`).
+
+use cresset_interop::{Category, Format, Loss, ParseError, Parsed, RebuildError, fields};
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::chain::RosterFile;
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
+use cresset_protocol::object::view::VerifiedView;
+use data_encoding::BASE64;
+use serde_json::{Map, Value};
+
+/// Its media type.
+pub(crate) const MEDIA_TYPE: &str = "application/vnd.cresset.partner-rosters+json";
+const CONSORTIUM: &str = "consortium";
+const ROSTERS: &str = "rosters";
+/// One number stays free for the notice to hubs that do not get the later version.
+const VERSION_STEP: u64 = 2;
+
+/// The format of such objects. Only hubs make them.
+pub(crate) struct PartnerRosters;
+
+impl Schema for PartnerRosters {
+    /// Rosters are signed as a whole and tell of no incident, so no obligation takes anything from them.
+    fn roles(&self, _: &Unit, _: &Attribute) -> FieldRoles {
+        FieldRoles::STRUCTURE | FieldRoles::PUBLIC
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
+}
+
+impl Format for PartnerRosters {
+    fn media_type(&self) -> &'static str {
+        MEDIA_TYPE
+    }
+
+    fn category(&self) -> Category {
+        Category::Internal
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        self
+    }
+
+    fn parse_all(&self, _: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        Err(ParseError::NotThisFormat { format: "publishable", reason: "a partner's rosters come with its files" })
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        let members =
+            [CONSORTIUM, ROSTERS].into_iter().filter_map(|key| Some((key.to_owned(), text(view, key)?.into())));
+        Ok(Value::Object(members.collect::<Map<String, Value>>()).to_string().into_bytes())
+    }
+
+    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
+}
+
+/// The UUID under which an importer publishes a partner's chain.
+pub(crate) fn uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
+    let name = format!("cresset:partner-rosters/{importer}/{partner}");
+    ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
+}
+
+/// A whole chain as an object. A longer chain is a later version.
+pub(crate) fn object(importer: &HubId, chain: &RosterChain) -> CtiObject {
+    let (partner, file, marking) = (chain.founding().consortium(), chain.to_file(), Marking::new(Tlp::Green));
+    let (id, bytes) = (uuid(importer, &partner), file.to_bytes());
+    let unit = |kind: UnitKind, key: &str, text: String| Unit {
+        kind,
+        type_name: key.to_owned(),
+        uuid: (kind == UnitKind::Container).then_some(id),
+        marking: marking.clone(),
+        attributes: vec![Attribute { path: vec![PathStep::Key(key.into())], value: format!("\"{text}\"") }],
+    };
+    let units = vec![
+        unit(UnitKind::Container, CONSORTIUM, partner.to_string()),
+        unit(UnitKind::Other, ROSTERS, BASE64.encode(&bytes)),
+    ];
+    CtiObject {
+        uuid: id,
+        version: ObjectVersion(file.rosters.len() as u64 * VERSION_STEP),
+        media_type: MEDIA_TYPE.to_owned(),
+        kind: ObjectKind::Intelligence,
+        source: None,
+        marking,
+        units: units.into(),
+        native_digest: NATIVE.digest(&[&bytes]),
+    }
+}
+
+/// The rosters in a view. Nothing about them is verified.
+pub(super) fn file(view: &VerifiedView) -> Option<RosterFile> {
+    RosterFile::from_bytes(&BASE64.decode(text(view, ROSTERS)?.as_bytes()).ok()?).ok()
+}
+
+fn text(view: &VerifiedView, key: &str) -> Option<String> {
+    let is_it = |field: &&Attribute| matches!(field.path.as_slice(), [PathStep::Key(name)] if name == key);
+    view.units().iter().find_map(|unit| unit.attributes.iter().find(is_it).and_then(fields::text).map(String::from))
+}

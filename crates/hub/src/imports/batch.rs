@@ -1,0 +1,204 @@
+//! Imports objects with distinct UUIDs: compares each with what is stored, and publishes the new ones together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_federation::Arrived;
+use cresset_policy::Addressing;
+use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, ObjectVersion};
+use cresset_provenance::AppendAnswer;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::withdrawal::Update;
+
+use super::Imports;
+use crate::catalog::ownership::Import;
+use crate::error::ServiceError;
+use crate::log::is_kept;
+use crate::order::PublishOrder;
+use crate::publish::imported::{self, ForeignView, ImportOutcome, Refusal, Source};
+use crate::publish::{self, Outcome, Planned, PublishError, Published};
+use crate::sightings;
+use crate::withdrawal::Class;
+
+/// Which object has arrived, whatever is taken of it.
+#[derive(Clone, Copy)]
+struct Name {
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    root: ObjectRoot,
+    origin: HubId,
+}
+
+/// An object that is to be published.
+struct Wanted {
+    /// Its position in the batch.
+    place: usize,
+    /// What to write first.
+    before: Update,
+    /// Whether an earlier version is not withdrawn.
+    has_earlier: bool,
+}
+
+enum Verdict {
+    Done(ImportOutcome),
+    Publish(Box<ForeignView>, Wanted),
+}
+
+impl Imports {
+    pub(super) fn import_batch(
+        &self,
+        source: &Source<'_>,
+        objects: Vec<Arrived>,
+    ) -> Result<Vec<ImportOutcome>, ServiceError> {
+        let publisher = &*self.publisher;
+        let name = |Arrived { share, origin, .. }: &Arrived| Name {
+            uuid: share.uuid,
+            version: share.version,
+            root: share.object_root,
+            origin: origin.hub,
+        };
+        let names = Vec::from_iter(objects.iter().map(name));
+        let sifted = imported::sift_all(publisher, source, objects)?;
+
+        let (mut outcomes, mut views, mut wanted) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let prefetch = publisher.store.prefetch_records(names.iter().map(|name| name.uuid));
+        for (place, (name, sifted)) in names.into_iter().zip(sifted).enumerate() {
+            match self.judge(source, place, name, sifted)? {
+                Verdict::Done(outcome) => drop(outcomes.insert(place, outcome)),
+                Verdict::Publish(view, one) => {
+                    views.push(*view);
+                    wanted.push(one);
+                }
+            }
+        }
+        drop(prefetch);
+
+        let addressing = Addressing { groups: source.amber_to.into_iter().collect(), ..Addressing::default() };
+        let order = PublishOrder { addressing, ..PublishOrder::default() };
+        let (mut plans, mut planned) = (Vec::new(), Vec::new());
+        for (one, plan) in wanted.into_iter().zip(imported::plan_all(publisher, views, &order)?) {
+            match plan {
+                Ok(plan) => {
+                    plans.push(plan);
+                    planned.push(one);
+                }
+                Err(error) => drop(outcomes.insert(one.place, ImportOutcome::from(error))),
+            }
+        }
+        imported::screen(publisher, &mut plans)?;
+        self.prepare_store(&plans, &mut planned)?;
+        for (one, outcome) in planned.iter().zip(publish::execute(publisher, plans, &order)) {
+            let outcome = match outcome {
+                Outcome::Published(published) => self.finish(one, &published)?,
+                Outcome::Unreleased(_) => ImportOutcome::Unchanged,
+                Outcome::Refused(_, error) => error.into(),
+            };
+            outcomes.insert(one.place, outcome);
+        }
+        Ok(outcomes.into_values().collect())
+    }
+
+    /// Compares an object with the stored copies, and withdraws those that it shows to be too wide.
+    fn judge(
+        &self,
+        source: &Source<'_>,
+        place: usize,
+        name: Name,
+        sifted: Result<ForeignView, Refusal>,
+    ) -> Result<Verdict, ServiceError> {
+        let (catalog, Name { uuid, version, root, origin }) = (&self.publisher.catalog, name);
+        let (own, others): (Vec<_>, Vec<_>) =
+            catalog.store.catalog.object_records(&uuid)?.into_iter().partition(|record| record.origin == catalog.me);
+        let partner = source.partner.consortium;
+        let is_theirs = |import: Import| import.partner == partner && import.origin.is_none_or(|known| known == origin);
+        let counts = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
+        if others.iter().any(counts) || !(own.is_empty() || catalog.import(&uuid)?.is_some_and(is_theirs)) {
+            return Ok(Verdict::Done(ImportOutcome::OtherOwner));
+        }
+        if own.iter().any(|record| record.object.version > version) {
+            return Ok(Verdict::Done(ImportOutcome::Older));
+        }
+        let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
+        if copies.iter().any(|record| record.object_root != root) {
+            return Ok(Verdict::Done(ImportOutcome::Refused("the same version has another content".to_owned())));
+        }
+        let is_live = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
+        let mut foreign = match sifted {
+            Ok(foreign) => foreign,
+            Err(Refusal::Forbidden(cause)) if own.iter().any(is_live) => {
+                self.withdraw_too_wide(name, "what the partner has sent of it since may not be imported")?;
+                return Ok(Verdict::Done(ImportOutcome::Refused(cause)));
+            }
+            Err(Refusal::Forbidden(cause) | Refusal::Unusable(cause)) => {
+                return Ok(Verdict::Done(ImportOutcome::Refused(cause)));
+            }
+        };
+        if !copies.iter().copied().all(is_live) && !catalog.may_return(&uuid, version)? {
+            return Ok(Verdict::Done(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
+        }
+        for copy in copies.iter().copied().filter(|copy| is_live(copy)) {
+            let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
+            if !foreign.includes(&stored) {
+                self.withdraw_too_wide(name, "the partner has sent a narrower view of it")?;
+                foreign.is_stored = false;
+                break;
+            }
+            foreign.is_stored |= stored.units().values() == foreign.view.units().values();
+        }
+
+        let mut before = Update::default();
+        if own.is_empty() {
+            before.cursors.push(Import { partner, origin: Some(origin), root }.row(&uuid));
+        }
+        if !copies.is_empty() {
+            let withdrawn = catalog.withdrawn_copies(&uuid, version)?;
+            foreign.withdrawn_copies = withdrawn.len();
+            let counted = withdrawn.iter().filter(|record| record.standing == ObjectStatus::Withdrawn);
+            before.standings.extend(counted.map(|record| (record.object, ObjectStatus::Dropped)));
+        }
+        let has_earlier = own.iter().any(|record| record.object.version < version && is_live(record));
+        Ok(Verdict::Publish(Box::new(foreign), Wanted { place, before, has_earlier }))
+    }
+
+    fn withdraw_too_wide(&self, name: Name, reason: &str) -> Result<(), ServiceError> {
+        self.withdrawals.withdraw_imported(&name.uuid, name.version, Class::SourceProtection, reason).map(drop)
+    }
+
+    /// Records whose the objects are, and drops the withdrawn copies that they replace. One that is not going out keeps those: they
+    /// are all that says that its UUID has an owner.
+    fn prepare_store(&self, plans: &[Planned], wanted: &mut [Wanted]) -> Result<(), ServiceError> {
+        let (is_stopped, mut update) = (self.publisher.membership.snapshot().stopped.is_some(), Update::default());
+        for (planned, Wanted { before, .. }) in plans.iter().zip(wanted) {
+            update.cursors.append(&mut before.cursors);
+            if planned.suppressed.is_none() && (!is_stopped || planned.plan.releases_nothing()) {
+                update.standings.append(&mut before.standings);
+            }
+        }
+        if update.cursors.is_empty() && update.standings.is_empty() {
+            return Ok(());
+        }
+        Ok(self.publisher.store.update(update)?)
+    }
+
+    /// Does what follows a publish. It does so for a repeated one too, because a crash may have come in between.
+    fn finish(&self, wanted: &Wanted, published: &Published) -> Result<ImportOutcome, ServiceError> {
+        let (publisher, Published { planned, answer, .. }) = (&*self.publisher, published);
+        match answer {
+            AppendAnswer::TooLarge => return Ok(ImportOutcome::Refused("it is too large for the log".to_owned())),
+            answer if !is_kept(answer) => return Ok(PublishError::WriterStuck.into()),
+            _ => {}
+        }
+        if let Some(foreign) = &planned.foreign {
+            sightings::add(&publisher.store, &sightings::received(publisher.me, publisher.log.now(), &foreign.view))?;
+        }
+        let plan = &planned.plan;
+        if wanted.has_earlier {
+            let recipients: BTreeSet<HubId> = plan.views.iter().flat_map(|view| &view.hubs).copied().collect();
+            self.withdrawals.withdraw_superseded(&plan.object, plan.version, &recipients)?;
+        }
+        Ok(match answer {
+            AppendAnswer::Repeated { .. } => ImportOutcome::Unchanged,
+            _ if plan.releases_nothing() => ImportOutcome::StaysHere,
+            _ => ImportOutcome::Published,
+        })
+    }
+}

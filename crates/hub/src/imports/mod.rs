@@ -1,0 +1,156 @@
+//! Imports: publishes and withdraws, in this consortium, what a partner's files bring (`protocol-spec/18-transfers.md`).
+//!
+//! The hub keeps no file numbers, and nothing about the withdrawal of an object that it never imported. It takes each call as the
+//! sender's newest word: a view replaces another one of its version, and follows a withdrawal unless that was for personal data, for a
+//! legal order, or ordered here. So the caller passes on nothing that a later file has overtaken, and within a file the withdrawals
+//! first. Repeating a call, as after a crash, changes nothing.
+
+mod batch;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_federation::Arrived;
+use cresset_interop::Parsed;
+use cresset_policy::Recipient;
+use cresset_protocol::ids::{ConsortiumId, ObjectUuid, ObjectVersion, RosterDigest};
+use cresset_protocol::membership::RosterChain;
+use parking_lot::Mutex;
+
+use crate::catalog::partner_rosters;
+use crate::error::ServiceError;
+use crate::log::is_kept;
+use crate::order::PublishOrder;
+use crate::publish::{self, Outcome, PublishError, Publisher};
+use crate::withdrawal::{Class, Withdrawals};
+
+pub use crate::publish::imported::{ImportOutcome, Source};
+
+/// Objects that are in memory together, each with a proof of some 6 kB in several places.
+const BATCH_OBJECTS: usize = 1_024;
+/// Bytes of their views; a larger one goes alone.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// Publishes and withdraws the objects of partners. Every method blocks.
+pub struct Imports {
+    publisher: Arc<Publisher>,
+    withdrawals: Arc<Withdrawals>,
+    /// Held from the look at an object's stored copies until it is published or withdrawn.
+    turn: Mutex<()>,
+    announced: Mutex<BTreeMap<ConsortiumId, Announced>>,
+}
+
+/// All that the publication of a partner's chain depended on.
+#[derive(PartialEq, Eq)]
+struct Announced {
+    rosters: Vec<RosterDigest>,
+    recipients: Vec<Recipient>,
+    rules: Vec<Vec<u8>>,
+}
+
+impl Imports {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
+        Self { publisher, withdrawals, turn: Mutex::new(()), announced: Mutex::default() }
+    }
+
+    /// Publishes a partner's roster chain unless every hub has it; they need it to verify origins. It is cheap to repeat, so call it for
+    /// each file, before [`Self::import`]. An error of the kind `Busy` passes.
+    pub fn announce(&self, chain: &RosterChain) -> Result<(), ServiceError> {
+        let (publisher, partner) = (&*self.publisher, chain.founding().consortium());
+        let state = Announced {
+            rosters: chain.iter().map(|roster| roster.digest()).collect(),
+            recipients: publish::recipients(&publisher.membership.snapshot(), &publisher.me),
+            rules: publisher.release_rules(),
+        };
+        let mut announced = self.announced.lock();
+        if announced.get(&partner) == Some(&state) {
+            return Ok(());
+        }
+        self.check_ready()?;
+        let parsed = || Parsed { object: partner_rosters::object(&publisher.me, chain), warnings: Vec::new() };
+        let mut order = PublishOrder::default();
+        let mut plans = publish::plan_as_marked(publisher, parsed(), &order)?;
+        // Nobody is there to approve it. It stays here then, as the objects do.
+        if plans.iter().any(|planned| planned.plan.audit.needs_second_person()) {
+            order.addressing.only = true;
+            plans = publish::plan_as_marked(publisher, parsed(), &order)?;
+        }
+        // This hub verifies origins from its own copy.
+        plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
+        match publish::execute(publisher, plans, &order).pop() {
+            Some(Outcome::Published(published)) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
+            // The hubs have these versions or more, as after a restore, or with other signatures.
+            Some(Outcome::Refused(_, PublishError::OldVersion { .. } | PublishError::OtherContent { .. })) => {}
+            Some(Outcome::Refused(_, error)) => return Err(error.into()),
+            _ => {}
+        }
+        announced.insert(partner, state);
+        Ok(())
+    }
+
+    /// Imports the objects of a verified file, and returns an outcome for each, in order. After an error, try all of them again.
+    pub fn import(&self, source: &Source<'_>, objects: Vec<Arrived>) -> Result<Vec<ImportOutcome>, ServiceError> {
+        let mut outcomes = Vec::with_capacity(objects.len());
+        for objects in batches(objects) {
+            let _turn = self.turn.lock();
+            self.check_ready()?;
+            outcomes.extend(self.import_batch(source, objects)?);
+        }
+        Ok(outcomes)
+    }
+
+    /// Withdraws the versions up to `last` of a partner's object. Returns `false` if that was done before, or if this hub has no such
+    /// object from this partner. It works during an emergency stop, and after the agreement has ended.
+    pub fn withdraw(
+        &self,
+        partner: &ConsortiumId,
+        uuid: &ObjectUuid,
+        last: ObjectVersion,
+        class: Class,
+    ) -> Result<bool, ServiceError> {
+        let (_turn, catalog) = (self.turn.lock(), &self.publisher.catalog);
+        self.check_log_is_back()?;
+        let is_theirs = catalog.import(uuid)?.is_some_and(|import| import.partner == *partner);
+        if !is_theirs || catalog.own_copies(uuid)?.iter().all(|record| record.object.version > last) {
+            return Ok(false);
+        }
+        self.withdrawals.withdraw_imported(uuid, last, class, "the partner has withdrawn it")
+    }
+
+    fn check_ready(&self) -> Result<(), ServiceError> {
+        let publisher = &self.publisher;
+        self.check_log_is_back()?;
+        publisher.first_contact.check(publisher.log.now())?;
+        publisher.log.leaving.check()?;
+        publisher.disk_takes_writes()
+    }
+
+    /// Until then a publish is only queued, and the next call would not find its object.
+    fn check_log_is_back(&self) -> Result<(), ServiceError> {
+        match self.publisher.log.writer.status().gate_open {
+            true => Ok(()),
+            false => {
+                Err(ServiceError::not_yet("the log does not accept entries yet").hint("`cresset status` says why"))
+            }
+        }
+    }
+}
+
+/// Cuts a file into batches that take little memory, and have each UUID once.
+fn batches(objects: Vec<Arrived>) -> impl Iterator<Item = Vec<Arrived>> {
+    let mut objects = objects.into_iter().peekable();
+    std::iter::from_fn(move || {
+        let (mut batch, mut uuids, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        while let Some(next) = objects.next_if(|arrived| {
+            bytes += arrived.view.len();
+            let fits = uuids.insert(arrived.share.uuid) && batch.len() < BATCH_OBJECTS && bytes <= BATCH_BYTES;
+            fits || batch.is_empty()
+        }) {
+            batch.push(next);
+        }
+        (!batch.is_empty()).then_some(batch)
+    })
+}

@@ -1,0 +1,57 @@
+//! What admission adds for an object that came by transfer.
+
+use cresset_federation::OriginProof;
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::Ingest;
+use crate::catalog::OriginFault;
+use crate::catalog::ownership::Import;
+use crate::withdrawal;
+
+/// Attempts, of some two minutes together, in which the own roster may still come to name a partner.
+const ATTEMPTS_FOR_PARTNER: u32 = 6;
+/// Attempts, of about a day together, in which the partner's roster may still arrive.
+const ATTEMPTS_FOR_ROSTER: u32 = 300;
+
+/// What to do with an object that policy admits.
+pub(super) enum Checked {
+    /// Store it.
+    Verified,
+    /// Try again: what is missing is on its way. Unlike the review queue, the inbox needs no person and has room for a whole import.
+    Waits,
+    /// Hold it, for this reason.
+    Failed(String),
+}
+
+/// Verifies the origin that another hub claims for a view, if any.
+pub(super) fn check(ingest: &Ingest, record: &ObjectRecord, share: &PublishShare) -> Result<Checked, StoreError> {
+    let fault = match ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &record.origin, share) {
+        Ok(None) => return Ok(Checked::Verified),
+        Ok(Some(_)) if withdrawal::make_way(&ingest.store, record)? => return Ok(Checked::Verified),
+        Ok(Some(_)) => return Ok(Checked::Waits),
+        Err(fault) => fault,
+    };
+    let allowed = match fault {
+        OriginFault::Store(error) => return Err(error),
+        OriginFault::NoPartner(_) => ATTEMPTS_FOR_PARTNER,
+        OriginFault::NoRoster => ATTEMPTS_FOR_ROSTER,
+        _ => 0,
+    };
+    let made = ingest.store.queues.inbox_entry(&record.object.log, record.object.index)?.map_or(0, |row| row.attempts);
+    Ok(if made < allowed { Checked::Waits } else { Checked::Failed(fault.to_string()) })
+}
+
+/// Notes again that this hub has imported an object, when its own view comes back from another hub.
+pub(super) fn remember(ingest: &Ingest, share: &PublishShare) -> Result<(), StoreError> {
+    let Ok(Some(proof)) = OriginProof::of_share(share) else { return Ok(()) };
+    if ingest.catalog.is_imported(&share.uuid)? {
+        return Ok(());
+    }
+    let verified = ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &ingest.me, share);
+    let origin = verified.ok().flatten().map(|(_, origin)| origin.hub);
+    let (name, row) = Import { partner: proof.consortium(), origin, root: share.object_root }.row(&share.uuid);
+    // Not synced: storing the view syncs it.
+    ingest.store.cursors.set_cursor(&name, &row.unwrap_or_default())
+}

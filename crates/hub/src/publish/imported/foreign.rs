@@ -1,0 +1,113 @@
+//! A view of an object that another consortium's hub has committed to.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
+use std::io::Read;
+
+use cresset_interop::fields;
+use cresset_policy::detectors::stated_kind_in;
+use cresset_policy::plan::PlanError;
+use cresset_protocol::domain;
+use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::proven::ViewDigest;
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_protocol::object::redact::redact_attributes;
+use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::view::{VerifiedView, ViewError};
+use cresset_provenance::StoreError;
+
+use crate::catalog::stored_view::{self, StoredViewError};
+use crate::catalog::views::in_planned_order;
+use crate::publish::{PublishError, Publisher};
+
+/// Says whether a view keeps a unit, by its number, and one of its fields.
+type Keep<'k> = &'k dyn Fn(usize, &Unit, Option<&Attribute>) -> bool;
+
+/// The view that this hub stores and cuts the views of other hubs from. Its share has the origin proof.
+pub(crate) struct ForeignView {
+    pub(crate) view: VerifiedView,
+    pub(in crate::publish) payload: Vec<u8>,
+    /// Of share and payload.
+    pub(in crate::publish) digest: ViewDigest,
+    /// Whether this hub serves exactly this view already.
+    pub(crate) is_stored: bool,
+    /// Copies of this version that were withdrawn here. The same view after a withdrawal is another publish.
+    pub(crate) withdrawn_copies: usize,
+}
+
+impl ForeignView {
+    /// Verifies a payload.
+    pub(super) fn read(service: &Publisher, share: &PublishShare, payload: Vec<u8>) -> Result<Self, StoredViewError> {
+        let (view, digest) = service.catalog.proven.read_new_digested(payload.as_slice(), share)?;
+        Ok(Self { view, payload, digest, is_stored: false, withdrawn_copies: 0 })
+    }
+
+    /// Reads an own copy in its stored form.
+    pub(crate) fn of_stored(service: &Publisher, stored: &[u8]) -> Result<Self, StoredViewError> {
+        let ((share, mut rest), mut payload) = (stored_view::split(stored)?, Vec::new());
+        rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
+        let withdrawn_copies = service.catalog.withdrawn_copies(&share.uuid, share.version)?.len();
+        Ok(Self { withdrawn_copies, ..Self::read(service, &share, payload)? })
+    }
+
+    /// The object that policy decides on. Its digest identifies this view, and is in no record.
+    pub(super) fn object(&self, service: &Publisher) -> Result<CtiObject, PublishError> {
+        let (share, units) = (self.view.share(), in_planned_order(self.view.units()));
+        let container = units.first().filter(|unit| unit.kind == UnitKind::Container);
+        let marking = container.map(|unit| unit.marking.clone()).ok_or(PlanError::NoContainer)?;
+        let schema = service.catalog.formats.schema(&share.media_type);
+        let source = fields::of_object(schema, &units, FieldRoles::CREATOR_ID);
+        let withdrawn = (self.withdrawn_copies as u64).to_be_bytes();
+        Ok(CtiObject {
+            uuid: share.uuid,
+            version: share.version,
+            media_type: share.media_type.clone(),
+            kind: stated_kind_in(schema, &units).max(service.detectors.sources.kind_of(source.as_deref())),
+            source,
+            marking,
+            units,
+            native_digest: domain::NATIVE.digest(&[b"imported", &withdrawn, &self.payload]),
+        })
+    }
+
+    /// The share for a view with this marking.
+    pub(in crate::publish) fn share(&self, marking: Marking) -> PublishShare {
+        let mut share = self.view.share().clone();
+        (share.retention, share.marking) = (marking.destroy_by, marking);
+        share
+    }
+
+    /// The payload of what `keep` names. It numbers the units as [`Self::object`] has them.
+    pub(in crate::publish) fn cut(&self, keep: Keep<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
+        let units = self.view.units();
+        let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
+        let planned = |stored: usize| if stored == container { 0 } else { stored + usize::from(stored < container) };
+        let is_whole = units.iter().enumerate().all(|(stored, unit)| {
+            let number = planned(stored);
+            keep(number, &unit, None) && unit.attributes.iter().all(|field| keep(number, &unit, Some(field)))
+        });
+        if is_whole {
+            return Ok(Cow::Borrowed(self.payload.as_slice()));
+        }
+        // Each unit is asked about once, in order and before its fields.
+        let seen = Cell::new(0_usize);
+        let numbered = |unit: &Unit, field: Option<&Attribute>| {
+            seen.set(seen.get() + usize::from(field.is_none()));
+            keep(planned(seen.get().saturating_sub(1)), unit, field)
+        };
+        redact_attributes(&self.payload, self.view.share(), &numbered).map(Cow::Owned)
+    }
+
+    /// Whether it has every field of another view of the same root.
+    pub(crate) fn includes(&self, other: &VerifiedView) -> bool {
+        let (hasher, mut paths) = (RandomState::new(), HashSet::new());
+        for unit in self.view.units().iter() {
+            paths.extend(unit.attributes.iter().map(|field| hasher.hash_one(&field.path)));
+        }
+        let is_included = |field: &Attribute| paths.contains(&hasher.hash_one(&field.path));
+        other.units().iter().all(|unit| unit.attributes.iter().all(is_included))
+    }
+}

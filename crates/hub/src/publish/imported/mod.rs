@@ -1,0 +1,105 @@
+//! Plans objects that came by transfer (`protocol-spec/18-transfers.md`). They keep their UUID, version and root, so this hub can only
+//! remove from them, and needs no seed.
+//!
+//! Callers use the service `Imports`, in `src/imports/mod.rs`, which also says what a caller has to keep.
+
+mod foreign;
+mod sift;
+
+use std::sync::Arc;
+
+use cresset_federation::{Arrived, Partner};
+use cresset_interop::Parsed;
+use cresset_policy::Addressing;
+use cresset_protocol::ids::{GroupId, HubId};
+use cresset_protocol::membership::RosterChain;
+
+use super::{Planned, Planner, PublishError, Publisher, returning};
+use crate::order::PublishOrder;
+use crate::parallel;
+
+pub(crate) use foreign::ForeignView;
+pub(crate) use sift::Refusal;
+
+/// Whom a file comes from.
+#[derive(Clone, Copy)]
+pub struct Source<'a> {
+    /// This hub's roster entry for the partner.
+    pub partner: &'a Partner,
+    /// The partner's roster chain, as the file left it.
+    pub chain: &'a RosterChain,
+    /// The partner's hub that wrote the file.
+    pub sender: HubId,
+    /// The group that TLP:AMBER is addressed to. Without one it stays at this hub.
+    pub amber_to: Option<GroupId>,
+}
+
+/// What became of an object. No text has any of its content.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ImportOutcome {
+    /// It is stored, and went to other hubs.
+    Published,
+    /// It is stored, and policy gives it to no other hub.
+    StaysHere,
+    /// This view was imported before.
+    Unchanged,
+    /// A later version is here.
+    Older,
+    /// Its UUID belongs to somebody else, so it is skipped.
+    OtherOwner,
+    /// `admit` or the rules for transfers refuse it, or it is damaged.
+    Refused(String),
+    /// It was withdrawn for good, or has something that was erased or withdrawn here.
+    Suppressed(String),
+    /// Nothing is wrong with it; try again later.
+    RetryLater(String),
+}
+
+impl From<PublishError> for ImportOutcome {
+    fn from(error: PublishError) -> Self {
+        match error {
+            PublishError::ForeignObject { .. } | PublishError::Imported { .. } => Self::OtherOwner,
+            PublishError::OldVersion { .. } => Self::Older,
+            PublishError::Suppressed { .. } | PublishError::Withdrawn { .. } => Self::Suppressed(error.to_string()),
+            _ if error.is_passing() => Self::RetryLater(error.to_string()),
+            _ => Self::Refused(error.to_string()),
+        }
+    }
+}
+
+/// What this hub takes of each object, in order.
+pub(crate) fn sift_all(
+    service: &Publisher,
+    source: &Source<'_>,
+    objects: Vec<Arrived>,
+) -> Result<Vec<Result<ForeignView, Refusal>>, PublishError> {
+    let sieve = sift::Sieve::new(service, source)?;
+    Ok(parallel::PUBLISH.map(objects, |arrived| sieve.sift(arrived)))
+}
+
+/// Plans views under the roster and policy in force, in order. Each is stored here, whoever else gets it.
+pub(crate) fn plan_all(
+    service: &Publisher,
+    views: Vec<ForeignView>,
+    order: &PublishOrder,
+) -> Result<Vec<Result<Planned, PublishError>>, PublishError> {
+    let snapshot = service.membership.snapshot();
+    let engine = service.policy.for_release(&snapshot)?;
+    let planner = Planner::new(service, &snapshot, &engine, order)?;
+    let to_nobody = PublishOrder { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() };
+    let plan = |foreign: ForeignView| -> Result<Planned, PublishError> {
+        let parsed = Parsed { object: foreign.object(service)?, warnings: Vec::new() };
+        let mut planned = planner.plan(parsed, order)?;
+        // Nobody is there to approve an import.
+        if planned.plan.audit.needs_second_person() {
+            planned = planner.plan(planned.parsed, &to_nobody)?;
+        }
+        Ok(Planned { foreign: Some(Arc::new(foreign)), keep_at_home: true, ..planned })
+    };
+    Ok(parallel::PUBLISH.map(views, plan))
+}
+
+/// Notes in each plan whether its object is on the suppression list.
+pub(crate) fn screen(service: &Publisher, plans: &mut [Planned]) -> Result<(), PublishError> {
+    returning::screen_release(service, plans, None)
+}

@@ -1,0 +1,236 @@
+//! What this hub takes of an object that came by transfer. The root fixes every marking, so whatever would need a stricter one is removed.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use cresset_federation::{Arrived, Barred, Link, Origin};
+use cresset_interop::{Format, TransferScope};
+use cresset_policy::input::{Anchoring, OriginHub};
+use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, Situation};
+use cresset_protocol::ids::Country;
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+
+use super::{ForeignView, Source};
+use crate::catalog::Classification;
+use crate::publish::{PublishError, Publisher};
+
+/// Why nothing of an object is taken.
+pub(crate) enum Refusal {
+    /// It says nothing about the views that came before.
+    Unusable(String),
+    /// This hub may not have the object as it is now, and so must not serve an earlier state of it.
+    Forbidden(String),
+}
+
+fn unusable(cause: impl ToString) -> Refusal {
+    Refusal::Unusable(cause.to_string())
+}
+
+fn forbidden(cause: impl ToString) -> Refusal {
+    Refusal::Forbidden(cause.to_string())
+}
+
+/// Decides on the objects of one file, under one state of the policy.
+pub(super) struct Sieve<'a> {
+    service: &'a Publisher,
+    source: &'a Source<'a>,
+    /// The partner's.
+    roster: Arc<VerifiedRoster>,
+    engine: Arc<Engine>,
+    own_country: Country,
+}
+
+/// Fields of one object, by the hash of their paths.
+#[derive(Default)]
+struct Fields {
+    hasher: RandomState,
+    paths: HashSet<u64>,
+}
+
+impl Fields {
+    fn has(&self, field: &Attribute) -> bool {
+        !self.paths.is_empty() && self.paths.contains(&self.hasher.hash_one(&field.path))
+    }
+}
+
+impl<'a> Sieve<'a> {
+    pub(super) fn new(service: &'a Publisher, source: &'a Source<'a>) -> Result<Self, PublishError> {
+        let snapshot = service.membership.snapshot();
+        let own_country = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?.country;
+        let engine = service.policy.for_release(&snapshot)?;
+        Ok(Self { service, source, roster: source.chain.effective(), engine, own_country })
+    }
+
+    pub(super) fn sift(&self, arrived: Arrived) -> Result<ForeignView, Refusal> {
+        let (service, proof) = (self.service, arrived.origin_proof());
+        let Arrived { share, view, origin, barred, .. } = arrived;
+        // No unit of a view that verifies is stricter than its share.
+        match barred.or_else(|| self.source.partner.bars(&share.marking, service.log.now())) {
+            Some(barred @ (Barred::AboveCeiling { .. } | Barred::NamesMembers)) => return Err(forbidden(barred)),
+            Some(barred) => return Err(unusable(barred)),
+            None => {}
+        }
+        let format = self.format(&share.media_type)?;
+        let whole = ForeignView::read(service, &proof.attach(share).map_err(unusable)?, view).map_err(unusable)?;
+        let object = whole.object(service).map_err(unusable)?;
+        if self.is_bridge() && object.kind != ObjectKind::Intelligence {
+            return Err(forbidden("telemetry and notifications of victims never cross a bridge"));
+        }
+        let admitted = self.admitted_units(format, &object, &origin)?;
+        let found = self.detect(format, &object)?;
+        let rest = self.rest(whole, &object, &admitted, &found)?;
+        format.check(&rest.view).map_err(|error| forbidden(format!("it makes no document: {error}")))?;
+        Ok(rest)
+    }
+
+    fn is_bridge(&self) -> bool {
+        self.source.partner.link == Link::Bridge
+    }
+
+    fn format(&self, media_type: &str) -> Result<&dyn Format, Refusal> {
+        let name = media_type.escape_debug();
+        let format = self.service.catalog.formats.get(media_type);
+        let format = format.map_err(|_| unusable(format!("this version does not know `{name}`")))?;
+        match format.transfer_scope() {
+            TransferScope::Anywhere => Ok(format),
+            TransferScope::AirGaps if !self.is_bridge() => Ok(format),
+            _ => Err(unusable(format!("`{name}` never crosses this {}", self.source.partner.link))),
+        }
+    }
+
+    /// Whether this hub may have each unit. Without the container it has nothing.
+    fn admitted_units(&self, format: &dyn Format, object: &CtiObject, origin: &Origin) -> Result<Vec<bool>, Refusal> {
+        let hub = self.roster.hub(&origin.hub).ok_or_else(|| unusable("the partner's roster lacks its origin"))?;
+        let principal = HubPrincipal {
+            hub: hub.id,
+            country: hub.country,
+            jurisdiction: hub.jurisdiction,
+            status: hub.status,
+            roles: hub.roles.clone(),
+            groups: BTreeSet::new(),
+            named: false,
+            pq: hub.pq,
+            refused_by: BTreeSet::new(),
+        };
+        let situation = Situation {
+            owner: true,
+            own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),
+            object: ObjectFacts {
+                kind: object.kind,
+                origin: Some(OriginHub { hub: hub.id, country: hub.country }),
+                logged: Some(origin.time),
+                anchoring: Some(Anchoring::Signed),
+            },
+            ..Situation::new(self.service.log.now(), self.own_country)
+        };
+        let Classification { classes, container, by_unit } =
+            Classification::of(&object.units, format.schema()).ok_or_else(|| unusable("it has no container"))?;
+        let objections = Vec::from_iter(classes.into_iter().map(|class| self.objection(class, &principal, &situation)));
+        if let Some(Some(objection)) = objections.get(container) {
+            return Err(forbidden(objection));
+        }
+        Ok(by_unit.into_iter().map(|class| matches!(objections.get(class), Some(None))).collect())
+    }
+
+    /// Why units of a class are not taken. A rule that asks for review refuses too: there is no envelope to hold.
+    fn objection(&self, mut class: MarkingClass, origin: &HubPrincipal, situation: &Situation) -> Option<String> {
+        let mut situation = situation.clone();
+        if self.is_bridge() {
+            if class.identifier_role != IdentifierRole::Attacker || class.held.is_some() {
+                return Some("only identifiers of attackers cross a bridge".to_owned());
+            }
+            if class.releasable_to_hubs.is_some() {
+                return Some(Barred::NamesMembers.to_string());
+            }
+        } else {
+            // The sender's groups count as ours. It has the unit, so it is in them, or is the organisation that the unit is limited to.
+            class.groups.take_if(|groups| groups.is_empty());
+            situation.own_groups = class.groups.clone().unwrap_or_default();
+            if origin.hub == self.source.sender {
+                // These limit whom an owner releases to, and not the owner.
+                (class.releasable_to, class.releasable_to_hubs) = (None, None);
+            }
+        }
+        let decision = self.engine.decide(&DecisionInput::admit(class, origin.clone(), situation));
+        let rule = || decision.rules.first().map(|rule| format!("{}: {}", rule.id, rule.words));
+        (!decision.is_permit()).then(|| rule().unwrap_or_else(|| "no rule admits it".to_owned()))
+    }
+
+    /// The fields that this hub's detectors would mark more strictly.
+    fn detect(&self, format: &dyn Format, object: &CtiObject) -> Result<Fields, Refusal> {
+        let mut examined = object.clone();
+        self.service.detectors.examine_in(format.schema(), &mut examined).map_err(forbidden)?;
+        if examined.units == object.units {
+            return Ok(Fields::default());
+        }
+        let found = self.tightened(object, &examined)?;
+        if found.paths.is_empty() {
+            return Ok(found);
+        }
+        format.restrict_dependents(&mut examined).map_err(forbidden)?;
+        self.tightened(object, &examined)
+    }
+
+    fn tightened(&self, object: &CtiObject, examined: &CtiObject) -> Result<Fields, Refusal> {
+        let (hasher, mut stated, mut paths) = (RandomState::new(), HashMap::new(), HashSet::new());
+        for unit in object.units.iter() {
+            stated.extend(unit.attributes.iter().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
+        }
+        let role = Some(IdentifierRole::Unknown);
+        let guess = Handling { identifier_role: role, pap: Pap::Clear, ..Handling::new(Tlp::Clear) };
+        let guess = Marking::stated(guess).map_err(unusable)?;
+        for unit in examined.units.iter() {
+            // Behind an air gap, the own organisation has seen the same guess, and its answer may not be in the object.
+            let is_kept = |stated: &Marking| {
+                *stated == unit.marking || (!self.is_bridge() && stated.merge(&guess) == unit.marking)
+            };
+            let fields = unit.attributes.iter().map(|field| hasher.hash_one(&field.path));
+            paths.extend(fields.filter(|path| stated.get(path).is_some_and(|stated| !is_kept(stated))));
+        }
+        Ok(Fields { hasher, paths })
+    }
+
+    /// The view without the units that are not admitted, the fields that were found, and what is inside an element that goes.
+    fn rest(
+        &self,
+        whole: ForeignView,
+        object: &CtiObject,
+        admitted: &[bool],
+        found: &Fields,
+    ) -> Result<ForeignView, Refusal> {
+        let stays = |number: usize, unit: &Unit| {
+            admitted.get(number) == Some(&true)
+                && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !found.has(field)))
+        };
+        let mut gone = BTreeSet::new();
+        for (number, unit) in object.units.iter().enumerate() {
+            if matches!(unit.kind, UnitKind::Attribute | UnitKind::Object) && !stays(number, &unit) {
+                gone.extend(unit.uuid.map(|uuid| uuid.0));
+            }
+        }
+        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if gone.contains(uuid));
+        let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
+            None => stays(number, unit),
+            Some(field) => !found.has(field) && !field.path.iter().any(is_gone),
+        };
+        let cut = match whole.cut(&keep).map_err(|_| forbidden("nothing is left of it"))? {
+            Cow::Owned(payload) => Some(payload),
+            Cow::Borrowed(_) => None,
+        };
+        let rest = match cut {
+            Some(payload) => ForeignView::read(self.service, whole.view.share(), payload).map_err(unusable)?,
+            None => whole,
+        };
+        // Lists and retention go by the share, which must not tell of a unit that is gone.
+        let strictest = rest.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
+        let share = rest.share(strictest.ok_or_else(|| forbidden("nothing is left of it"))?);
+        match share == *rest.view.share() {
+            true => Ok(rest),
+            false => ForeignView::read(self.service, &share, rest.payload).map_err(unusable),
+        }
+    }
+}

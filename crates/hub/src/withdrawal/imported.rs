@@ -1,0 +1,84 @@
+//! Withdrawals of objects that came by transfer.
+//!
+//! The sender withdraws what its policy only hides, and may send the same version again. So unlike any other, such a version can follow
+//! its own withdrawal. The withdrawn copy is then dropped: it no longer decides what is served, and its case goes on.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::withdrawal::Update;
+use cresset_provenance::{Store, StoreError};
+
+use super::follow::followed;
+use super::{Case, Class, Order, Withdrawals};
+use crate::catalog::ownership::{own_versions, versions_taken};
+use crate::error::ServiceError;
+
+/// Whether a version may come back after a withdrawal of this class.
+const fn can_be_taken_back(class: Class) -> bool {
+    matches!(class, Class::Error | Class::SourceProtection)
+}
+
+fn order(uuid: &ObjectUuid, class: Class, reason: &str) -> Order {
+    Order { uuid: *uuid, class, reason: reason.to_owned(), by: "a transfer".to_owned() }
+}
+
+impl Withdrawals {
+    /// Withdraws the imported versions up to `last` because of what the partner has sent. Returns whether that was news.
+    pub(crate) fn withdraw_imported(
+        &self,
+        uuid: &ObjectUuid,
+        last: ObjectVersion,
+        class: Class,
+        reason: &str,
+    ) -> Result<bool, ServiceError> {
+        Ok(!self.withdraw_copies(&order(uuid, class, reason), last, can_be_taken_back(class))?.is_repeated)
+    }
+
+    /// Withdraws the views of earlier versions from the hubs that get nothing of a new one. An owner sends them an empty version
+    /// instead, which an importer cannot make.
+    pub(crate) fn withdraw_superseded(
+        &self,
+        uuid: &ObjectUuid,
+        version: ObjectVersion,
+        recipients: &BTreeSet<HubId>,
+    ) -> Result<(), ServiceError> {
+        let mut earlier = own_versions(&self.publisher.catalog, uuid)?;
+        earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
+        let mut views = self.publisher.catalog.views_of_all(&earlier)?;
+        views.retain(|view| !view.hubs.is_subset(recipients));
+        if views.is_empty() {
+            return Ok(());
+        }
+        let order = order(uuid, Class::Error, "a later version does not go to all who have this one");
+        self.withdraw_views(&order, &views, &[]).map(drop)
+    }
+}
+
+/// Drops the withdrawn copies that another hub's imported view replaces. Returns `false`, and changes nothing, while a withdrawal that
+/// precedes one of its views may not be applied yet. The caller holds the lock of ingest.
+pub(crate) fn make_way(store: &Store, new: &ObjectRecord) -> Result<bool, StoreError> {
+    let (new, origin) = (new.object, new.origin);
+    let mut others = versions_taken(store, &new.uuid)?;
+    others.retain(|record| record.origin == origin && record.object.version == new.version && record.object != new);
+    if others.is_empty() {
+        return Ok(true);
+    }
+    let in_log = others.iter().filter(|record| record.object.log == new.log).map(|record| record.object.index);
+    if followed(store, &new.log)? < in_log.fold(new.index, Ord::max).0 {
+        return Ok(false);
+    }
+    let mut update = Update::default();
+    for old in others.iter().filter(|record| record.standing == ObjectStatus::Withdrawn).map(|record| record.object) {
+        // Without a case, this hub destroyed the copy for reasons of its own.
+        let case = Case::get(store, &old.log, old.index)?;
+        if case.is_some_and(|case| can_be_taken_back(case.class.0)) && (old.log != new.log || old.index < new.index) {
+            update.standings.push((old, ObjectStatus::Dropped));
+        }
+    }
+    if !update.standings.is_empty() {
+        store.update(update)?;
+    }
+    Ok(true)
+}
