@@ -1,5 +1,6 @@
 //! Reading one stored object with its proof.
 
+use cresset_hub::catalog::Transferred;
 use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 use cresset_interop::Formats;
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,9 @@ pub struct ObjectAnswer {
     /// Its inputs: all of an own object, and of another hub's those that it names to this hub.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub derived_from: Vec<ObjectInput>,
+    /// Where it comes from, if it came by transfer. The summary then names the hub that imported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transferred: Option<Transferred>,
 }
 
 /// A version that an object is derived from.

@@ -54,11 +54,12 @@ pub struct AllowRequest {
 }
 
 /// The places that a withdrawal does not reach, or from which no receipt comes.
-pub const UNSEEN_CHANNELS: [&str; 4] = [
+pub const UNSEEN_CHANNELS: [&str; 5] = [
     "downloads, exports and block lists that accounts of any hub already have",
     "MISP servers and other tools behind a hub: they are told, and give no receipt",
     "what people have read, copied or forwarded",
     "backups of a hub, until its next backup replaces their keys",
+    "other consortia and isolated networks: a transfer passes the withdrawal on, and no receipt comes back",
 ];
 
 /// `POST /v1/withdraw`.

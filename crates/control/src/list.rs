@@ -11,7 +11,7 @@ use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
-use cresset_interop::{Category, category, short_name};
+use cresset_interop::{Category, short_name};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -145,7 +145,7 @@ impl ObjectList {
         let record = &change.record;
         let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
         let is_stored = change.kind == ChangeKind::Stored;
-        let is_wanted = filter.accepts(record, &self.catalog.me)
+        let is_wanted = filter.accepts(record, &self.catalog)
             // Label and tags go with an erased object: whoever follows a list hears of every removal that may concern it.
             && (!is_stored || filter.tlps.as_ref().is_none_or(|tlps| tlp.is_some_and(|tlp| tlps.contains(&tlp))));
         if !is_wanted {
@@ -181,7 +181,7 @@ impl ObjectList {
             cursor: self.catalog.encode_cursor(change.cursor)?,
             uuid: record.object.uuid.hyphenated(),
             version: record.object.version.0,
-            own: record.origin == self.catalog.me,
+            own: record.origin == self.catalog.me && !self.catalog.is_imported(&record.object.uuid)?,
             country: origin.map(|hub| hub.country.to_string()).unwrap_or_default(),
             domain: origin.map(|hub| hub.domain.clone()).unwrap_or_default(),
             tlp: tlp.map(|tlp| tlp.to_string()).unwrap_or_default(),
@@ -268,17 +268,20 @@ impl ObjectList {
 
 impl Filter {
     /// Time, origin and format: what a record keeps when it is erased.
-    fn accepts(&self, record: &ObjectRecord, me: &HubId) -> bool {
+    fn accepts(&self, record: &ObjectRecord, catalog: &Catalog) -> bool {
         let is_from = |origins: &Origins| match origins {
             Origins::Only(hubs) => hubs.contains(&record.origin),
-            Origins::Others => record.origin != *me,
+            Origins::Others => record.origin != catalog.me,
         };
         record.stored.0 >= self.since
             && self.origins.as_ref().is_none_or(is_from)
             && match &self.media_type {
                 Some(media_type) => record.format.eq_ignore_ascii_case(media_type),
                 // Every hub answers an alert twice, which would bury everything else.
-                None => record.format != MESSAGE_MEDIA_TYPE && category(&record.format) != Category::Internal,
+                None => {
+                    record.format != MESSAGE_MEDIA_TYPE
+                        && catalog.formats.category(&record.format) != Category::Internal
+                }
             }
     }
 }

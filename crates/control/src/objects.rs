@@ -68,6 +68,11 @@ impl Objects {
             anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
             derived_from: inputs.collect(),
+            transferred: self.catalog.transferred(
+                &self.log.membership.snapshot().roster,
+                &record.origin,
+                view.share(),
+            )?,
         })
     }
 

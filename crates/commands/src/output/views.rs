@@ -22,7 +22,8 @@ pub fn object(answer: &ObjectAnswer) -> String {
     let summary = &answer.summary;
     let mut facts = Table::new(0);
     facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
-    facts.row(["from", &format!("{} ({})", summary.country, summary.origin)]);
+    let publisher = || format!("{} ({})", summary.country, summary.origin);
+    facts.row(["from", &answer.transferred.as_ref().map_or_else(publisher, ToString::to_string)]);
     facts.row(["format", &summary.media_type]);
     let file = answer.file();
     if let Some(title) = file.as_ref().and(answer.native.get("title").and_then(serde_json::Value::as_str)) {

@@ -57,7 +57,10 @@ struct Details {
     creator: String,
     origin: String,
     stored: UnixSeconds,
+    /// Whether this hub published it, and so can withdraw it.
     is_local: bool,
+    /// Whether it came by transfer.
+    is_imported: bool,
     /// The origin of its log and its index there, unless that would name an anonymous publisher.
     leaf: Option<(String, u64)>,
     anchoring: (Tone, String),
@@ -155,6 +158,7 @@ impl Details {
         let media_type = shown.view().share().media_type.as_str();
         let (kind, what) = Kind::of(media_type);
         let content = Content::new(viewer, reader, shown, &request.fields, request.as_parts, request.opens_red)?;
+        let transferred = reader.transferred(shown)?;
         Ok(Self {
             title: units::heading(context, shown),
             what,
@@ -165,9 +169,10 @@ impl Details {
             content,
             date: shortened(&of_object(schema, all, FieldRoles::DATE).unwrap_or_default(), DATE_CHARS_MAX),
             creator: source_name(schema, all),
-            origin: origin(&context.hub, handle, grant),
+            origin: transferred.map_or_else(|| origin(&context.hub, handle, grant), |from| from.to_string()),
             stored: handle.stored,
             is_local: handle.origin == context.hub.id(),
+            is_imported: shown.view().share().origin_proof.is_some(),
             leaf: log.map(|log| (log.origin.to_string(), handle.object.index.0)),
             anchoring: anchoring(context.access.anchoring(handle)?),
             versions,
