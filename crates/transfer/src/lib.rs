@@ -5,4 +5,11 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+mod config;
 pub mod export;
+pub mod import;
+mod key;
+mod service;
+
+pub use config::{ImportConfig, ImportConfigError, check_imports};
+pub use service::{PartnerStatus, TransferStatus, Transfers};

@@ -71,7 +71,8 @@ impl ExportConfig {
         }
     }
 
-    pub(super) fn key(&self) -> Result<ReceiverKey, Problem> {
+    /// Reads the receiver's key.
+    pub fn key(&self) -> Result<ReceiverKey, Problem> {
         let invalid = |cause: String| {
             let message = format!("`key_file` `{}`: {cause}", self.key_file.display());
             Problem::hinted(message, "use the file that `cresset transfer key --out` writes at the receiver")

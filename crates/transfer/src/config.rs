@@ -1,0 +1,78 @@
+//! The `[[transfer_in]]` sections of the configuration.
+
+use std::path::PathBuf;
+
+use cresset_protocol::membership::syntax::is_role;
+use serde::Deserialize;
+use thiserror::Error;
+
+/// A partner whose files this hub imports.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ImportConfig {
+    /// The partner's name in the roster.
+    pub partner: String,
+    /// Where its files arrive.
+    pub directory: PathBuf,
+    /// Name or id of the sharing group that gets TLP:AMBER. Without one, that stays at this hub.
+    pub amber_to: Option<String>,
+    /// Seconds without a file after which operators are warned; 0 for never.
+    #[serde(default = "warn_after", deserialize_with = "cresset_hub::duration::deserialize")]
+    pub warn_after: u64,
+}
+
+/// Three times the longest pause between a sender's files.
+const fn warn_after() -> u64 {
+    1_800
+}
+
+/// A section that cannot be used.
+#[derive(Debug, Error)]
+#[error("[[transfer_in]] `{partner}`: {problem}")]
+pub struct ImportConfigError {
+    partner: String,
+    problem: &'static str,
+}
+
+/// Checks the sections against each other, and against the directories that this hub writes files to. Nothing is read.
+pub fn check_imports<'a>(
+    imports: &'a [ImportConfig],
+    outgoing: impl IntoIterator<Item = &'a PathBuf>,
+) -> Result<(), ImportConfigError> {
+    let (mut partners, mut directories) = (Vec::new(), Vec::from_iter(outgoing));
+    for ImportConfig { partner, directory, .. } in imports {
+        let problems = [
+            (!is_role(partner), "`partner` takes the name in the roster: lower-case letters, digits and inner hyphens"),
+            (partners.contains(&partner), "another [[transfer_in]] has this partner"),
+            // Each would set the other's files aside.
+            (directories.contains(&directory), "another transfer uses its `directory`"),
+        ];
+        if let Some((_, problem)) = problems.into_iter().find(|(applies, _)| *applies) {
+            return Err(ImportConfigError { partner: partner.clone(), problem });
+        }
+        partners.push(partner);
+        directories.push(directory);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_transfer_has_a_partner_and_a_directory_of_its_own() {
+        let check = |sections: &[(&str, &str)]| {
+            let section = |(partner, directory): &(&str, &str)| {
+                serde_json::from_value(serde_json::json!({ "partner": partner, "directory": directory })).unwrap()
+            };
+            let (imports, outgoing): (Vec<ImportConfig>, _) = (sections.iter().map(section).collect(), "/out".into());
+            check_imports(&imports, [&outgoing]).err().map(|error| error.to_string()).unwrap_or_default()
+        };
+        assert_eq!(check(&[("north", "/in/north"), ("south", "/in/south")]), "");
+        assert!(check(&[("North", "/in")]).contains("`North`: `partner` takes"));
+        assert!(check(&[("north", "/a"), ("north", "/b")]).contains("has this partner"));
+        assert!(check(&[("north", "/a"), ("south", "/a/")]).contains("`south`: another transfer uses"));
+        assert!(check(&[("north", "/out/.")]).contains("another transfer uses"));
+    }
+}

@@ -1,0 +1,169 @@
+//! Carries out a verified file.
+//!
+//! First the file's number is stored as missing, with what the file says about each object. Then the hub withdraws and publishes, which
+//! can be repeated. Only then does the number count as imported. A crash or a refusal in between so leaves a file that is applied
+//! again, or a gap that a resend fills, and no older file can undo what was done.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use cresset_federation::{Barred, Partner, Transfer, Withdrawal};
+use cresset_gateway::HubInfo;
+use cresset_hub::error::ServiceError;
+use cresset_hub::imports::{ImportOutcome, Imports, Source};
+use cresset_protocol::ids::{GroupId, ObjectUuid};
+
+use super::history::{History, Place};
+use super::numbers::Numbering;
+use super::state::{Changes, Rows, State, history_name, push_newest};
+use super::status::Skipped;
+
+/// Rows of withdrawals that are read ahead at once.
+const CHUNK: usize = 1_024;
+/// Skipped objects that the status names. The service log has all.
+const SKIPPED_MAX: usize = 100;
+
+pub(super) struct Importer<'a> {
+    pub(super) hub: &'a HubInfo,
+    pub(super) imports: &'a Imports,
+    pub(super) partner: &'a Partner,
+    pub(super) amber_to: Option<&'a str>,
+    pub(super) rows: &'a Rows,
+}
+
+impl Importer<'_> {
+    /// After an error the file is still needed. Its withdrawals do not wait for its objects.
+    pub(super) fn apply(&self, mut file: Transfer) -> Result<(), ServiceError> {
+        let (mut state, number) = (self.rows.state()?, file.number);
+        let sender = state.senders.entry(file.sender.hub.to_string()).or_default();
+        sender.domain.clone_from(&file.sender.domain);
+        let is_needed = sender.numbering.admit(number, file.time.0);
+        let histories = if is_needed { self.drop_overtaken(&mut file, &sender.numbering)? } else { BTreeMap::new() };
+        let chain = file.chain_changed.then_some(&file.chain);
+        self.rows.write(&state, Changes { heads: Some(&file.heads), chain, histories })?;
+        if !is_needed {
+            return Ok(());
+        }
+
+        // These objects can cross once the officers have acted, so a resend has to be asked for.
+        let is_temporary = |barred| matches!(barred, Barred::Ended | Barred::RosterExpired);
+        let is_complete = !file.objects.iter().any(|object| object.barred.is_some_and(is_temporary));
+        let done = self.withdraw(&file.withdrawals, &mut state).and_then(|()| self.publish(&mut file, &mut state));
+        if done.is_err() {
+            // The next try finds that part done, and would not count it.
+            return self.rows.write(&state, Changes::default()).and(done);
+        }
+
+        let numbering = &mut state.senders.entry(file.sender.hub.to_string()).or_default().numbering;
+        if is_complete {
+            numbering.fill(number..=number);
+        }
+        if let Some(fills) = file.fills {
+            numbering.fill(fills.first..=fills.last.min(number.saturating_sub(1)));
+        }
+        state.totals.files += 1;
+        state.last_imported = Some(self.hub.now().0);
+        self.rows.write(&state, Changes::default())
+    }
+
+    /// Leaves in the file what no later one has overtaken, and gives the histories that change.
+    fn drop_overtaken(
+        &self,
+        file: &mut Transfer,
+        numbering: &Numbering,
+    ) -> Result<BTreeMap<ObjectUuid, History>, ServiceError> {
+        let place = Place { sender: file.sender.hub, run: numbering.run, number: file.number, time: file.time.0 };
+        let mut changed = BTreeMap::new();
+        for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
+            let _ahead = self.rows.values.prefetch(withdrawals.iter().map(|one| history_name(&one.uuid)));
+            for withdrawal in withdrawals {
+                let add = |history: &mut History| history.add_withdrawal(place, withdrawal, numbering);
+                let last = self.change(&mut changed, withdrawal.uuid, add)?;
+                file.withdrawals.extend(last.map(|version| Withdrawal { version, ..*withdrawal }));
+            }
+        }
+        let _ahead = self.rows.values.prefetch(file.objects.iter().map(|object| history_name(&object.share.uuid)));
+        for object in std::mem::take(&mut file.objects) {
+            let add = |history: &mut History| history.add_view(place, object.share.version).then_some(());
+            if self.change(&mut changed, object.share.uuid, add)?.is_some() {
+                file.objects.push(object);
+            }
+        }
+        Ok(changed)
+    }
+
+    /// `change` gives `None` if it leaves the history as it is.
+    fn change<T>(
+        &self,
+        changed: &mut BTreeMap<ObjectUuid, History>,
+        uuid: ObjectUuid,
+        change: impl FnOnce(&mut History) -> Option<T>,
+    ) -> Result<Option<T>, ServiceError> {
+        Ok(match changed.entry(uuid) {
+            Entry::Occupied(known) => change(known.into_mut()),
+            Entry::Vacant(new) => {
+                let mut history = self.rows.history(&uuid)?;
+                let result = change(&mut history);
+                if result.is_some() {
+                    new.insert(history);
+                }
+                result
+            }
+        })
+    }
+
+    /// One that fails does not keep the others from being tried.
+    fn withdraw(&self, withdrawals: &[Withdrawal], state: &mut State) -> Result<(), ServiceError> {
+        let mut outcome = Ok(());
+        for Withdrawal { uuid, version, class } in withdrawals {
+            match self.imports.withdraw(&self.partner.consortium, uuid, *version, class.0) {
+                Ok(took_back) => state.totals.withdrawals += u64::from(took_back),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+
+    fn publish(&self, file: &mut Transfer, state: &mut State) -> Result<(), ServiceError> {
+        let objects = std::mem::take(&mut file.objects);
+        if objects.is_empty() {
+            return Ok(());
+        }
+        let amber_to = self.amber_to.map(|setting| self.group(setting)).transpose()?;
+        if objects.iter().any(|object| object.barred.is_none()) {
+            self.imports.announce(&file.chain)?;
+        }
+        let source = Source { partner: self.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
+        let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
+        let (mut skipped, mut later) = (Vec::new(), None);
+        for (uuid, outcome) in uuids.into_iter().zip(self.imports.import(&source, objects)?) {
+            match outcome {
+                ImportOutcome::Published | ImportOutcome::StaysHere => state.totals.objects += 1,
+                ImportOutcome::Unchanged | ImportOutcome::Older => {}
+                ImportOutcome::OtherOwner => skipped.push((uuid, "its UUID has another owner here".to_owned())),
+                ImportOutcome::Refused(cause) | ImportOutcome::Suppressed(cause) => skipped.push((uuid, cause)),
+                ImportOutcome::RetryLater(cause) => later = Some(cause),
+            }
+        }
+        if let Some(cause) = later {
+            return Err(ServiceError::not_yet(cause));
+        }
+        for (uuid, cause) in skipped {
+            let (partner, uuid) = (self.partner.name.as_str(), uuid.hyphenated());
+            tracing::warn!(partner, file = file.number, uuid, cause, "an object of a transfer is skipped");
+            state.totals.skipped += 1;
+            push_newest(&mut state.skipped, Skipped { uuid, file: file.number, cause }, SKIPPED_MAX);
+        }
+        Ok(())
+    }
+
+    fn group(&self, setting: &str) -> Result<GroupId, ServiceError> {
+        let (membership, id) = (self.hub.membership(), setting.parse::<GroupId>().ok());
+        let mut named = membership.groups.values().filter(|group| group.name == setting || Some(group.id) == id);
+        match (named.next(), named.next()) {
+            (Some(group), None) => Ok(group.id),
+            _ => Err(ServiceError::usage(format!("`amber_to` names no single sharing group of this hub: `{setting}`"))
+                .hint("set it to the name or id of one in [[transfer_in]], and reload the hub")),
+        }
+    }
+}

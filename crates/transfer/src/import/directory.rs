@@ -1,0 +1,165 @@
+//! The directory in which a partner's files arrive. Other programs write to it, so only regular files with our endings are touched.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+use cresset_federation::is_file_name;
+use cresset_protocol::diagnostic::Problem;
+use rustix::fs::{Mode, OFlags};
+
+/// Is added to the name of a refused file.
+pub(super) const SET_ASIDE: &str = ".set-aside";
+/// Is added to the name of a file that shows two histories. The hub never deletes such a file.
+pub(super) const EVIDENCE: &str = ".evidence";
+
+/// Files that are read between two listings.
+const BATCH: usize = 1_024;
+/// Files that wait for another try. Anybody who can write to the directory can make more.
+const WAITING_MAX: usize = 10_000;
+/// The longest pause between two tries of one file, in seconds.
+const PAUSE_MAX_S: u64 = 300;
+
+pub(super) struct Directory {
+    path: PathBuf,
+    waiting: BTreeMap<String, Waiting>,
+}
+
+/// Changes when a file is written to or replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Stamp([i128; 4]);
+
+impl Stamp {
+    fn of(file: &Metadata) -> Self {
+        Self([file.ino().into(), file.len().into(), file.mtime().into(), file.mtime_nsec().into()])
+    }
+}
+
+struct Waiting {
+    stamp: Stamp,
+    /// Since when it has had this stamp. Our clock counts: programs that move files keep their times.
+    since: u64,
+    due: u64,
+    /// `None` while it may simply be arriving.
+    problem: Option<Problem>,
+}
+
+#[derive(Default)]
+pub(super) struct Listing {
+    /// The first files to read now. Names sort by number.
+    pub(super) due: BTreeMap<String, Stamp>,
+    /// All transfer files.
+    pub(super) files: u64,
+    /// Those of the files set aside that are still there.
+    pub(super) set_aside: BTreeSet<String>,
+}
+
+impl Directory {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, waiting: BTreeMap::new() }
+    }
+
+    /// Lists the files, and deletes those that were set aside and are not to be kept.
+    pub(super) fn list(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<Listing> {
+        let (mut listing, mut before) = (Listing::default(), std::mem::take(&mut self.waiting));
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            // It follows no link, and fails for a file that is gone by now.
+            let (Ok(name), Ok(file)) = (entry.file_name().into_string(), entry.metadata()) else { continue };
+            if !file.is_file() {
+                continue;
+            }
+            if name.strip_suffix(SET_ASIDE).is_some_and(is_file_name) {
+                if is_kept(&name) {
+                    listing.set_aside.insert(name);
+                } else if let Err(error) = self.delete(&name) {
+                    tracing::debug!(file = name, %error, "cannot delete a transfer file that was set aside");
+                }
+            } else if is_file_name(&name) {
+                listing.files += 1;
+                let (stamp, mut is_due) = (Stamp::of(&file), true);
+                if let Some(mut waiting) = before.remove(&name) {
+                    if waiting.stamp != stamp || waiting.since > now {
+                        waiting = Waiting { stamp, since: now, due: now + 1, problem: None };
+                    }
+                    is_due = waiting.due <= now;
+                    self.waiting.insert(name.clone(), waiting);
+                }
+                listing.due.extend(is_due.then_some((name, stamp)));
+                if listing.due.len() > BATCH {
+                    listing.due.pop_last();
+                }
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Neither follows a link nor waits for a pipe that has taken the file's place since the listing.
+    pub(super) fn open(&self, name: &str) -> io::Result<File> {
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        Ok(rustix::fs::open(self.path.join(name), flags, Mode::empty())?.into())
+    }
+
+    pub(super) fn delete(&mut self, name: &str) -> io::Result<()> {
+        match fs::remove_file(self.path.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => self.waiting.remove(name),
+        };
+        Ok(())
+    }
+
+    pub(super) fn rename(&mut self, name: &str, to: &str) -> io::Result<()> {
+        fs::rename(self.path.join(name), self.path.join(to))?;
+        self.waiting.remove(name);
+        Ok(())
+    }
+
+    /// Leaves a file for a later try. `false` once it has not changed for `patience` seconds, or if too many wait.
+    pub(super) fn wait(&mut self, name: &str, stamp: Stamp, now: u64, patience: u64, problem: Option<Problem>) -> bool {
+        let since = match self.waiting.get(name) {
+            Some(waiting) => waiting.since,
+            None if self.waiting.len() < WAITING_MAX => now,
+            None => return false,
+        };
+        let waited = now.saturating_sub(since);
+        let left = patience.checked_sub(waited).filter(|left| *left > 0);
+        let due = now + waited.clamp(1, PAUSE_MAX_S).min(left.unwrap_or(PAUSE_MAX_S));
+        self.waiting.insert(name.to_owned(), Waiting { stamp, since, due, problem });
+        left.is_some()
+    }
+
+    /// Makes the files due that wait for something other than their own end.
+    pub(super) fn retry(&mut self) {
+        self.waiting.values_mut().filter(|waiting| waiting.problem.is_some()).for_each(|waiting| waiting.due = 0);
+    }
+
+    /// Those files, each with what it waits for.
+    pub(super) fn problems(&self) -> impl Iterator<Item = (&String, &Problem)> {
+        self.waiting.iter().filter_map(|(name, waiting)| Some((name, waiting.problem.as_ref()?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_regular_files_with_our_endings_are_touched() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let names = ["1.transfer", ".2.transfer", "3.transfer.part", "notes.set-aside", "4.transfer.set-aside"];
+        for name in names.into_iter().chain(["5.transfer.set-aside", "6.transfer.evidence"]) {
+            fs::write(path(name), "x").unwrap();
+        }
+        fs::create_dir(path("7.transfer")).unwrap();
+        std::os::unix::fs::symlink(path("notes.set-aside"), path("8.transfer")).unwrap();
+        let mut directory = Directory::new(folder.path().to_owned());
+        let listing = directory.list(0, |name| name.starts_with('4')).unwrap();
+        assert_eq!(Vec::from_iter(listing.due.into_keys()), ["1.transfer"]);
+        assert_eq!(Vec::from_iter(listing.set_aside), ["4.transfer.set-aside"]);
+        assert!(!path("5.transfer.set-aside").exists() && fs::read_dir(folder.path()).unwrap().count() == 8);
+        assert!(directory.open("8.transfer").is_err());
+    }
+}

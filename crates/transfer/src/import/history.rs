@@ -1,0 +1,139 @@
+//! What the files said last about one object, so that a late or repeated file cannot undo a newer one.
+
+use cresset_federation::Withdrawal;
+use cresset_protocol::ids::{HubId, ObjectVersion};
+use cresset_protocol::log::private::WithdrawCode;
+use minicbor::{Decode, Encode};
+
+use super::numbers::Numbering;
+
+/// Withdrawals of one object that are remembered: two of each class.
+const WITHDRAWALS_MAX: usize = 8;
+
+/// The place of a file among those of a partner.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(super) struct Place {
+    #[n(0)]
+    pub(super) sender: HubId,
+    #[n(1)]
+    pub(super) run: u32,
+    #[n(2)]
+    pub(super) number: u64,
+    #[n(3)]
+    pub(super) time: u64,
+}
+
+impl Place {
+    /// Each hub of a partner numbers its own files, so only the time compares those of two.
+    fn is_after(&self, other: &Self) -> bool {
+        match self.sender == other.sender {
+            true => (self.run, self.number) > (other.run, other.number),
+            false => self.time > other.time,
+        }
+    }
+
+    /// Whether this file and all up to a later one were imported.
+    fn is_complete_until(&self, later: &Self, numbering: &Numbering) -> bool {
+        let is_same_run = (self.sender, self.run) == (later.sender, later.run);
+        is_same_run && self.number < later.number && !numbering.lacks(self.number..=later.number - 1)
+    }
+}
+
+/// The newest view of an object, and its withdrawals. It holds no content.
+#[derive(Debug, Default, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct History {
+    #[n(0)]
+    view: Option<(Place, ObjectVersion)>,
+    #[n(1)]
+    withdrawals: Vec<(Place, ObjectVersion, WithdrawCode)>,
+}
+
+impl History {
+    /// Notes a view; `false` if a later file has overtaken it.
+    pub(super) fn add_view(&mut self, place: Place, version: ObjectVersion) -> bool {
+        let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&place) && version <= *last);
+        let is_newest = !is_withdrawn && !self.view.is_some_and(|(at, _)| at.is_after(&place));
+        if is_newest {
+            self.view = Some((place, version));
+        }
+        is_newest
+    }
+
+    /// Notes a withdrawal, and gives the highest version to withdraw now. `None` if there is nothing to do and nothing to store, as
+    /// for nearly all of those that each file repeats.
+    pub(super) fn add_withdrawal(
+        &mut self,
+        place: Place,
+        withdrawal: &Withdrawal,
+        numbering: &Numbering,
+    ) -> Option<ObjectVersion> {
+        let Withdrawal { version: last, class, .. } = *withdrawal;
+        let covered = self.view.filter(|(_, version)| *version <= last);
+        let is_done = self.withdrawals.iter().any(|(at, version, code)| {
+            let was_sent_again = covered.is_some_and(|(view, _)| !at.is_after(&view));
+            (*version, *code) == (last, class) && !was_sent_again && at.is_complete_until(&place, numbering)
+        });
+        if is_done {
+            return None;
+        }
+        let last = match covered.filter(|(view, _)| view.is_after(&place)) {
+            Some((_, sent_again)) => ObjectVersion(sent_again.0.checked_sub(1)?),
+            None => last,
+        };
+        self.withdrawals.retain(|(at, version, code)| at.is_after(&place) || *version > last || *code != class);
+        self.withdrawals.push((place, last, class));
+        self.withdrawals.sort_by_key(|(_, version, _)| std::cmp::Reverse(*version));
+        self.withdrawals.truncate(WITHDRAWALS_MAX);
+        Some(last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_hub::withdrawal::Class;
+    use cresset_protocol::ids::ObjectUuid;
+
+    use super::*;
+
+    fn file(number: u64) -> Place {
+        Place { sender: HubId([1; 16]), run: 0, number, time: 0 }
+    }
+
+    fn withdraw(history: &mut History, number: u64, version: u64, gaps: &[(u64, u64)]) -> Option<u64> {
+        let withdrawal = Withdrawal::new(ObjectUuid([2; 16]), ObjectVersion(version), Class::Error);
+        let mut numbering = Numbering::default();
+        numbering.gaps = gaps.to_vec();
+        history.add_withdrawal(file(number), &withdrawal, &numbering).map(|last| last.0)
+    }
+
+    #[test]
+    fn a_withdrawal_that_comes_first_keeps_out_its_versions_only() {
+        let mut history = History::default();
+        assert_eq!(withdraw(&mut history, 6, 1, &[(1, 6)]), Some(1));
+        assert!(!history.add_view(file(2), ObjectVersion(1)));
+        assert!(history.add_view(file(5), ObjectVersion(2)));
+        assert!(!history.add_view(file(4), ObjectVersion(2)));
+        assert!(history.add_view(file(5), ObjectVersion(2)), "a file is repeated after a crash");
+    }
+
+    #[test]
+    fn a_late_withdrawal_spares_what_was_sent_again() {
+        let mut history = History::default();
+        assert!(history.add_view(file(5), ObjectVersion(3)));
+        assert_eq!(withdraw(&mut history, 4, 3, &[(4, 4)]), Some(2));
+        assert_eq!(withdraw(&mut history, 6, 3, &[(6, 6)]), Some(3));
+    }
+
+    #[test]
+    fn a_repeated_withdrawal_counts_only_after_a_gap_or_a_view() {
+        let mut history = History::default();
+        assert_eq!(withdraw(&mut history, 2, 1, &[(2, 2)]), Some(1));
+        assert_eq!(withdraw(&mut history, 2, 1, &[(2, 2)]), Some(1), "a file is repeated after a crash");
+        assert_eq!(withdraw(&mut history, 3, 1, &[(3, 3)]), None);
+        assert_eq!(withdraw(&mut history, 5, 1, &[(4, 5)]), Some(1));
+        assert!(!history.add_view(file(4), ObjectVersion(1)));
+        assert!(history.add_view(file(6), ObjectVersion(1)));
+        assert_eq!(withdraw(&mut history, 7, 1, &[(7, 7)]), Some(1));
+    }
+}

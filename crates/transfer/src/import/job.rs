@@ -1,0 +1,296 @@
+//! Polls the directory of one `[[transfer_in]]`, and decides what becomes of each file.
+
+use std::io::{self, BufReader};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_federation::{Cause, FileError, Known, Partner, Partners, ReceiverKeyPair, RememberingVerifier, verify};
+use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
+use cresset_gateway::storage::Storage;
+use cresset_gateway::{Direction, GatewayContext, HubInfo};
+use cresset_hub::error::ServiceError;
+use cresset_hub::imports::Imports;
+use cresset_hub::log::LocalLog;
+use cresset_hub::startup::Services;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::ids::{RosterVersion, UnixSeconds};
+use cresset_protocol::membership::RosterChain;
+use parking_lot::Mutex;
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use super::KIND;
+use super::apply::Importer;
+use super::directory::{Directory, EVIDENCE, SET_ASIDE, Stamp};
+use super::numbers::Numbering;
+use super::state::{Changes, Rows, SenderState, State, push_newest};
+use super::status::{Fork, ImportStatus, Missing, Refusal, Resumed};
+use crate::config::ImportConfig;
+use crate::key::TransferKey;
+
+/// Seconds between two listings.
+const POLL_S: u64 = 1;
+/// The longest pause while the directory or the roster's entry is missing.
+const RETRY_MAX_S: u64 = 5;
+/// How long a file that does not verify must stay unchanged before it is refused. Some programs make a file at full length, and then
+/// fill it.
+const SETTLE_S: u64 = 10;
+/// The same for a file that ends too soon. A slow link can stall for minutes.
+const GROW_S: u64 = 600;
+/// How long a file waits for something else, and how long one that was set aside is kept: its content may have been withdrawn.
+const KEEP_S: u64 = 72 * 3_600;
+/// Files that are kept set aside.
+const SET_ASIDE_MAX: usize = 100;
+/// Forks that are remembered, and waiting files that the status names.
+const LISTED_MAX: usize = 20;
+
+/// One incoming transfer.
+pub(crate) struct Job {
+    pub(crate) config: ImportConfig,
+    pub(crate) handle: Handle,
+    hub: HubInfo,
+    log: Arc<LocalLog>,
+    imports: Arc<Imports>,
+    storage: Storage,
+    key: Arc<TransferKey>,
+    verifier: RememberingVerifier,
+    started: UnixSeconds,
+    /// Held while files are imported, and by an operator's order.
+    work: Mutex<Work>,
+    /// As of the last file or listing, so that nobody waits for an import.
+    status: Mutex<ImportStatus>,
+}
+
+struct Work {
+    directory: Directory,
+    /// The partner's roster chain, as it is stored.
+    chain: Option<RosterChain>,
+    /// Our roster's version and the emergency stop. Files that wait are tried again when either changes.
+    terms: (RosterVersion, bool),
+}
+
+/// The scheduled polls of one directory.
+pub(crate) struct Polls {
+    pub(crate) job: Arc<Job>,
+    pub(crate) stop: CancellationToken,
+}
+
+impl Connector for Polls {
+    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+        Ok(block_in_place(|| self.job.poll(&self.stop))?)
+    }
+}
+
+impl Job {
+    pub(crate) fn new(context: &GatewayContext, hub: &Services, key: &Arc<TransferKey>, config: &ImportConfig) -> Self {
+        let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let work = Work { directory: Directory::new(config.directory.clone()), chain: None, terms: Default::default() };
+        Self {
+            config: config.clone(),
+            handle: Handle::new(&context.hub, KIND, &config.partner, Direction::Pull, schedule),
+            hub: context.hub.clone(),
+            log: hub.log.clone(),
+            imports: hub.imports.clone(),
+            storage: context.storage.clone(),
+            key: key.clone(),
+            verifier: RememberingVerifier::default(),
+            started: context.hub.now(),
+            work: Mutex::new(work),
+            status: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn status(&self) -> ImportStatus {
+        let directory = self.config.directory.display().to_string();
+        ImportStatus { target: self.handle.status(), directory, ..self.status.lock().clone() }
+    }
+
+    /// Imports the files that are due. It blocks.
+    pub(super) fn poll(&self, stop: &CancellationToken) -> Result<Progress, ServiceError> {
+        let mut guard = self.work.lock();
+        let (work, partner) = (&mut *guard, self.partner()?);
+        let rows = Rows::new(&self.storage, partner.consortium);
+        let (mut state, now, membership) = (rows.state()?, self.hub.now().0, self.hub.membership());
+        self.report(&state, work);
+        let terms = (membership.roster.version(), membership.stopped.is_some());
+        if std::mem::replace(&mut work.terms, terms) != terms {
+            work.directory.retry();
+        }
+
+        let is_fresh = |refusal: &Refusal| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
+        let is_kept = |name: &str| state.set_aside.iter().any(|refusal| refusal.file == name && is_fresh(refusal));
+        let listing = work.directory.list(now, is_kept).map_err(|error| self.unusable(&error))?;
+        self.handle.set_backlog(listing.files);
+        if listing.set_aside.len() != state.set_aside.len() {
+            state.set_aside.retain(|refusal| listing.set_aside.contains(&refusal.file));
+            rows.write(&state, Changes::default())?;
+        }
+        self.report(&state, work);
+        self.check_not_stopped(&state)?;
+        if listing.due.is_empty() {
+            return self.key.check().map(|()| Progress::Idle);
+        }
+
+        let (key, mut backlog) = (self.key.get()?, listing.files);
+        for (name, stamp) in listing.due {
+            if stop.is_cancelled() {
+                return Ok(Progress::Postponed(Duration::from_secs(POLL_S)));
+            }
+            // Officers may have changed the entry during a long import.
+            if self.partner()? != partner {
+                return Ok(Progress::More);
+            }
+            let is_gone = self.take(work, &rows, &partner, &key, (&name, stamp))?;
+            backlog -= u64::from(is_gone);
+            self.handle.set_backlog(backlog);
+            let state = rows.state()?;
+            self.report(&state, work);
+            self.check_not_stopped(&state)?;
+        }
+        Ok(if backlog < listing.files { Progress::More } else { Progress::Idle })
+    }
+
+    /// Lets the import go on after a fork: the next checkpoint of that log is believed. It blocks.
+    pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
+        let (work, rows) = (self.work.lock(), Rows::new(&self.storage, self.partner()?.consortium));
+        let (mut state, mut heads) = (rows.state()?, rows.heads()?);
+        let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
+            return Err(ServiceError::usage(format!("the import from `{}` is not stopped", self.config.partner)));
+        };
+        heads.forget(&fork.log.parse().map_err(ServiceError::integrity)?);
+        fork.resumed = Some(Resumed { user, time: self.hub.now().0, reason: reason.to_owned() });
+        rows.write(&state, Changes { heads: Some(&heads), ..Changes::default() })?;
+        tracing::warn!(partner = self.config.partner, user, reason, "an operator resumed an import after a fork");
+        self.report(&state, &work);
+        self.handle.wake();
+        Ok(())
+    }
+
+    fn partner(&self) -> Result<Partner, ServiceError> {
+        Partners::entry_for(&self.log.membership.chain(), &self.config.partner, &self.hub.id()).map_err(|error| {
+            ServiceError::usage(error).hint("officers list a partner with `cresset-pki roster next --partner`")
+        })
+    }
+
+    /// Tries one file, and says whether it has left the backlog.
+    fn take(
+        &self,
+        work: &mut Work,
+        rows: &Rows,
+        partner: &Partner,
+        key: &ReceiverKeyPair,
+        (name, stamp): (&str, Stamp),
+    ) -> Result<bool, ServiceError> {
+        if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != rows.partner) {
+            work.chain = rows.chain()?;
+        }
+        let (heads, now) = (rows.heads()?, self.hub.now());
+        let known = Known { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
+        let opened = work.directory.open(name).map_err(FileError::Unreadable);
+        let (problem, patience) = match opened.and_then(|file| verify(BufReader::new(file), key, &known)) {
+            Ok(file) => {
+                if file.chain_changed {
+                    work.chain = None;
+                    work.directory.retry();
+                }
+                let amber_to = self.config.amber_to.as_deref();
+                let applied = Importer { hub: &self.hub, imports: &self.imports, partner, amber_to, rows }.apply(file);
+                match applied.and_then(|()| work.directory.delete(name).map_err(|error| self.unusable(&error))) {
+                    Ok(()) => return Ok(true),
+                    Err(error) => (error.problem(), KEEP_S),
+                }
+            }
+            Err(FileError::TwoHistories { log, origin, size }) => {
+                let known = heads.all().iter().find(|head| head.log == log);
+                let root = known.map(|head| head.root.to_string()).unwrap_or_default();
+                let (log, file) = (log.to_string(), format!("{name}{EVIDENCE}"));
+                let fork = Fork { origin, log, size: size.0, root, file: file.clone(), time: now.0, resumed: None };
+                return self
+                    .put_away(work, rows, (name, &file), |state| push_newest(&mut state.forks, fork, LISTED_MAX));
+            }
+            // Its number is not known before it is verified, so the gap does not show yet.
+            Err(error @ FileError::MissingRoster(_)) => {
+                let from = rows.state()?.newest().map_or(1, Numbering::first_needed);
+                (Problem::hinted(error, format!("ask the sender's operator to run `{}`", self.resend(from))), KEEP_S)
+            }
+            Err(error) => match error.cause() {
+                Cause::Incomplete => (error.problem(), GROW_S),
+                Cause::Unreadable | Cause::MissingRoster => (error.problem(), KEEP_S),
+                _ => (error.problem(), SETTLE_S),
+            },
+        };
+        if work.directory.wait(name, stamp, now.0, patience, (patience == KEEP_S).then(|| problem.clone())) {
+            return Ok(false);
+        }
+        let (partner, file) = (partner.name.as_str(), format!("{name}{SET_ASIDE}"));
+        tracing::warn!(partner, file = name, cause = problem.message, "a transfer file is set aside");
+        let refusal = Refusal { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
+        self.put_away(work, rows, (name, &file), |state| {
+            state.set_aside.retain(|earlier| earlier.file != file);
+            push_newest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
+        })
+    }
+
+    /// Stores why, and then renames a file. After a crash in between, the file is judged again.
+    fn put_away(
+        &self,
+        work: &mut Work,
+        rows: &Rows,
+        (name, to): (&str, &str),
+        note: impl FnOnce(&mut State),
+    ) -> Result<bool, ServiceError> {
+        let mut state = rows.state()?;
+        note(&mut state);
+        rows.write(&state, Changes::default())?;
+        // One file that cannot be renamed must not hold up the others.
+        let renamed = work.directory.rename(name, to);
+        Ok(renamed.inspect_err(|error| tracing::warn!(file = name, %error, "cannot rename a transfer file")).is_ok())
+    }
+
+    fn check_not_stopped(&self, state: &State) -> Result<(), ServiceError> {
+        let Some(fork) = state.forks.last().filter(|fork| fork.resumed.is_none()) else { return Ok(()) };
+        let message = format!("the import is stopped: log `{}` has two histories, see `{}`", fork.origin, fork.file);
+        Err(ServiceError::integrity(message).hint(format!(
+            "tell the officers of both consortia; `cresset transfer resume {} --reason TEXT` goes on",
+            self.config.partner
+        )))
+    }
+
+    fn unusable(&self, error: &io::Error) -> ServiceError {
+        ServiceError::internal(format!("the directory `{}` cannot be used: {error}", self.config.directory.display()))
+            .hint("it must exist, and the hub must be allowed to read and delete its files")
+    }
+
+    /// The sender's name for this transfer is not known here, but its key file has our id.
+    fn resend(&self, from: u64) -> String {
+        format!("cresset transfer resend {} --from {from}", self.hub.id())
+    }
+
+    fn report(&self, state: &State, work: &Work) {
+        let missing = |sender: &SenderState| {
+            let gaps = sender.numbering.gaps.clone();
+            let resend = self.resend(gaps.first()?.0);
+            let files = gaps.iter().map(|(first, last)| last - first + 1).sum();
+            Some(Missing { sender: sender.domain.clone(), files, gaps, resend })
+        };
+        let waiting = |(file, problem): (&String, &Problem)| {
+            let Problem { message, hint } = problem.clone();
+            Refusal { file: file.clone(), time: None, cause: message, hint }
+        };
+        let silence = self.hub.now().0.saturating_sub(state.last_imported.unwrap_or(self.started.0));
+        let status = ImportStatus {
+            last_file: state.newest().map(|numbering| numbering.last),
+            last_imported: state.last_imported,
+            silent: self.config.warn_after > 0 && silence >= self.config.warn_after,
+            totals: state.totals,
+            missing: state.senders.values().filter_map(missing).collect(),
+            waiting: work.directory.problems().take(LISTED_MAX).map(waiting).collect(),
+            set_aside: state.set_aside.clone(),
+            skipped: state.skipped.clone(),
+            forks: state.forks.clone(),
+            ..ImportStatus::default()
+        };
+        self.handle.set_problem(status.warning());
+        *self.status.lock() = status;
+    }
+}

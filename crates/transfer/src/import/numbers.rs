@@ -1,0 +1,129 @@
+//! Which files of one sender were imported.
+
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+/// Gaps that are kept apart. Beyond that the oldest two become one, which only makes a resend larger.
+const GAPS_MAX: usize = 1_024;
+
+/// The numbers of one sender's files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Numbering {
+    /// How often the sender used a number again, as one does that has lost its state.
+    pub(super) run: u32,
+    /// The sender's time of the first file of this run.
+    began: u64,
+    /// The highest number; 0 before the first file.
+    pub(super) last: u64,
+    /// The latest time in any file, by the sender's clock.
+    pub(super) latest: u64,
+    /// The numbers below `last` that were not imported: first and last, ascending.
+    pub(super) gaps: Vec<(u64, u64)>,
+}
+
+impl Numbering {
+    /// Notes that a file exists, as missing until [`Self::fill`] has its number. `false` if it is not needed.
+    pub(super) fn admit(&mut self, number: u64, time: u64) -> bool {
+        if time < self.began {
+            return false;
+        }
+        if number <= self.last && !self.lacks(number..=number) {
+            // No copy of a known file is younger than all known files.
+            if time <= self.latest {
+                return false;
+            }
+            self.fill(number..=self.last);
+            (self.run, self.began, self.last) = (self.run.saturating_add(1), time, number.saturating_sub(1));
+        }
+        if number > self.last {
+            match self.gaps.last_mut() {
+                Some((_, end)) if *end == self.last => *end = number,
+                _ => self.gaps.push((self.last + 1, number)),
+            }
+            self.last = number;
+        }
+        self.latest = self.latest.max(time);
+        true
+    }
+
+    /// These files are no longer needed.
+    pub(super) fn fill(&mut self, numbers: RangeInclusive<u64>) {
+        if numbers.is_empty() {
+            return;
+        }
+        let (first, last) = numbers.into_inner();
+        let rest = |&(from, to): &(u64, u64)| {
+            let below = (from < first).then(|| (from, to.min(first - 1)));
+            below.into_iter().chain((to > last).then(|| (from.max(last + 1), to)))
+        };
+        self.gaps = self.gaps.iter().flat_map(rest).collect();
+        while self.gaps.len() > GAPS_MAX {
+            let (from, _) = self.gaps.remove(0);
+            if let Some(next) = self.gaps.first_mut() {
+                next.0 = from;
+            }
+        }
+    }
+
+    /// The lowest number that was not imported.
+    pub(super) fn first_needed(&self) -> u64 {
+        self.gaps.first().map_or(self.last.saturating_add(1), |(first, _)| *first)
+    }
+
+    /// Whether one of these numbers is in a gap.
+    pub(super) fn lacks(&self, numbers: RangeInclusive<u64>) -> bool {
+        let next = self.gaps.get(self.gaps.partition_point(|(_, to)| to < numbers.start()));
+        next.is_some_and(|(from, _)| from <= numbers.end())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn import(numbering: &mut Numbering, number: u64, time: u64) -> bool {
+        let is_needed = numbering.admit(number, time);
+        if is_needed {
+            numbering.fill(number..=number);
+        }
+        is_needed
+    }
+
+    #[test]
+    fn gaps_close_by_late_files_and_by_a_resend() {
+        let mut numbering = Numbering::default();
+        assert!([3, 9, 6].into_iter().all(|number| import(&mut numbering, number, number)));
+        assert_eq!(numbering.gaps, [(1, 2), (4, 5), (7, 8)]);
+        assert!(!import(&mut numbering, 6, 6));
+        numbering.fill(2..=7);
+        assert_eq!(numbering.gaps, [(1, 1), (8, 8)]);
+        assert!(!import(&mut numbering, 4, 4) && import(&mut numbering, 8, 8));
+        assert!(import(&mut numbering, u64::MAX, 10));
+        assert_eq!(numbering.gaps, [(1, 1), (10, u64::MAX - 1)]);
+    }
+
+    #[test]
+    fn a_file_stays_needed_until_it_is_imported() {
+        let mut numbering = Numbering::default();
+        assert!(numbering.admit(1, 1) && numbering.admit(2, 2) && numbering.admit(1, 1));
+        assert_eq!((numbering.gaps, numbering.run), (vec![(1, 2)], 0));
+    }
+
+    #[test]
+    fn a_sender_that_begins_again_is_not_taken_for_a_repeat() {
+        let mut numbering = Numbering::default();
+        assert!([1, 2, 5].into_iter().all(|number| import(&mut numbering, number, number)));
+        assert!(import(&mut numbering, 1, 100) && import(&mut numbering, 2, 101));
+        assert!(!import(&mut numbering, 1, 100) && !import(&mut numbering, 4, 4));
+        assert_eq!((numbering.run, numbering.last, numbering.gaps.len()), (1, 2, 0));
+    }
+
+    #[test]
+    fn many_gaps_take_bounded_room_and_none_is_forgotten() {
+        let mut numbering = Numbering::default();
+        assert!((1..3_000).all(|half| import(&mut numbering, 2 * half, half)));
+        assert_eq!(numbering.gaps.len(), GAPS_MAX);
+        assert!((1..3_000).all(|half| numbering.lacks(2 * half - 1..=2 * half - 1)));
+    }
+}

@@ -1,0 +1,112 @@
+//! What the hub stores about one partner, under its consortium id: a new name in the roster changes nothing.
+
+use std::collections::BTreeMap;
+
+use cresset_crypto::Verifier;
+use cresset_federation::Heads;
+use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::error::ServiceError;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ConsortiumId, ObjectUuid, UnixSeconds};
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::chain::RosterFile;
+use serde::{Deserialize, Serialize};
+
+use super::history::History;
+use super::numbers::Numbering;
+use super::status::{Fork, Refusal, Skipped, Totals};
+
+const STATE: &str = "state";
+const HEADS: &str = "heads";
+const CHAIN: &str = "chain";
+/// More than any [`History`] takes.
+const HISTORY_BYTES_MAX: usize = 4 << 10;
+
+/// The progress of the import.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct State {
+    /// By the sender's hub id.
+    pub(super) senders: BTreeMap<String, SenderState>,
+    pub(super) last_imported: Option<u64>,
+    pub(super) totals: Totals,
+    pub(super) set_aside: Vec<Refusal>,
+    pub(super) skipped: Vec<Skipped>,
+    pub(super) forks: Vec<Fork>,
+}
+
+impl State {
+    /// The numbers of the hub that sent last.
+    pub(super) fn newest(&self) -> Option<&Numbering> {
+        self.senders.values().map(|sender| &sender.numbering).max_by_key(|numbering| numbering.latest)
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct SenderState {
+    pub(super) domain: String,
+    pub(super) numbering: Numbering,
+}
+
+/// Appends an entry, and forgets the oldest beyond a limit.
+pub(super) fn push_newest<T>(list: &mut Vec<T>, entry: T, max: usize) {
+    list.push(entry);
+    list.drain(..list.len().saturating_sub(max));
+}
+
+/// What is written together with the [`State`], all or none.
+#[derive(Default)]
+pub(super) struct Changes<'a> {
+    pub(super) heads: Option<&'a Heads>,
+    pub(super) chain: Option<&'a RosterChain>,
+    pub(super) histories: BTreeMap<ObjectUuid, History>,
+}
+
+/// The stored rows of one partner.
+pub(super) struct Rows {
+    pub(super) partner: ConsortiumId,
+    pub(super) values: KeyValues,
+}
+
+impl Rows {
+    pub(super) fn new(storage: &Storage, partner: ConsortiumId) -> Self {
+        Self { partner, values: storage.key_values(format!("transfer-in/{partner}/")) }
+    }
+
+    pub(super) fn state(&self) -> Result<State, ServiceError> {
+        self.values.get(STATE)?.map_or(Ok(State::default()), |bytes| serde_json::from_slice(&bytes).map_err(damaged))
+    }
+
+    pub(super) fn heads(&self) -> Result<Heads, ServiceError> {
+        self.values.get(HEADS)?.map_or(Ok(Heads::default()), |bytes| Heads::from_bytes(&bytes).map_err(damaged))
+    }
+
+    /// Verifies every version again. They were checked against the clock when they arrived.
+    pub(super) fn chain(&self) -> Result<Option<RosterChain>, ServiceError> {
+        let Some(bytes) = self.values.get(CHAIN)? else { return Ok(None) };
+        let file = RosterFile::from_bytes(&bytes).map_err(damaged)?;
+        RosterChain::verify_file(&self.partner, &file, UnixSeconds(u64::MAX), &Verifier).map(Some).map_err(damaged)
+    }
+
+    pub(super) fn history(&self, uuid: &ObjectUuid) -> Result<History, ServiceError> {
+        let bytes = self.values.get(&history_name(uuid))?;
+        bytes.map_or(Ok(History::default()), |bytes| codec::decode(&bytes, HISTORY_BYTES_MAX).map_err(damaged))
+    }
+
+    pub(super) fn write(&self, state: &State, changes: Changes<'_>) -> Result<(), ServiceError> {
+        let mut rows = vec![(STATE.to_owned(), serde_json::to_vec(state).map_err(ServiceError::internal)?)];
+        rows.extend(changes.heads.map(|heads| (HEADS.to_owned(), heads.to_bytes())));
+        rows.extend(changes.chain.map(|chain| (CHAIN.to_owned(), chain.to_file().to_bytes())));
+        rows.extend(changes.histories.iter().map(|(uuid, history)| (history_name(uuid), codec::encode(history))));
+        Ok(self.values.apply(rows.into_iter().map(|(name, value)| (name, Some(value))))?)
+    }
+}
+
+pub(super) fn history_name(uuid: &ObjectUuid) -> String {
+    format!("object/{uuid}")
+}
+
+fn damaged(error: impl std::fmt::Display) -> ServiceError {
+    ServiceError::integrity(format!("the stored state of this transfer is damaged: {error}"))
+        .hint("run `cresset log fsck`, and restore a backup")
+}

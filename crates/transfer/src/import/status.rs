@@ -1,0 +1,188 @@
+//! What operators see of one incoming transfer. None of it is content.
+
+use cresset_gateway::TargetStatus;
+use cresset_hub::text::time;
+use cresset_protocol::diagnostic::Problem;
+use serde::{Deserialize, Serialize};
+
+/// How one incoming transfer is doing.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ImportStatus {
+    /// The partner's name, the files in the directory, and the worst fault.
+    pub target: TargetStatus,
+    /// Where its files arrive.
+    pub directory: String,
+    /// The highest number of the hub that sent last.
+    pub last_file: Option<u64>,
+    /// When a file was last imported, in POSIX seconds.
+    pub last_imported: Option<u64>,
+    /// Whether that is longer ago than it should be.
+    pub silent: bool,
+    /// What was imported, in total.
+    pub totals: Totals,
+    /// The files that are missing, for each hub that has sent some.
+    pub missing: Vec<Missing>,
+    /// The first files that wait for another try.
+    pub waiting: Vec<Refusal>,
+    /// The refused files that are still in the directory, oldest first.
+    pub set_aside: Vec<Refusal>,
+    /// The newest objects that were not imported.
+    pub skipped: Vec<Skipped>,
+    /// The newest logs with two histories. The import is stopped until the last one is resumed.
+    pub forks: Vec<Fork>,
+}
+
+/// Counts since the first file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Totals {
+    /// Files, without repeated ones.
+    pub files: u64,
+    /// Versions of objects.
+    pub objects: u64,
+    /// Withdrawals that took something back.
+    pub withdrawals: u64,
+    /// Objects that were not imported.
+    pub skipped: u64,
+}
+
+/// Files of one sender that have not been imported.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Missing {
+    /// The sender's domain.
+    pub sender: String,
+    /// How many.
+    pub files: u64,
+    /// Their numbers: first and last of each gap.
+    pub gaps: Vec<(u64, u64)>,
+    /// The command that the sender's operator runs to make them good.
+    pub resend: String,
+}
+
+/// A file that was not imported.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// Its name in the directory.
+    pub file: String,
+    /// When it was set aside, in POSIX seconds.
+    pub time: Option<u64>,
+    /// Why.
+    pub cause: String,
+    /// What to do.
+    pub hint: Option<String>,
+}
+
+/// An object of a sound file that was not imported.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Skipped {
+    /// Its UUID.
+    pub uuid: String,
+    /// The number of its file.
+    pub file: u64,
+    /// Why.
+    pub cause: String,
+}
+
+/// A log of the partner that has signed two histories.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Fork {
+    /// The log's name.
+    pub origin: String,
+    /// Its id.
+    pub log: String,
+    /// The size of the checkpoint that an earlier file had.
+    pub size: u64,
+    /// The root of that checkpoint.
+    pub root: String,
+    /// The file with the other history, which stays in the directory.
+    pub file: String,
+    /// When it was found, in POSIX seconds.
+    pub time: u64,
+    /// Who let the import go on.
+    pub resumed: Option<Resumed>,
+}
+
+/// An operator's decision to go on after a fork.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Resumed {
+    /// The Unix user.
+    pub user: u32,
+    /// When, in POSIX seconds.
+    pub time: u64,
+    /// Why.
+    pub reason: String,
+}
+
+/// What can be wrong with an incoming transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// Two histories have stopped it.
+    Fork,
+    /// It cannot run, or a file waits for something.
+    Failing,
+    /// A file was refused.
+    SetAside,
+    /// A number is missing.
+    Missing,
+    /// No file arrives.
+    Silent,
+}
+
+impl Trouble {
+    /// All, the worst first, each with its word in metrics.
+    pub const ALL: [(Self, &'static str); 5] = [
+        (Self::Fork, "fork"),
+        (Self::Failing, "failing"),
+        (Self::SetAside, "set-aside"),
+        (Self::Missing, "missing"),
+        (Self::Silent, "silent"),
+    ];
+}
+
+impl ImportStatus {
+    /// The fork that has stopped the import.
+    pub fn stopped_by(&self) -> Option<&Fork> {
+        self.forks.last().filter(|fork| fork.resumed.is_none())
+    }
+
+    /// How many files are missing.
+    pub fn missing_files(&self) -> u64 {
+        self.missing.iter().fold(0, |sum, missing| sum.saturating_add(missing.files))
+    }
+
+    /// Whether it has this trouble.
+    pub fn has(&self, trouble: Trouble) -> bool {
+        match trouble {
+            Trouble::Fork => self.stopped_by().is_some(),
+            Trouble::Failing => {
+                self.stopped_by().is_none() && (self.target.failing_since.is_some() || !self.waiting.is_empty())
+            }
+            Trouble::SetAside => !self.set_aside.is_empty(),
+            Trouble::Missing => !self.missing.is_empty(),
+            Trouble::Silent => self.silent,
+        }
+    }
+
+    /// The worst fault that leaves the import running. Silence comes before what may have stood for days.
+    pub(super) fn warning(&self) -> Option<Problem> {
+        let refusal = |what: &str, refusal: &Refusal| Problem {
+            message: format!("`{}` {what}: {}", refusal.file, refusal.cause),
+            hint: refusal.hint.clone(),
+        };
+        let silence = || {
+            let since = self.last_imported.map_or_else(|| "yet".to_owned(), |at| format!("since {}", time(at)));
+            let hint = "check the program that moves the files, and `cresset transfer status` at the sender";
+            Problem::hinted(format!("no file has arrived {since}"), hint)
+        };
+        let gap = |missing: &Missing| {
+            let hint = format!("ask the operator of {} to run `{}`", missing.sender, missing.resend);
+            let files =
+                if missing.files == 1 { "1 file is".to_owned() } else { format!("{} files are", missing.files) };
+            Problem::hinted(format!("{files} missing"), hint)
+        };
+        let waiting = self.waiting.first().map(|file| refusal("waits", file));
+        waiting
+            .or_else(|| self.silent.then(silence))
+            .or_else(|| self.set_aside.last().map(|file| refusal("was set aside", file)))
+            .or_else(|| self.missing.first().map(gap))
+    }
+}

@@ -1,0 +1,351 @@
+//! Two consortia: the files of one real hub, carried to another by a test that loses, repeats, reorders and damages them.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_federation::{Head, Heads, Link, Partner, Partners, is_file_name};
+use cresset_gateway::Gateway;
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::connector::Progress;
+use cresset_gateway::fixture::TestGateway;
+use cresset_hub::error::ServiceError;
+use cresset_hub::state::orders;
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{NodeHash, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+use serde_json::json;
+use tempfile::TempDir;
+use tokio::task::block_in_place;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::state::{Changes, Rows};
+use super::{ImportStatus, Trouble};
+use crate::export::{ExportConfig, ExportStatus};
+use crate::{ImportConfig, Transfers};
+
+/// How long the agreement lasts.
+const AGREEMENT_S: u64 = 7 * 86_400;
+
+/// A file on its way.
+#[derive(Clone)]
+struct Parcel {
+    name: String,
+    bytes: Vec<u8>,
+}
+
+/// The hub that sends. Its transfer runs by itself.
+struct Sender {
+    _running: DropGuard,
+    transfers: Arc<Transfers>,
+    hub: TestGateway,
+    folder: TempDir,
+}
+
+/// The hub behind the air gap. Tests take its steps.
+struct Receiver {
+    transfers: Transfers,
+    hub: TestGateway,
+    folder: TempDir,
+}
+
+/// Both hubs, and the first file, which has the sender's roster.
+async fn start() -> (Sender, Receiver, Parcel) {
+    let (hub, receiver) = (TestGateway::start().await, TestGateway::start().await);
+    let log = &receiver.hub.services.log;
+    let partner = Partner {
+        name: "north".into(),
+        consortium: hub.hub.services.log.consortium,
+        hub: log.me,
+        link: Link::AirGap,
+        agreement: [1; 32],
+        ceiling: Tlp::Amber,
+        until: UnixSeconds(log.now().0 + AGREEMENT_S),
+        sender: None,
+    };
+    let roster = log.membership.snapshot().roster.clone();
+    let mut body = roster.body().clone();
+    (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
+    let file = receiver.hub.signed_roster_with_partners(&body, &Partners::new(vec![partner]).unwrap());
+    assert!(receiver.hub.adopt_roster(&file).unwrap());
+    let receiver = Receiver::on(receiver, tempfile::tempdir().unwrap());
+    assert!(receiver.try_poll().unwrap_err().message.contains("no key"));
+    let sender = Sender::on(hub, &receiver);
+    let first = sender.take(|status| status.files == 1).await;
+    (sender, receiver, first)
+}
+
+impl Sender {
+    fn on(hub: TestGateway, receiver: &Receiver) -> Self {
+        hub.account(AccountKind::Organisation, &[]);
+        let (folder, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let (key_file, directory) = (folder.path().join("inside.key"), folder.path().to_owned());
+        fs::write(&key_file, receiver.transfers.key().unwrap().to_text()).unwrap();
+        let config =
+            ExportConfig { name: "inside".into(), account: "a client".into(), key_file, directory, partner: None };
+        let transfers = Arc::new(Transfers::new(&hub.context, &hub.hub.services, &[config], &[]));
+        tokio::spawn(transfers.clone().run(stop.clone()));
+        Self { _running: stop.drop_guard(), transfers, hub, folder }
+    }
+
+    fn status(&self) -> ExportStatus {
+        self.transfers.status().outgoing.remove(0)
+    }
+
+    /// Takes the one file that was written when the transfer has got this far.
+    async fn take(&self, is_done: impl Fn(&ExportStatus) -> bool) -> Parcel {
+        for _ in 0..6_000 {
+            if is_done(&self.status()) {
+                let mut names = names(&self.folder);
+                names.retain(|name| is_file_name(name));
+                let [name] = <[String; 1]>::try_from(names).unwrap();
+                let bytes = fs::read(self.folder.path().join(&name)).unwrap();
+                fs::remove_file(self.folder.path().join(&name)).unwrap();
+                return Parcel { name, bytes };
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        panic!("no file is written: {:?}", self.status());
+    }
+
+    async fn publish(&self, number: u8) -> Parcel {
+        let before = self.status().sent;
+        publish(&self.hub, number).await;
+        self.take(|status| status.sent > before).await
+    }
+
+    async fn withdraw(&self, number: u8) -> Parcel {
+        let before = self.status().withdrawn;
+        let order = Order { uuid: uuid(number), class: Class::Error, reason: "wrong".into(), by: "an operator".into() };
+        block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
+        self.take(|status| status.withdrawn > before).await
+    }
+
+    /// Runs the command that the receiver asks for.
+    async fn resend(&self, command: &str) -> Parcel {
+        let words = Vec::from_iter(command.split_once("cresset transfer resend ").unwrap().1.split([' ', '`']));
+        let before = self.status().files;
+        block_in_place(|| self.transfers.resend(words[0], words[2].parse().unwrap())).unwrap();
+        self.take(|status| status.files > before).await
+    }
+}
+
+impl Receiver {
+    fn on(hub: TestGateway, folder: TempDir) -> Self {
+        let directory = folder.path().to_owned();
+        let config = ImportConfig { partner: "north".into(), directory, amber_to: None, warn_after: 1_800 };
+        Self { transfers: Transfers::new(&hub.context, &hub.hub.services, &[], &[config]), hub, folder }
+    }
+
+    async fn restart(self) -> Self {
+        drop(self.transfers);
+        Self::on(self.hub.restart().await, self.folder)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn try_poll(&self) -> Result<(), ServiceError> {
+        while block_in_place(|| self.transfers.imports[0].poll(&CancellationToken::new()))? == Progress::More {}
+        Ok(())
+    }
+
+    /// The status after some time and a poll.
+    fn after(&self, seconds: u64) -> ImportStatus {
+        self.hub.hub.pass(seconds);
+        self.try_poll().unwrap();
+        self.transfers.status().incoming.remove(0)
+    }
+
+    fn put(&self, parcel: &Parcel) {
+        fs::write(self.path(&parcel.name), &parcel.bytes).unwrap();
+    }
+
+    /// Each file is imported before the next one arrives.
+    fn deliver(&self, parcels: &[&Parcel]) -> ImportStatus {
+        for parcel in parcels {
+            self.put(parcel);
+            self.try_poll().unwrap();
+        }
+        self.after(0)
+    }
+
+    /// The numbers of the events that it serves.
+    fn serves(&self) -> Vec<u8> {
+        let catalog = &self.hub.hub.services.catalog;
+        (1..5).filter(|number| catalog.current(&uuid(*number)).unwrap().live().is_some()).collect()
+    }
+
+    fn stop_releases(&self, is_stopped: bool) {
+        let log = &self.hub.hub.services.log;
+        let order = is_stopped.then(|| orders::Order { uid: 1_001, at: log.now(), reason: "a wrong label".into() });
+        log.membership.order(log.now(), |orders| orders.releases = order).unwrap();
+    }
+}
+
+async fn publish(hub: &TestGateway, number: u8) {
+    let attribute = json!({ "type": "domain", "value": format!("evil-{number}.example") });
+    let event = json!({ "Event": {
+        "uuid": uuid(number).hyphenated(), "timestamp": "1780000000", "info": "A campaign", "distribution": "3",
+        "Orgc": { "name": "CERT Example" }, "Attribute": [attribute], "Tag": [{ "name": "tlp:green" }],
+    }});
+    hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+}
+
+fn uuid(number: u8) -> ObjectUuid {
+    ObjectUuid::parse_hyphenated(&format!("0b1c2d3e-0000-4000-8000-0000000000{number:02x}")).unwrap()
+}
+
+fn names(folder: &TempDir) -> Vec<String> {
+    fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+fn warning(status: &ImportStatus) -> String {
+    status.target.error.as_ref().map(ToString::to_string).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_and_its_withdrawal_cross_and_a_repeated_file_brings_nothing_back() {
+    let (sender, receiver, first) = start().await;
+    let (key, object) = (receiver.transfers.key().unwrap(), sender.publish(1).await);
+    receiver.deliver(&[&first, &object]);
+    assert_eq!(receiver.serves(), [1]);
+    receiver.deliver(&[&sender.withdraw(1).await]);
+
+    let receiver = receiver.restart().await;
+    let status = receiver.deliver(&[&object, &first]);
+    assert!(receiver.serves().is_empty() && names(&receiver.folder).is_empty());
+    let totals = status.totals;
+    assert_eq!((totals.files, totals.objects, totals.withdrawals, status.last_file), (3, 1, 1, Some(3)));
+    assert_eq!(warning(&status), "");
+    assert_eq!(receiver.transfers.key().unwrap(), key);
+
+    assert!(!receiver.after(1_799).silent);
+    assert!(warning(&receiver.after(1)).contains("no file has arrived since"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_that_overtakes_its_object_keeps_it_out() {
+    let (sender, receiver, first) = start().await;
+    let (one, two, withdrawal) = (sender.publish(1).await, sender.publish(2).await, sender.withdraw(1).await);
+    assert_eq!(receiver.deliver(&[&first, &withdrawal]).missing[0].gaps, [(2, 3)]);
+    let status = receiver.deliver(&[&two, &one]);
+    assert_eq!((receiver.serves(), status.totals.objects, status.missing_files()), (vec![2], 1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_in_the_status_makes_lost_files_good() {
+    let (sender, receiver, _lost) = start().await;
+    let status = receiver.deliver(&[&sender.publish(1).await]);
+    assert!(receiver.serves().is_empty() && status.waiting[0].cause.contains("roster"), "{status:?}");
+    let status = receiver.deliver(&[&sender.resend(&warning(&status)).await]);
+    assert_eq!((receiver.serves(), warning(&status).as_str(), names(&receiver.folder).len()), (vec![1], "", 0));
+
+    let (lost, _also_lost) = (sender.publish(2).await, sender.withdraw(1).await);
+    let status = receiver.deliver(&[&sender.publish(3).await]);
+    assert_eq!((receiver.serves(), status.missing_files()), (vec![3], 2), "the next file repeats the withdrawal");
+    let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await, &lost]);
+    assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3], ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
+    let (sender, receiver, first) = start().await;
+    receiver.deliver(&[&first]);
+    let sound = sender.publish(1).await;
+    let mut damaged = sound.clone();
+    *damaged.bytes.last_mut().unwrap() ^= 1;
+    let mut oversized = Parcel { name: "large.transfer".into(), ..sound.clone() };
+    oversized.bytes[36..44].fill(0xff);
+    let stranger = Sender::on(TestGateway::start().await, &receiver);
+    let foreign = Parcel { name: "stranger.transfer".into(), ..stranger.take(|status| status.files == 1).await };
+    let text = Parcel { name: "text.transfer".into(), bytes: b"not a transfer file".to_vec() };
+    assert!(receiver.deliver(&[&damaged, &oversized, &foreign, &text]).set_aside.is_empty(), "they may be arriving");
+
+    let status = receiver.after(10);
+    let causes = Vec::from_iter(status.set_aside.iter().map(|file| &file.cause));
+    assert_eq!(causes.len(), 4, "{causes:?}");
+    for (cause, expected) in causes.iter().zip(["does not decrypt", "too large", "from consortium", "no transfer file"])
+    {
+        assert!(cause.contains(expected), "{cause}");
+    }
+    assert!(status.has(Trouble::SetAside) && receiver.serves().is_empty());
+    assert_eq!((status.totals.files, status.last_file), (1, Some(1)));
+
+    fs::remove_file(receiver.path("text.transfer.set-aside")).unwrap();
+    assert_eq!((receiver.deliver(&[&sound]).set_aside.len(), receiver.serves()), (3, vec![1]));
+    assert!(receiver.after(72 * 3_600).set_aside.is_empty() && names(&receiver.folder).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_file_waits_while_it_grows() {
+    let (sender, receiver, first) = start().await;
+    for length in [0, 100, first.bytes.len() - 1] {
+        receiver.deliver(&[&Parcel { name: first.name.clone(), bytes: first.bytes[..length].to_vec() }]);
+        assert_eq!(warning(&receiver.after(500)), "");
+    }
+    receiver.deliver(&[&first]);
+    assert_eq!(receiver.after(1).totals.files, 1);
+
+    let mut cut = sender.publish(1).await;
+    cut.bytes.pop();
+    receiver.deliver(&[&cut]);
+    assert!(receiver.after(600).set_aside[0].cause.contains("ends too soon"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
+    let (sender, receiver, first) = start().await;
+    receiver.deliver(&[&first]);
+    // As if the first file had come from a twin of the sender.
+    let rows = Rows::new(&receiver.hub.context.storage, sender.hub.hub.services.log.consortium);
+    let twin = Vec::from_iter(rows.heads().unwrap().all().iter().map(|head| Head { root: NodeHash([9; 32]), ..*head }));
+    let (heads, state) = (Heads::from_bytes(&codec::encode(&twin)).unwrap(), rows.state().unwrap());
+    rows.write(&state, Changes { heads: Some(&heads), ..Changes::default() }).unwrap();
+    drop(rows);
+
+    receiver.put(&sender.publish(1).await);
+    receiver.put(&sender.publish(2).await);
+    assert!(receiver.try_poll().unwrap_err().message.contains("two histories"));
+    let receiver = receiver.restart().await;
+    assert!(receiver.try_poll().is_err() && receiver.serves().is_empty());
+
+    assert!(receiver.transfers.resume("north", 1_001, " ").is_err());
+    receiver.transfers.resume("north", 1_001, "they were restored").unwrap();
+    let status = receiver.after(0);
+    assert_eq!((receiver.serves(), status.missing_files(), status.has(Trouble::Fork)), (vec![2], 1, false));
+    assert_eq!(names(&receiver.folder), [status.forks[0].file.as_str()]);
+    assert!(receiver.transfers.resume("north", 1_001, "again").is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawals_do_not_wait_behind_objects_during_a_stop_or_after_the_agreement() {
+    let (sender, receiver, first) = start().await;
+    receiver.deliver(&[&first, &sender.publish(1).await]);
+    receiver.stop_releases(true);
+    let status = receiver.deliver(&[&sender.publish(2).await, &sender.withdraw(1).await]);
+    assert!(receiver.serves().is_empty() && status.waiting.len() == 1, "{status:?}");
+
+    // A file that was begun is completed after a restart.
+    let receiver = receiver.restart().await;
+    receiver.stop_releases(false);
+    assert_eq!((warning(&receiver.after(0)).as_str(), receiver.serves()), ("", vec![2]));
+
+    receiver.after(AGREEMENT_S);
+    let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(2).await]);
+    assert!(receiver.serves().is_empty() && status.skipped[0].cause.contains("has ended"), "{status:?}");
+    assert_eq!(status.missing_files(), 1, "a renewed agreement needs a resend");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_uuid_that_has_an_owner_is_skipped_and_reported() {
+    let (sender, receiver, first) = start().await;
+    publish(&receiver.hub, 1).await;
+    let status = receiver.deliver(&[&first, &sender.publish(1).await, &sender.withdraw(1).await]);
+    assert_eq!((status.skipped[0].uuid.clone(), status.skipped[0].file), (uuid(1).hyphenated(), 2));
+    assert_eq!((receiver.serves(), status.totals.withdrawals), (vec![1], 0));
+}
