@@ -27,6 +27,8 @@ tests:
       - {series: 'cresset_time_stamps_failing', values: 0+0x3000}
       - {series: 'cresset_target_failing{kind="misp",name="national"}', values: 0+0x3000}
       - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 0+0x3000}
+      - {series: 'cresset_transfer_trouble{reason="fork"}', values: 0+0x3000}
+      - {series: 'cresset_transfer_trouble{reason="silent"}', values: 0+0x3000}
       - {series: 'cresset_database_unusable', values: 0+0x3000}
       - {series: 'cresset_review_overdue', values: 0+0x3000}
       - {series: 'cresset_blocklist_values_waiting', values: 0+0x3000}
@@ -63,6 +65,8 @@ tests:
       - {series: 'cresset_time_stamps_failing', values: 1+0x3000}
       - {series: 'cresset_target_failing{kind="misp",name="national"}', values: 1+0x3000}
       - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 1+0x3000}
+      - {series: 'cresset_transfer_trouble{reason="fork"}', values: 1+0x3000}
+      - {series: 'cresset_transfer_trouble{reason="silent"}', values: 1+0x3000}
       - {series: 'cresset_database_unusable', values: 1+0x3000}
       - {series: 'cresset_review_overdue', values: 1+0x3000}
       - {series: 'cresset_blocklist_values_waiting', values: 1+0x3000}
@@ -91,6 +95,8 @@ tests:
           - {labels: '{alertname="CressetTimeStampsFailing"}', value: 1}
           - {labels: '{alertname="CressetDeliveryFailing"}', value: 1}
           - {labels: '{alertname="CressetSourceFailing"}', value: 1}
+          - {labels: '{alertname="CressetPartnerForked"}', value: 1}
+          - {labels: '{alertname="CressetTransferTrouble"}', value: 1}
           - {labels: '{alertname="CressetReviewOverdue"}', value: 1}
           - {labels: '{alertname="CressetBlockListGrowth"}', value: 1}
           - {labels: '{alertname="CressetWithdrawalNeedsPerson"}', value: 1}
@@ -127,6 +133,21 @@ tests:
           - {labels: '{alertname="CressetDeliveryFailing",kind="notify",name="duty"}', value: 1}
           - {labels: '{alertname="CressetTimeStampsFailing"}', value: 1}
       - expr: count by (alertname, kind, name) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
+  - name: a late transfer file raises nothing, and a lost one raises an alert until it is sent again
+    interval: 1m
+    input_series:
+      - {series: 'cresset_transfer_trouble{reason="missing"}', values: '0x9 1x4 0x9 1x44 0x20'}
+    promql_expr_test:
+      - expr: count(count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname, reason) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="CressetTransferTrouble",reason="missing"}', value: 1}
+      - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: []
   - name: a hub on PostgreSQL that never ran `cresset backup` raises nothing

@@ -107,15 +107,28 @@ groups:
           summary: "The time-stamp authority gives no tokens; auditors will see a gap."
           description: "`cresset status` has the cause. Check `[timestamps]` in the configuration."
       - alert: CressetDeliveryFailing
-        expr: cresset_target_failing{kind=~"notify|lake|siem"} == 1
+        expr: cresset_target_failing{kind=~"notify|lake|siem|transfer_out"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Delivery to {{ $labels.kind }} `{{ $labels.name }}` fails."
           description: "`cresset status` has the cause and the backlog. The hub keeps trying."
+      - alert: CressetPartnerForked
+        expr: cresset_transfer_trouble{reason="fork"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A log of a partner signed two histories, and its import is stopped."
+          description: "Withdrawals wait too. Run `cresset transfer status`, and tell the officers."
+      - alert: CressetTransferTrouble
+        expr: cresset_transfer_trouble{reason!="fork"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "An incoming transfer needs a person: {{ $labels.reason }}."
+          description: "`cresset transfer status` has the cause, and the command that the sender runs for missing files."
       # Every kind that has no rule above, so that a new kind is covered from the start.
       - alert: CressetSourceFailing
-        expr: cresset_target_failing{kind!~"notify|lake|siem|timestamps"} == 1
+        expr: cresset_target_failing{kind!~"notify|lake|siem|timestamps|transfer_in|transfer_out"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:

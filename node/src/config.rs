@@ -67,6 +67,10 @@ pub(crate) struct Config {
     pub(crate) siem: Vec<cresset_siem::SiemConfig>,
     /// Directories and buckets that hold tables or the log.
     pub(crate) lake: Vec<cresset_lake::LakeConfig>,
+    /// Hubs of other consortia that this hub writes files for.
+    pub(crate) transfer_out: Vec<cresset_transfer::export::ExportConfig>,
+    /// Partners whose files this hub imports.
+    pub(crate) transfer_in: Vec<cresset_transfer::ImportConfig>,
 }
 
 /// The file as it is written. `serde(flatten)` would lose unknown keys and the positions of errors.
@@ -115,6 +119,10 @@ struct File {
     #[serde(default)]
     lake: Vec<cresset_lake::LakeConfig>,
     #[serde(default)]
+    transfer_out: Vec<cresset_transfer::export::ExportConfig>,
+    #[serde(default)]
+    transfer_in: Vec<cresset_transfer::ImportConfig>,
+    #[serde(default)]
     publish: Publish,
     #[serde(default)]
     review: Review,
@@ -157,6 +165,8 @@ impl From<File> for Config {
             matching: file.matching,
             siem: file.siem,
             lake: file.lake,
+            transfer_out: file.transfer_out,
+            transfer_in: file.transfer_in,
         }
     }
 }
@@ -223,6 +233,7 @@ impl Config {
         }
         exploited::check_sources(&config.exploited).map_err(ConfigError::Exploited)?;
         cresset_siem::check_distinct(&config.siem).map_err(|(name, source)| ConfigError::Siem { name, source })?;
+        cresset_transfer::check_imports(&config.transfer_in, config.transfer_out.iter().map(|out| &out.directory))?;
         match &config.hub.former_keys {
             Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
             _ => Ok(config),
@@ -319,6 +330,12 @@ pub(crate) enum ConfigError {
     /// A lake.
     #[error(transparent)]
     Lake(#[from] cresset_lake::ConfigError),
+    /// An outgoing transfer.
+    #[error(transparent)]
+    TransferOut(#[from] cresset_transfer::export::ConfigError),
+    /// An incoming transfer.
+    #[error(transparent)]
+    TransferIn(#[from] cresset_transfer::ImportConfigError),
     /// The file cannot be read.
     #[error("cannot read `{}`", path.display())]
     Read {

@@ -162,9 +162,18 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
         assert_eq!(auditor.post(path, form).await.status, StatusCode::FORBIDDEN, "{path}");
     }
     let object = format!("/objects/{}", uuid(1));
-    for path in
-        ["/search", &object, "/release", &plan, "/withdrawals", "/consortium", "/health", "/connections", "/policy"]
-    {
+    for path in [
+        "/search",
+        &object,
+        "/release",
+        &plan,
+        "/withdrawals",
+        "/consortium",
+        "/health",
+        "/connections",
+        "/policy",
+        "/transfers",
+    ] {
         assert_eq!(analyst.get(path).await.status, StatusCode::OK, "{path}");
         assert_eq!(auditor.get(path).await.status, StatusCode::FORBIDDEN, "{path}");
     }

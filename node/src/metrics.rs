@@ -2,6 +2,8 @@
 //!
 //! Peers are named by the domain in the roster, refusals by our own reason words: labels are bounded by both.
 
+mod transfers;
+
 use std::fmt;
 
 use cresset_control::status::figures::Figures;
@@ -84,6 +86,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
 
     register_targets(&mut registry, &figures.targets);
     register_attachments(&mut registry, &figures.attachments);
+    transfers::register(&mut registry, &figures.transfers);
 
     let mut text = String::new();
     encode(&mut text, &registry)?;
@@ -276,6 +279,7 @@ mod tests {
                 error: Some(cresset_protocol::diagnostic::Problem::new("connection refused")),
                 ..TargetStatus::default()
             }],
+            transfers: Default::default(),
             ready: false,
             withdrawals: Default::default(),
         };

@@ -16,7 +16,8 @@ use cresset_control::subject::{self, SubjectRequests};
 use cresset_control::{
     accounts, alerts, benign, blocklist, connectors, consent, contacts, contributions, convert, disk, explain,
     exploited, export, holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders,
-    pivot, plans, policy, publish, recovery, renewal, report, review, roster, search, siem, status, taxii, withdrawals,
+    pivot, plans, policy, publish, recovery, renewal, report, review, roster, search, siem, status, taxii, transfer,
+    withdrawals,
 };
 use cresset_gateway::accounts::AccountAdmin;
 use cresset_hub::error::ServiceError;
@@ -150,6 +151,11 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route("/v1/lake", get(lake::list))
         .route("/v1/lake/export", post(lake::export))
         .with_state(gateways.lakes.clone())
+        .route("/v1/transfers", get(transfer::status))
+        .route("/v1/transfers/key", post(transfer::key))
+        .route("/v1/transfers/resend", post(transfer::resend))
+        .route("/v1/transfers/resume", post(transfer::resume))
+        .with_state(gateways.transfers.clone())
         .route("/v1/taxii", get(taxii::list))
         .route("/v1/taxii/{name}/poll", post(taxii::poll))
         .with_state(gateways.taxii.clone())

@@ -45,4 +45,5 @@ pub mod review;
 pub mod roster;
 pub mod search;
 pub mod status;
+pub mod transfer;
 pub mod withdrawals;

@@ -50,6 +50,7 @@ pub mod siem;
 pub mod static_log;
 pub mod subject;
 pub mod taxii;
+pub mod transfer;
 pub mod withdraw;
 
 pub use self::error::CommandError;

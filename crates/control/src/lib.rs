@@ -54,6 +54,7 @@ pub mod subject;
 pub mod taxii;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 mod users;
 pub mod withdrawals;
 
@@ -156,6 +157,7 @@ impl Control {
                 timestamps: Arc::default(),
                 targets: Arc::default(),
                 block_lists: Arc::default(),
+                transfers: Arc::default(),
                 started: services.log.now(),
                 disk: disk.clone(),
                 reviews: reviews.clone(),

@@ -38,6 +38,7 @@ use crate::holds::Holds;
 use crate::http::Answer;
 use crate::orders;
 use crate::review::Reviews;
+use crate::transfer::TransferWatch;
 use crate::withdrawals::Recalls;
 
 /// Rows counted for status; beyond it the figure is a floor.
@@ -61,6 +62,7 @@ pub struct Status {
     pub timestamps: Arc<targets::TimestampStatus>,
     pub targets: Arc<targets::Targets>,
     pub block_lists: Arc<GrowthWatch>,
+    pub transfers: Arc<TransferWatch>,
     pub(super) started: UnixSeconds,
     pub(super) disk: Disk,
     pub(super) reviews: Reviews,

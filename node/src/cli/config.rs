@@ -13,7 +13,7 @@ use cresset_token::KeyStoreConfig;
 use serde::Serialize;
 
 use crate::cli::error::Outcome;
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
@@ -33,7 +33,7 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     let config = Config::load(path)?;
     let detectors = config.detectors()?;
     config.checks()?;
-    cresset_notify::check_files(&config.notify).map_err(crate::config::ConfigError::from)?;
+    cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
     let mut settings = settings(&config, &detectors);
     match crate::storage::check(&config.hub)?.as_slice() {
@@ -43,14 +43,15 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
             settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases.iter().cloned()));
         }
     }
-    cresset_lake::check_config(&config.lake).map_err(crate::config::ConfigError::from)?;
+    cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
     settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
     settings.extend(
         config.matching.iter().map(|it| ("matching", format!("answers {} elements a day for each hub", it.per_day))),
     );
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
-    let warnings = sources(&config, &mut settings);
+    let mut warnings = sources(&config, &mut settings);
+    warnings.extend(transfers(&config, &mut settings)?);
     let checked = Checked { config: path.display().to_string(), settings, warnings };
     output.print(&checked, |checked| {
         let mut table = Table::new(2);
@@ -129,6 +130,24 @@ fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<S
         }
     }
     warnings
+}
+
+/// Adds the transfers to `settings`, each receiver with the fingerprint of its key, and says which directories are missing.
+fn transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Result<Vec<String>, ConfigError> {
+    cresset_transfer::export::check_config(&config.transfer_out)?;
+    for out in &config.transfer_out {
+        let key = out.key().map(|key| format!(", fingerprint {}", key.fingerprint())).unwrap_or_default();
+        settings.push(("transfer_out", format!("{}: {}{key}", out.name, out.directory.display())));
+    }
+    let mut warnings = Vec::new();
+    for import in &config.transfer_in {
+        let (partner, directory) = (&import.partner, import.directory.display());
+        settings.push(("transfer_in", format!("{partner}: {directory}")));
+        if !import.directory.is_dir() {
+            warnings.push(format!("[[transfer_in]] `{partner}` cannot be used: there is no directory `{directory}`"));
+        }
+    }
+    Ok(warnings)
 }
 
 fn place(keys: &KeyStoreConfig) -> String {

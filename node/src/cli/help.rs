@@ -5,7 +5,7 @@ use cresset_cli::Help;
 pub(super) const HELP: Help = Help {
     groups: &[
         ("Set up", &["init", "enrol", "config", "run", "migrate"]),
-        ("Share", &["publish", "plan", "marking", "policy"]),
+        ("Share", &["publish", "plan", "marking", "policy", "transfer"]),
         ("Take back and erase", &["withdraw", "withdrawals", "legal-hold", "subject"]),
         ("Find", &["list", "search", "lookup", "related", "match", "show", "exploited", "report", "log"]),
         ("Review", &["review", "held", "contribution", "benign", "blocklist"]),
@@ -113,6 +113,10 @@ pub(super) const HELP: Help = Help {
         "cresset account remove ID",
         "cresset lake export /var/spool/cresset/lake --account analytics",
         "cresset lake status",
+        "cresset transfer key --out inside.key",
+        "cresset transfer status",
+        "cresset transfer resend inside --from 412",
+        "cresset transfer resume north --reason \"their hub was restored from a backup\"",
         "cresset taxii status",
         "cresset taxii poll partner",
         "cresset siem status",

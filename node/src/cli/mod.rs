@@ -31,7 +31,7 @@ use cresset_commands::roster::{self, RosterCommand};
 use cresset_commands::{
     account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, exploited, export,
     generation, impact, lake, leaving, legal_hold, list, lookup, marking, misp, notify, orders, plan, policy, publish,
-    related, report, review, search, siem, static_log, subject, taxii, withdraw,
+    related, report, review, search, siem, static_log, subject, taxii, transfer, withdraw,
 };
 
 use self::config::ConfigCommand;
@@ -199,6 +199,9 @@ pub(crate) enum Command {
     /// Write what an account may see as Parquet tables.
     #[command(subcommand)]
     Lake(lake::LakeCommand),
+    /// Exchange files with another consortium, over a bridge or an air gap.
+    #[command(subcommand)]
+    Transfer(transfer::TransferCommand),
     /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
     Contribution(contribution::ContributionCommand),
@@ -291,6 +294,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Siem(command) => siem::run(&client(config)?, command, output),
         Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
         Command::Lake(command) => lake::run(&client(config)?, command, output),
+        Command::Transfer(command) => transfer::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => output.finish(&Gateways::describe(), |api| api.to_pretty_json().unwrap_or_default()),

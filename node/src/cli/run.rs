@@ -239,6 +239,7 @@ async fn live(
         servers.spawn(console.run(stop.clone()).map(Ok));
     }
     node.control.status.block_lists.register(&gateways.feeds.block_lists);
+    node.control.status.transfers.register(&gateways.transfers);
     for gateway in gateways.all() {
         node.control.status.targets.register(&gateway);
         servers.spawn(gateway.run(stop.clone()).map(Ok));

@@ -71,6 +71,8 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     paths.extend(config.exploited.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.siem.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.lake.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.transfer_out.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.transfer_in.iter_mut().map(|section| &mut section.directory));
     paths.extend(config.notify.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));
     paths.extend(optional.into_iter().flatten());

@@ -9,6 +9,7 @@ use axum::http::{StatusCode, Uri};
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_gateway::Gateway;
 use cresset_gateway::outbound::fixture::TestServer;
+use cresset_transfer::Transfers;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -64,6 +65,24 @@ async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
     for page in [page_with(&person, "Working").await, person.get("/health").await.text()] {
         assert!(!page.contains("status 503"), "{page}");
     }
+    stop.cancel();
+    running.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_without_its_partner_shows_with_the_cause() {
+    let bench = Bench::start().await;
+    let (person, node) = (bench.person(&[]).await, &bench.hub.node);
+    let section = serde_json::from_value(json!({ "partner": "north", "directory": "/nowhere" })).unwrap();
+    let transfers = Arc::new(Transfers::new(&bench.context, &node.services, &[], &[section]));
+    node.control.status.transfers.register(&transfers);
+    node.control.status.targets.register(&(transfers.clone() as Arc<dyn Gateway>));
+
+    let stop = CancellationToken::new();
+    let running = tokio::spawn(transfers.run(stop.clone()));
+    assert!(page_with(&person, "Failing").await.contains("north<small>Transfer, pull</small>"));
+    let page = person.get("/transfers").await.text();
+    assert!(page.contains("north<small>Incoming</small>") && page.contains("no partner <code>north</code>"), "{page}");
     stop.cancel();
     running.await.unwrap();
 }

@@ -30,6 +30,7 @@ use cresset_provenance::StoreError;
 use cresset_report::Reports;
 use cresset_siem::SiemGateway;
 use cresset_taxii::TaxiiGateway;
+use cresset_transfer::Transfers;
 use utoipa::openapi::OpenApi;
 
 use crate::config::Config;
@@ -47,6 +48,7 @@ pub(crate) struct Gateways {
     pub(crate) notify: Option<Arc<Notifier>>,
     pub(crate) csaf: Arc<CsafGateway>,
     pub(crate) lakes: Arc<Lakes>,
+    pub(crate) transfers: Arc<Transfers>,
     pub(crate) siem: Arc<SiemGateway>,
     pub(crate) feeds: Arc<FeedsGateway>,
     pub(crate) constituents: Arc<ConstituentsGateway>,
@@ -78,6 +80,7 @@ impl Gateways {
         let reports = Arc::new(Reports::new(&context, alerts.clone()));
         let siem = Arc::new(SiemGateway::new(&context, &[]));
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
+        let transfers = Arc::new(Transfers::new(&context, services, &[], &[]));
         let mcp = Arc::new(McpGateway::new(&context, config));
         let feeds = Arc::new(FeedsGateway::new(&context));
         let constituents = Arc::new(ConstituentsGateway::new(&context));
@@ -93,6 +96,7 @@ impl Gateways {
             reports,
             notify: None,
             lakes,
+            transfers,
             siem,
             csaf,
             feeds,
@@ -107,10 +111,16 @@ impl Gateways {
         Self { csaf: Arc::new(CsafGateway::new(&self.context, provider, sources)), ..self }
     }
 
-    /// With the lakes, TAXII collections, SIEMs and lists of exploited vulnerabilities of the configuration, which only the writer runs.
+    /// With the lakes, transfers, TAXII collections, SIEMs and lists of exploited vulnerabilities of the configuration, which only the writer runs.
     pub(crate) fn with_connectors(self, node: &Node, config: &Config) -> Self {
         Self {
             lakes: Arc::new(Lakes::new(&self.context, &node.services.log, &config.lake)),
+            transfers: Arc::new(Transfers::new(
+                &self.context,
+                &node.services,
+                &config.transfer_out,
+                &config.transfer_in,
+            )),
             taxii: Arc::new(TaxiiGateway::new(&self.context, &config.taxii)),
             siem: Arc::new(SiemGateway::new(&self.context, &config.siem)),
             exploited: Arc::new(ExploitedGateway::new(&self.context, &config.exploited)),
@@ -136,6 +146,7 @@ impl Gateways {
             self.siem.clone(),
             self.csaf.clone(),
             self.lakes.clone(),
+            self.transfers.clone(),
             self.intelmq.clone(),
             self.mcp.clone(),
             self.alerts.clone(),
@@ -158,6 +169,7 @@ impl Gateways {
             self.intelmq.clone(),
             self.siem.clone(),
             self.matching.clone(),
+            self.transfers.exports.clone(),
         ]
     }
 

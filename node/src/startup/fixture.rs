@@ -46,6 +46,8 @@ impl TestNode {
             matching: None,
             siem: Vec::new(),
             lake: Vec::new(),
+            transfer_out: Vec::new(),
+            transfer_in: Vec::new(),
         };
         let node = Node::start_at(&config, Default::default(), consortium.keys(), consortium.clock()).await.unwrap();
         until_signed(&node.services.log).await;

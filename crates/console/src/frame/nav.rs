@@ -14,6 +14,7 @@ pub enum Nav {
     Release,
     Withdrawals,
     Consortium,
+    Transfers,
     Participation,
     Health,
     Connections,
@@ -26,7 +27,7 @@ pub enum Nav {
 /// The entries under their headings.
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
     ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Search, Nav::Matching, Nav::Report]),
-    ("Share", &[Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
+    ("Share", &[Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Transfers, Nav::Participation]),
     ("Operate", &[Nav::Health, Nav::Connections, Nav::Accounts, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
 
@@ -57,6 +58,7 @@ impl Nav {
             Self::Release => ("Release", "/release", "send"),
             Self::Withdrawals => ("Withdrawals", "/withdrawals", "undo-2"),
             Self::Consortium => ("Consortium", "/consortium", "network"),
+            Self::Transfers => ("Transfers", "/transfers", "arrow-right"),
             Self::Participation => ("Participation", "/participation", "chart-column"),
             Self::Health => ("Health", "/health", "activity"),
             Self::Connections => ("Connections", "/connections", "plug"),

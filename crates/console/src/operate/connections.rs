@@ -44,6 +44,7 @@ impl Connection {
             "matching" => "Private matching",
             "notify" => "Notifications",
             "lake" => "Data lake",
+            "transfer_in" | "transfer_out" => "Transfer",
             "siem" => "SIEM",
             "timestamps" => "Time stamps",
             other => other,

@@ -5,6 +5,7 @@ mod consortium;
 mod health;
 mod log;
 mod policy;
+mod transfers;
 
 use axum::Router;
 use axum::routing::get;
@@ -17,6 +18,7 @@ pub(crate) fn routes(operations: &Operations) -> Router {
         .route("/consortium", get(consortium::show))
         .route("/health", get(health::show))
         .route("/connections", get(connections::show))
+        .route("/transfers", get(transfers::show))
         .route("/policy", get(policy::show))
         .route("/log", get(log::show))
         .route("/log/proof", get(log::proof))

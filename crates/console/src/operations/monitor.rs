@@ -13,6 +13,7 @@ use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::evidence::LogStanding;
 use cresset_protocol::ids::UnixSeconds;
+use cresset_transfer::TransferStatus;
 
 use super::documents::block_on;
 use super::health;
@@ -68,6 +69,11 @@ impl NodeMonitor {
         Ok(members)
     }
 
+    /// Partners and transfers.
+    pub(crate) fn transfers(&self) -> TransferStatus {
+        self.status.transfers.status()
+    }
+
     /// Connectors, sources and delivery targets.
     pub(crate) fn connections(&self) -> Vec<Connection> {
         self.status.targets.all().into_iter().map(connection).collect()
@@ -95,6 +101,7 @@ fn connection(target: TargetStatus) -> Connection {
     let (error, hint) = error.map_or((None, None), |problem| (Some(problem.message), problem.hint));
     let remedy = hint.unwrap_or_else(|| match kind.as_str() {
         "misp" | "feed" => format!("`cresset misp test {name}` checks the server and the key"),
+        "transfer_in" | "transfer_out" => "`cresset transfer status` has the details".to_owned(),
         "taxii" => format!("`cresset taxii poll {name}` tries again"),
         _ => format!(
             "check the server, and its `{kind}` section with `cresset config check`; the hub retries and loses nothing"

@@ -84,6 +84,8 @@ pub struct Figures {
     pub time_stamps_failing: bool,
     /// Outside systems that it delivers to.
     pub targets: Vec<cresset_gateway::TargetStatus>,
+    /// Transfers to and from other consortia.
+    pub transfers: cresset_transfer::TransferStatus,
     /// Whether the hub can publish.
     pub ready: bool,
 }
@@ -139,6 +141,7 @@ impl Status {
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
             targets: self.targets.all(),
+            transfers: self.transfers.status(),
             ready: self.not_ready().is_empty(),
         }
     }

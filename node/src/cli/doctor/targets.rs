@@ -3,14 +3,21 @@
 use cresset_commands::output::views;
 use cresset_control::status::targets::warning;
 use cresset_gateway::{Direction, TargetStatus};
+use cresset_transfer::{export, import};
 
 use super::Finding;
 
 /// Judges by the last attempt: `doctor` sends nothing to anybody.
 pub(super) fn check(target: &TargetStatus) -> Finding {
-    let remedy = "check that server and its section of the configuration; the hub keeps trying";
+    let is_transfer = [import::KIND, export::KIND].contains(&target.kind.as_str());
+    let remedy = match is_transfer {
+        true => "`cresset transfer status` has the details",
+        false => "check that server and its section of the configuration; the hub keeps trying",
+    };
     let check = if target.direction == Direction::Push { "delivery" } else { "source" };
     match warning(target) {
+        // Silence, a gap or a refused file: the transfer itself goes on.
+        Some(warning) if is_transfer && target.failing_since.is_none() => Finding::warn(check, warning, remedy),
         Some(warning) => Finding::fail(check, warning, remedy),
         None => Finding::ok(check, format!("{} `{}`: {}", target.kind, target.name, views::target(target))),
     }

@@ -1,0 +1,175 @@
+//! `cresset transfer`: files to and from other consortia.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use cresset_api::client::Client;
+use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
+use cresset_hub::text::{clean, time};
+use cresset_transfer::export::ExportStatus;
+use cresset_transfer::import::ImportStatus;
+use cresset_transfer::{PartnerStatus, TransferStatus};
+
+use crate::output::views;
+use crate::{Outcome, Output, Table, files};
+
+/// Entries of each list that the text shows; `--json` has more.
+const SHOWN_MAX: usize = 10;
+
+#[derive(Debug, Subcommand)]
+pub enum TransferCommand {
+    /// Write the public key to which a sender encrypts files for this hub, and print its fingerprint.
+    Key {
+        /// The file to give to the sender. It always gets the same key.
+        #[arg(long, short, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Show the partners, and for each transfer its last file and what is missing, set aside or skipped.
+    Status,
+    /// Send today's state of everything that was in the files from a number on.
+    Resend {
+        /// The name of the outgoing transfer, or the hub id of its receiver.
+        name: String,
+        /// The first file that the receiver lacks.
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+        from: u64,
+    },
+    /// Go on importing after a log of the partner has shown two histories.
+    Resume {
+        /// The partner's name in the roster.
+        partner: String,
+        /// Why. It is kept with the evidence.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+}
+
+pub fn run(client: &Client, command: &TransferCommand, output: Output) -> Outcome {
+    match command {
+        TransferCommand::Key { out } => {
+            let answer: KeyAnswer = client.post("/v1/transfers/key", &())?;
+            files::write(out, answer.key.as_bytes())?;
+            output.finish(&answer, |answer| {
+                format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), answer.fingerprint)
+            })
+        }
+        TransferCommand::Status => output.finish(&client.get::<TransferStatus>("/v1/transfers")?, status),
+        TransferCommand::Resend { name, from } => {
+            let request = ResendRequest { name: name.clone(), from: *from };
+            let answer: ExportStatus = client.post("/v1/transfers/resend", &request)?;
+            output.finish(&answer, |answer| {
+                format!("{} gets today's state of what the files from {from} on had.", clean(&answer.target.name))
+            })
+        }
+        TransferCommand::Resume { partner, reason } => {
+            let request = ResumeRequest { partner: partner.clone(), reason: reason.clone() };
+            let answer: ImportStatus = client.post("/v1/transfers/resume", &request)?;
+            output.finish(&answer, |_| format!("The import from {} goes on.", clean(partner)))
+        }
+    }
+}
+
+fn status(status: &TransferStatus) -> String {
+    let mut parts = Vec::from_iter((!status.partners.is_empty()).then(|| partners(&status.partners)));
+    parts.extend(status.incoming.iter().map(incoming).chain(status.outgoing.iter().map(outgoing)));
+    if status.incoming.is_empty() && status.outgoing.is_empty() {
+        parts.push(
+            "This hub has no transfer. [[transfer_in]] or [[transfer_out]] in its configuration adds one.".into(),
+        );
+    }
+    parts.join("\n")
+}
+
+fn partners(partners: &[PartnerStatus]) -> String {
+    let mut table = Table::headed(0, &["partner", "link", "our hub", "ceiling", "until"]);
+    for partner in partners {
+        let until = time(partner.until) + if partner.in_force { "" } else { ", ENDED" };
+        table.row([&partner.name, &partner.link, &partner.hub, &partner.ceiling, &until]);
+    }
+    table.render()
+}
+
+fn incoming(import: &ImportStatus) -> String {
+    let (mut table, totals, mut commands) = (Table::new(2), import.totals, String::new());
+    table.row(["state", &views::target(&import.target)]);
+    for (name, text) in views::problem_rows(import.target.error.as_ref()) {
+        table.row([name, &text]);
+    }
+    table.row(["last file", &last_file(import.last_file, import.last_imported)]);
+    table.row(["imported", &counts(totals.files, totals.objects, totals.withdrawals)]);
+    for missing in &import.missing {
+        let gap =
+            |(first, last): &(u64, u64)| if first == last { first.to_string() } else { format!("{first}-{last}") };
+        let mut gaps = Vec::from_iter(missing.gaps.iter().take(SHOWN_MAX).map(gap));
+        gaps.extend((missing.gaps.len() > SHOWN_MAX).then(|| format!("and more, {} in all", missing.files)));
+        table.row(["missing", &gaps.join(", ")]);
+        // Outside the table, which would wrap it.
+        commands += &format!("  Ask the operator of {} to run:\n    {}\n", clean(&missing.sender), missing.resend);
+    }
+    for file in import.waiting.iter().take(SHOWN_MAX) {
+        table.row(["waits", &format!("{}: {}", file.file, file.cause)]);
+    }
+    for file in import.set_aside.iter().rev().take(SHOWN_MAX) {
+        table.row(["set aside", &format!("{}: {}", file.file, file.cause)]);
+    }
+    if totals.skipped > 0 {
+        table.row(["skipped", &format!("{} in all; the newest:", totals.skipped)]);
+    }
+    for object in import.skipped.iter().rev().take(SHOWN_MAX) {
+        table.row(["", &format!("{} in file {}: {}", object.uuid, object.file, object.cause)]);
+    }
+    for fork in &import.forks {
+        let end = fork.resumed.as_ref().map(|by| format!("; user {} went on: {}", by.user, by.reason));
+        let found = format!("{} at {}, in its first {} leaves: {}", fork.origin, time(fork.time), fork.size, fork.file);
+        table.row(["fork", &format!("{found}{}", end.unwrap_or_default())]);
+    }
+    format!("From {}: {}\n{}{commands}", clean(&import.target.name), clean(&import.directory), table.render())
+}
+
+fn outgoing(export: &ExportStatus) -> String {
+    let mut table = Table::new(2);
+    table.row(["state", &views::target(&export.target)]);
+    for (name, text) in views::problem_rows(export.target.error.as_ref()) {
+        table.row([name, &text]);
+    }
+    let what = export.ceiling.as_ref().map_or_else(|| "only withdrawals".to_owned(), |tlp| format!("up to {tlp}"));
+    table.row(["sends", &format!("{what}, as the account {}", export.account)]);
+    export.paused.iter().for_each(|why| table.row(["paused", why]));
+    table.row(["last file", &last_file(export.last_file, export.last_written)]);
+    table.row(["sent", &counts(export.files, export.sent, export.withdrawn)]);
+    export.resending_from.iter().for_each(|from| table.row(["resending", &format!("from file {from}")]));
+    format!("To {}: {}\n{}", clean(&export.target.name), clean(&export.directory), table.render())
+}
+
+fn last_file(number: Option<u64>, at: Option<u64>) -> String {
+    number.zip(at).map_or_else(|| "none yet".to_owned(), |(number, at)| format!("{number}, {}", time(at)))
+}
+
+fn counts(files: u64, objects: u64, withdrawals: u64) -> String {
+    format!("files {files}, objects {objects}, withdrawals {withdrawals}")
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_transfer::import::{Missing, Refusal};
+
+    use super::*;
+
+    #[test]
+    fn the_command_for_the_sender_has_a_line_of_its_own() {
+        let resend = format!("cresset transfer resend {} --from 4", "ab".repeat(16));
+        let import = ImportStatus {
+            missing: vec![Missing {
+                sender: "lu".into(),
+                files: 4,
+                gaps: vec![(4, 4), (7, 9)],
+                resend: resend.clone(),
+            }],
+            set_aside: vec![Refusal { file: "a\u{1b}".into(), time: Some(1), cause: "damaged".into(), hint: None }],
+            ..ImportStatus::default()
+        };
+        let text = status(&TransferStatus { incoming: vec![import], ..TransferStatus::default() });
+        assert!(text.contains("4, 7-9\n") && text.contains("a\\u{1b}: damaged"), "{text}");
+        assert!(text.lines().any(|line| line.trim() == resend), "{text}");
+    }
+}

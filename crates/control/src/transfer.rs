@@ -1,0 +1,52 @@
+//! Transfers to and from other consortia.
+
+use std::sync::{Arc, Weak};
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
+use cresset_transfer::export::ExportStatus;
+use cresset_transfer::import::ImportStatus;
+use cresset_transfer::{TransferStatus, Transfers};
+use parking_lot::Mutex;
+
+use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
+use crate::socket::Caller;
+
+/// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
+#[derive(Default)]
+pub struct TransferWatch(Mutex<Weak<Transfers>>);
+
+impl TransferWatch {
+    /// Reports on these transfers for as long as they live.
+    pub fn register(&self, transfers: &Arc<Transfers>) {
+        *self.0.lock() = Arc::downgrade(transfers);
+    }
+
+    /// Their state.
+    pub fn status(&self) -> TransferStatus {
+        let transfers = self.0.lock().upgrade();
+        transfers.map(|transfers| transfers.status()).unwrap_or_default()
+    }
+}
+
+pub async fn status(State(transfers): State<Arc<Transfers>>) -> Json<TransferStatus> {
+    Json(transfers.status())
+}
+
+pub async fn key(State(transfers): State<Arc<Transfers>>) -> Answer<KeyAnswer> {
+    let key = blocking(move || transfers.key()).await?;
+    Ok(Json(KeyAnswer { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
+}
+
+pub async fn resend(State(transfers): State<Arc<Transfers>>, body: Body) -> Answer<ExportStatus> {
+    let request: ResendRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || transfers.resend(&request.name, request.from)).await?))
+}
+
+pub async fn resume(State(transfers): State<Arc<Transfers>>, caller: Caller, body: Body) -> Answer<ImportStatus> {
+    let request: ResumeRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let user = caller.person()?;
+    Ok(Json(blocking(move || transfers.resume(&request.partner, user, &request.reason)).await?))
+}
