@@ -1,6 +1,7 @@
 //! What crosses, and what never does.
 
 use cresset_hub::access::DefaultPap;
+use cresset_hub::imports::{ImportOutcome, Source};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::Services;
 use cresset_hub::startup::fixture::replicate;
@@ -192,4 +193,27 @@ async fn a_format_crosses_only_as_far_as_it_says() {
     let scope = |name| formats.get(&format!("application/vnd.cresset.{name}+json")).unwrap().transfer_scope();
     assert_eq!(["match", "attachment"].map(scope), [TransferScope::Nowhere; 2]);
     assert_eq!(["sightings", "message"].map(scope), [TransferScope::AirGaps; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_came_by_transfer_crosses_an_air_gap_but_no_bridge() {
+    let mut origin = Fixture::start(AccountKind::Organisation).await;
+    origin.publish(1, &[GREEN], &[domain("abroad.example", &[])]).await;
+    let job = origin.job();
+    let file = origin.run(&job).remove(0);
+
+    let mut fixture = Fixture::start(AccountKind::Organisation).await;
+    let partner = partner(origin.log().consortium, fixture.log().me, Link::AirGap);
+    let source = Source { partner: &partner, chain: &file.chain, sender: file.sender.hub, amber_to: None };
+    let outcomes = block_in_place(|| fixture.hub.hub.services.imports.import(&source, file.objects)).unwrap();
+    assert_eq!(outcomes, [ImportOutcome::Published]);
+    fixture.publish(2, &[GREEN], &[domain("own.example", &[])]).await;
+    let job = fixture.job();
+    assert_eq!(objects(&fixture.run(&job)), [1, 2]);
+
+    fixture.far.link = Link::Bridge;
+    fixture.set_roster(true, Some(Tlp::Green));
+    job.resend(1).unwrap();
+    let files = fixture.run(&job);
+    assert_eq!((objects(&files), withdrawals(&files)), (vec![2], vec![withdrawal(1, Class::Error)]));
 }
