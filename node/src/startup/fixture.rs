@@ -35,6 +35,7 @@ impl TestNode {
             metrics,
             timestamps: None,
             national,
+            attachments: cresset_attachments::AttachmentsConfig { free_bytes_min: 0, ..Default::default() },
             console: Default::default(),
             misp: Vec::new(),
             feed: Vec::new(),
