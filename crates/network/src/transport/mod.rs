@@ -24,6 +24,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, STREAMS_PER_CONNECTION_MAX};
 use cresset_protocol::signing::SignatureVerifier;
 use cresset_token::keystore::{KeyName, KeyStore};
+use futures::io::{BufReader, BufWriter};
 use futures_rustls::TlsStream;
 use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
@@ -51,6 +52,9 @@ pub use verifier::{ALL as SIGNATURES, judge_certificate};
 
 /// The kernel would try a filtered port for two minutes, at the end only once a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Holds a yamux frame of 16 KiB, which then takes one system call each way: yamux writes its header by itself, and rustls reads 4 KiB at
+/// a time. Yamux flushes after every frame.
+const BUFFER_BYTES: usize = 32 << 10;
 
 /// This hub's identity on the wire.
 #[derive(Clone)]
@@ -103,13 +107,14 @@ where
     S: futures::AsyncRead + futures::AsyncWrite + Unpin + Send + 'static,
 {
     let role = if endpoint.is_dialer() { Role::Dialer } else { Role::Listener };
-    let stream = idle::IdleTimeout::new(stream, IDLE_TIMEOUT);
+    let stream = idle::IdleTimeout::new(BufReader::with_capacity(BUFFER_BYTES, stream), IDLE_TIMEOUT);
     let handshake = authenticate(&handshaker, &places, stream, &endpoint);
     let outcome = tokio::time::timeout(Duration::from_secs(HANDSHAKE_SECONDS_MAX), handshake).await;
     let (session, tls) = outcome.map_err(|_| HandshakeError::TimedOut).flatten().inspect_err(|error| {
         let cause = std::error::Error::source(error).map(ToString::to_string);
         tracing::debug!(?role, %error, cause, "connection refused");
     })?;
+    let tls = BufWriter::with_capacity(BUFFER_BYTES, tls);
     let mut config = yamux::Config::default();
     config.set_max_num_streams(STREAMS_PER_CONNECTION_MAX);
     let muxer = match role {
