@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::header::LOCATION;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -47,6 +47,7 @@ pub struct HttpError {
     status: StatusCode,
     message: String,
     location: Option<String>,
+    headers: Vec<(HeaderName, HeaderValue)>,
     fields: Option<Box<Value>>,
     is_unauthenticated: bool,
 }
@@ -72,7 +73,14 @@ pub(crate) struct ErrorBody {
 impl HttpError {
     /// The client reads `message`.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), location: None, fields: None, is_unauthenticated: false }
+        Self {
+            status,
+            message: message.into(),
+            location: None,
+            headers: Vec::new(),
+            fields: None,
+            is_unauthenticated: false,
+        }
     }
 
     /// Status 400.
@@ -107,6 +115,12 @@ impl HttpError {
     /// Adds a `Location` header.
     pub fn with_location(self, location: String) -> Self {
         Self { location: Some(location), ..self }
+    }
+
+    /// Adds another header. A gateway's own [`ErrorFormat`] leaves it out.
+    pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.push((name, value));
+        self
     }
 
     /// Adds the invalid fields of a form.
@@ -147,6 +161,7 @@ impl HttpError {
         let mut response = (self.status, Json(body)).into_response();
         let location = self.location.as_ref().and_then(|location| HeaderValue::from_str(location).ok());
         response.headers_mut().extend(location.map(|location| (LOCATION, location)));
+        response.headers_mut().extend(self.headers.iter().cloned());
         response
     }
 }

@@ -81,6 +81,7 @@ fn complete(mut document: OpenApi) -> OpenApi {
             ("put", &mut item.put),
             ("patch", &mut item.patch),
             ("delete", &mut item.delete),
+            ("options", &mut item.options),
         ];
         for (method, operation) in methods {
             let Some(operation) = operation else { continue };

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::StatusCode;
-use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use axum::extract::Request;
+use axum::http::header::ACCEPT_RANGES;
+use axum::http::{Extensions, HeaderMap, StatusCode, Version};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
+use axum::response::{IntoResponse, Response};
 use tower_http::CompressionLevel;
 use tower_http::catch_panic::CatchPanicLayer;
-use tower_http::compression::CompressionLayer;
+use tower_http::compression::{CompressionLayer, DefaultPredicate, Predicate};
 use tower_http::decompression::RequestDecompressionLayer;
-use tower_http::timeout::TimeoutLayer;
 use utoipa::openapi::OpenApi;
 
 use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, close_connection, limit_anonymous};
-use crate::body::drain_body;
+use crate::body::{drain_body, is_upload};
 use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::oidc::TokenVerifier;
 use crate::routes::BuiltIn;
@@ -55,17 +57,31 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .layer(from_fn_with_state(errors, render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
+    let is_compressible = DefaultPredicate::new().and(has_no_ranges);
     Router::from(routes::public())
         .with_state(access.clone())
         .merge(anonymous)
         .layer(map_response(close_connection))
         .merge(authenticated)
-        .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
+        .layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(is_compressible))
         // Handlers limit the size of a body after decompression.
         .layer(RequestDecompressionLayer::new())
-        .layer(TimeoutLayer::with_status_code(StatusCode::SERVICE_UNAVAILABLE, RESPONSE_TIMEOUT))
+        .layer(from_fn(limit_time))
         .layer(CatchPanicLayer::new())
         .layer(from_fn(drain_body))
+}
+
+/// A client that resumes counts the bytes that it has received, so they must be those of the file.
+fn has_no_ranges(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
+    !headers.contains_key(ACCEPT_RANGES)
+}
+
+async fn limit_time(request: Request, next: Next) -> Response {
+    if is_upload(request.uri().path()) {
+        return next.run(request).await;
+    }
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, next.run(request)).await;
+    response.unwrap_or_else(|_| StatusCode::SERVICE_UNAVAILABLE.into_response())
 }
 
 async fn no_such_route() -> HttpError {

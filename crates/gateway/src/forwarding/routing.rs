@@ -24,6 +24,8 @@ const READ_BODY_BYTES_MAX: usize = 256 << 10;
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
 const LIVE: &str = "/health/live";
+/// Only the writer fetches the content of attachments, and knows how far uploads and fetches are.
+const ATTACHMENTS: &str = "/attachments";
 
 /// What a gateway process sees of the database.
 pub trait View: Send + Sync {
@@ -68,6 +70,7 @@ pub fn forward_all(writer: Writer) -> Router {
 async fn route(State(routing): State<Arc<Routing>>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
+        _ if path.starts_with(ATTACHMENTS) => routing.write(request).await,
         None | Some(LIVE) => Ok(next.run(request).await),
         Some(route) if routing.scopes.allows(request.method(), route, ClientKind::Person, KeyScope::Read) => {
             routing.read(request, next).await

@@ -112,6 +112,8 @@ async fn whatever_writes_goes_to_the_writer_and_other_reads_outlive_it() {
     assert_eq!(call(&gateway, request("GET", "/red")).await, there);
     assert_eq!(call(&gateway, request("POST", "/plain")).await, there);
     assert_eq!(view.caught_up.load(Ordering::SeqCst), 1);
+    assert_eq!(call(&gateway, request("GET", "/attachments")).await, there);
+    assert_eq!(call(&gateway, request("PATCH", "/attachments/uploads/1")).await, there);
 
     handle.shutdown();
     serving.await.unwrap().unwrap();

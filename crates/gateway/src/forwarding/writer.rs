@@ -12,6 +12,7 @@ use reqwest::Client;
 use reqwest::redirect::Policy;
 
 use super::announcement::{Announcement, announcements};
+use crate::body::is_upload;
 use crate::error::HttpError;
 use crate::listener::HEADERS_TIMEOUT;
 use crate::outbound::pinned_tls;
@@ -37,6 +38,8 @@ struct Connection {
     row: Vec<u8>,
     announcement: Announcement,
     client: Client,
+    /// Without [`READ_TIMEOUT`], which begins with the request. The writer ends an upload that stalls.
+    uploader: Client,
 }
 
 impl Writer {
@@ -58,7 +61,8 @@ impl Writer {
         if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
             headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
         }
-        let mut outgoing = connection.client.request(request.method().clone(), url).headers(headers);
+        let client = if is_upload(request.uri().path()) { &connection.uploader } else { &connection.client };
+        let mut outgoing = client.request(request.method().clone(), url).headers(headers);
         if !request.body().is_end_stream() {
             outgoing = outgoing.body(reqwest::Body::wrap_stream(request.into_body().into_data_stream()));
         }
@@ -84,20 +88,22 @@ impl Writer {
             return Ok(connection.clone());
         }
         let announcement: Announcement = serde_json::from_slice(&row).map_err(|error| HttpError::internal(&error))?;
-        let tls = pinned_tls(&announcement.certificate).map_err(|error| HttpError::internal(&error))?;
-        let client = Client::builder()
-            .use_preconfigured_tls(tls)
-            .http1_only()
-            .redirect(Policy::none())
-            .no_proxy()
-            .no_gzip()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
-            .pool_idle_timeout(HEADERS_TIMEOUT / 2)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build()
-            .map_err(|error| HttpError::internal(&error))?;
-        Ok(current.insert(Arc::new(Connection { row, announcement, client })).clone())
+        let builder = || {
+            let tls = pinned_tls(&announcement.certificate).map_err(|error| HttpError::internal(&error))?;
+            let builder = Client::builder()
+                .use_preconfigured_tls(tls)
+                .http1_only()
+                .redirect(Policy::none())
+                .no_proxy()
+                .no_gzip()
+                .connect_timeout(CONNECT_TIMEOUT)
+                .pool_idle_timeout(HEADERS_TIMEOUT / 2)
+                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
+            Ok::<_, HttpError>(builder)
+        };
+        let client = builder()?.read_timeout(READ_TIMEOUT).build().map_err(|error| HttpError::internal(&error))?;
+        let uploader = builder()?.build().map_err(|error| HttpError::internal(&error))?;
+        Ok(current.insert(Arc::new(Connection { row, announcement, client, uploader })).clone())
     }
 }
 

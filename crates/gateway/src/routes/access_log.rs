@@ -47,13 +47,13 @@ struct AccessEntry {
     at: u64,
     /// The account's pseudonym.
     account: String,
-    /// What it did: `read` is for TLP:RED only.
+    /// What it did: `read`, which is for TLP:RED only, `published` or `downloaded`.
     act: String,
     /// A truncated digest of the object's UUID.
     object: String,
 }
 
-/// Who read TLP:RED, and who submitted what was published.
+/// Who read TLP:RED, who submitted what was published, and who downloaded attachments.
 #[utoipa::path(
     get,
     path = "/access-log",
