@@ -10,6 +10,7 @@ use axum::Router;
 use cresset_alerts::Alerts;
 use cresset_analysis::AnalysisGateway;
 use cresset_analysis::exploited::ExploitedGateway;
+use cresset_attachments::{AttachmentRoutes, Attachments};
 use cresset_constituents::ConstituentsGateway;
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_feeds::FeedsGateway;
@@ -53,6 +54,7 @@ pub(crate) struct Gateways {
     pub(crate) feeds: Arc<FeedsGateway>,
     pub(crate) constituents: Arc<ConstituentsGateway>,
     pub(crate) exploited: Arc<ExploitedGateway>,
+    attachments: Arc<Attachments>,
     intelmq: Arc<IntelMqGateway>,
     mcp: Arc<McpGateway>,
 }
@@ -101,6 +103,7 @@ impl Gateways {
             csaf,
             feeds,
             constituents,
+            attachments: node.attachments.clone(),
             intelmq,
             mcp,
         })
@@ -156,6 +159,7 @@ impl Gateways {
             self.feeds.clone(),
             self.constituents.clone(),
             Arc::new(AnalysisGateway::new(&self.context)),
+            Arc::new(AttachmentRoutes::new(&self.context, self.attachments.clone())),
         ];
         all.extend(self.notify.clone().map(|notify| notify as Arc<dyn Gateway>));
         all
@@ -192,6 +196,7 @@ impl Gateways {
             FeedsGateway::describe(),
             ConstituentsGateway::describe(),
             AnalysisGateway::describe(),
+            AttachmentRoutes::describe(),
         ])
     }
 }

@@ -110,6 +110,23 @@ impl Uploads {
         .await
     }
 
+    /// The manifest of anybody's complete upload, for checking the plan that a second person approves. It has the key, and is never served.
+    ///
+    /// `sha256` is that of the file which this person has seen.
+    pub async fn document_to_approve(self: &Arc<Self>, id: &ObjectUuid, sha256: &str) -> Result<Vec<u8>, ServiceError> {
+        let slot = block_in_place(|| self.register.get(id))?.ok_or_else(gone)?;
+        let session = slot.session.clone().lock_owned().await;
+        let (uploads, mut turn) = (self.clone(), Turn { slot, session, interrupt: self.stop.child_token() });
+        let reading = tokio::task::spawn_blocking(move || uploads.manifest(&mut turn));
+        let (manifest, Secret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
+        if !manifest.sha256.eq_ignore_ascii_case(sha256) {
+            return Err(
+                ServiceError::usage("the plan is for another file").hint("approve it with the file that was added")
+            );
+        }
+        Ok(document(&manifest, key))
+    }
+
     /// Publishes the manifest of a complete upload, or puts it on hold. Asking again gives the same answer until the upload expires.
     ///
     /// After a refusal the upload stays, and can be finished later. If the hub was restarted during the upload, this reads the whole file;

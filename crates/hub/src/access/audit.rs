@@ -14,6 +14,8 @@ pub enum Action {
     Read,
     /// Submitted an object that this hub published.
     Published,
+    /// Asked for the content of an attachment, or for a part of it.
+    Downloaded,
 }
 
 impl Action {
@@ -21,6 +23,7 @@ impl Action {
         match self {
             Self::Read => "read",
             Self::Published => "published",
+            Self::Downloaded => "downloaded",
         }
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn calls(id: &str) -> Vec<Call> {
             let target = target.replace("/taxii2/cti/collections/{collection}", "/taxii2/cti/collections/all");
             let target = target.split('/').map(|part| if part.starts_with('{') { id } else { part });
             let target = target.collect::<Vec<_>>().join("/");
-            let only_reads = method == "GET" || operation["x-only-reads"] == true;
+            let only_reads = ["GET", "OPTIONS"].contains(&method.as_str()) || operation["x-only-reads"] == true;
             // What stands in the path says the same as the body would.
             let has_tail = path.contains("{named}") && only_reads;
             let schema = if has_tail {

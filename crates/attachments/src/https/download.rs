@@ -1,0 +1,94 @@
+//! Content as an HTTP response with ranges (RFC 9110 section 14).
+
+use std::ops::Range;
+
+use axum::body::Body;
+use axum::http::header::{
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_RANGE,
+    RANGE, X_CONTENT_TYPE_OPTIONS,
+};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::Response;
+use cresset_gateway::body::RenderedOnDemand;
+use cresset_hub::access::{Action, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::headers::{Wanted, safe_file_name, wanted};
+use crate::download::Content;
+use crate::service::Attachments;
+
+/// What a download holds in memory: the chunks that are read ahead, and those on their way to the client.
+const BUFFERED_BYTES: usize = 6 << 20;
+
+/// A request for content that policy allows.
+pub struct Download {
+    content: Content,
+    wanted: Wanted,
+    has_body: bool,
+}
+
+impl Download {
+    /// Opens content that is here for a `GET` or `HEAD`, and writes to the access log if any of it will be sent. It blocks.
+    pub fn open(
+        attachments: &Attachments,
+        reader: &Reader<'_>,
+        id: &ObjectUuid,
+        method: &Method,
+        headers: &HeaderMap,
+    ) -> Result<Self, ServiceError> {
+        let content = attachments.open(reader, id)?;
+        let is_same = headers.get(IF_RANGE).is_none_or(|tag| tag.as_bytes() == entity_tag(&content).as_bytes());
+        let range = headers.get(RANGE).filter(|_| is_same && method == Method::GET);
+        let wanted = wanted(range.and_then(|range| range.to_str().ok()).unwrap_or_default(), content.manifest.size);
+        let has_body = method == Method::GET && wanted != Wanted::Unsatisfiable;
+        if has_body {
+            reader.record(Action::Downloaded, id)?;
+        }
+        Ok(Self { content, wanted, has_body })
+    }
+
+    /// The response. Its body breaks off at a damaged chunk and at a withdrawal.
+    pub async fn response(self) -> Result<Response, ServiceError> {
+        let Self { content, wanted, has_body } = self;
+        let (manifest, size) = (&content.manifest, content.manifest.size);
+        // The content carries no label of its own.
+        let name =
+            format!("{}_{}", manifest.tlp.label().replace([':', '+'], "-"), safe_file_name(&manifest.description.name));
+        let head = Response::builder()
+            // Never a type that a browser would show: the content is somebody else's.
+            .header(CONTENT_TYPE, "application/octet-stream")
+            .header(CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))
+            .header(X_CONTENT_TYPE_OPTIONS, "nosniff")
+            .header(CACHE_CONTROL, "no-store")
+            .header(ACCEPT_RANGES, "bytes")
+            .header(ETAG, entity_tag(&content))
+            .extension(RenderedOnDemand(BUFFERED_BYTES));
+        let (head, range) = match wanted {
+            Wanted::Whole => (head, 0..size),
+            Wanted::Part(range) => {
+                let bounds = format!("bytes {}-{}/{size}", range.start, range.end - 1);
+                (head.status(StatusCode::PARTIAL_CONTENT).header(CONTENT_RANGE, bounds), range)
+            }
+            Wanted::Unsatisfiable => {
+                (head.status(StatusCode::RANGE_NOT_SATISFIABLE).header(CONTENT_RANGE, format!("bytes */{size}")), 0..0)
+            }
+        };
+        let head = head.header(CONTENT_LENGTH, range.end - range.start);
+        head.body(if has_body { body(content, range).await? } else { Body::empty() }).map_err(ServiceError::internal)
+    }
+}
+
+fn entity_tag(content: &Content) -> String {
+    format!("\"{}\"", content.manifest.sha256)
+}
+
+/// Reads the first piece at once, so that a client which resumes where a body broke off is told the cause.
+async fn body(content: Content, range: Range<u64>) -> Result<Body, ServiceError> {
+    let (id, mut pieces) = (content.manifest.id.hyphenated(), content.read(range));
+    let first = pieces.next().await.transpose()?;
+    let rest =
+        pieces.inspect_err(move |error| tracing::warn!(attachment = id.as_str(), %error, "a download broke off"));
+    Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(rest).fuse()))
+}

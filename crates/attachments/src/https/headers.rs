@@ -1,0 +1,130 @@
+//! The values of `Range`, `Upload-Metadata` and `Content-Disposition`. The fuzz target includes this file, so it uses nothing of the hub.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use data_encoding::BASE64_NOPAD;
+
+/// Longest `Upload-Metadata`. A geometry takes most of it.
+pub(super) const METADATA_BYTES_MAX: usize = 64 << 10;
+const FILE_NAME_CHARS_MAX: usize = 120;
+
+/// What a `Range` header asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// The header is malformed, or has another unit or several ranges. RFC 9110 section 14.2 lets a server ignore it then.
+    Whole,
+    /// These bytes: at least one, and all within the content.
+    Part(Range<u64>),
+    /// Only bytes beyond the end.
+    Unsatisfiable,
+}
+
+/// Reads a `Range` header for content of `size` bytes.
+pub(super) fn wanted(header: &str, size: u64) -> Wanted {
+    match bounds(header, size) {
+        None => Wanted::Whole,
+        Some(range) if range.is_empty() => Wanted::Unsatisfiable,
+        Some(range) => Wanted::Part(range),
+    }
+}
+
+fn bounds(header: &str, size: u64) -> Option<Range<u64>> {
+    let (_, range) = header.trim().split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
+    match range.trim().split_once('-')? {
+        ("", count) => Some(size.saturating_sub(number(count)?)..size),
+        (first, "") => Some(number(first)?..size),
+        (first, last) => {
+            let (first, last) = (number(first)?, number(last)?);
+            (first <= last).then(|| first..last.saturating_add(1).min(size))
+        }
+    }
+}
+
+/// Decimal digits and nothing else. A number beyond 64 bits counts as the largest.
+pub(super) fn number(text: &str) -> Option<u64> {
+    (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().unwrap_or(u64::MAX))
+}
+
+/// Reads `Upload-Metadata`: pairs of a key and a value in Base64, separated by commas. The error is for the client.
+pub(super) fn metadata(header: &str) -> Result<BTreeMap<&str, String>, String> {
+    if header.len() > METADATA_BYTES_MAX {
+        return Err(format!("Upload-Metadata has more than {METADATA_BYTES_MAX} bytes."));
+    }
+    let mut pairs = BTreeMap::new();
+    for (number, pair) in (1_usize..).zip(header.split(',').map(str::trim)).filter(|(_, pair)| !pair.is_empty()) {
+        let (key, value) = pair.split_once(' ').unwrap_or((pair, ""));
+        let bytes = BASE64_NOPAD.decode(value.trim().trim_end_matches('=').as_bytes()).ok();
+        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+        let text = text.ok_or_else(|| format!("Value {number} of Upload-Metadata is not UTF-8 in Base64."))?;
+        if pairs.insert(key, text).is_some() {
+            return Err(format!("Pair {number} of Upload-Metadata repeats an earlier key."));
+        }
+    }
+    Ok(pairs)
+}
+
+/// Somebody else's file name, reduced to what is harmless in a header, a shell and every file system.
+pub(super) fn safe_file_name(name: &str) -> String {
+    let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
+    // The end has the extension.
+    let kept = name.chars().skip(name.chars().count().saturating_sub(FILE_NAME_CHARS_MAX));
+    let safe: String = kept.map(|it| if it.is_ascii_alphanumeric() || ".-".contains(it) { it } else { '_' }).collect();
+    match safe.trim_matches(['.', '-']) {
+        "" => "attachment".to_owned(),
+        safe => safe.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_cut_to_the_content_and_odd_ones_are_ignored() {
+        let huge = "9".repeat(30);
+        for (header, range) in [
+            ("bytes=0-0", 0..1),
+            ("bytes=40-", 40..100),
+            ("Bytes=90-500", 90..100),
+            ("bytes=-7", 93..100),
+            ("bytes=-500", 0..100),
+            (&format!("bytes=1-{huge}"), 1..100),
+        ] {
+            assert_eq!(wanted(header, 100), Wanted::Part(range), "{header}");
+        }
+        for header in ["bytes=100-", "bytes=100-200", "bytes=-0", &format!("bytes={huge}-")] {
+            assert_eq!(wanted(header, 100), Wanted::Unsatisfiable, "{header}");
+        }
+        for header in ["", "bytes=", "bytes=-", "bytes=5-4", "bytes=+1-2", "bytes=0-1,5-6", "lines=1-2"] {
+            assert_eq!(wanted(header, 100), Wanted::Whole, "{header}");
+        }
+        assert_eq!(wanted("bytes=0-", 0), Wanted::Unsatisfiable);
+    }
+
+    #[test]
+    fn metadata_is_read_with_or_without_padding_and_values() {
+        let pairs = metadata("kind b3RoZXI=, only,title w7w").unwrap();
+        let pairs: Vec<(&str, &str)> = pairs.iter().map(|(key, value)| (*key, value.as_str())).collect();
+        assert_eq!(pairs, [("kind", "other"), ("only", ""), ("title", "\u{fc}")]);
+        assert!(metadata("").unwrap().is_empty());
+        assert!(metadata("a YQ==,b *").unwrap_err().starts_with("Value 2 "));
+        assert!(metadata("a /w==").is_err());
+        assert!(metadata("a YQ==,a YQ==").unwrap_err().contains("repeats"));
+        assert!(metadata(&"a".repeat(METADATA_BYTES_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn a_file_name_cannot_leave_its_header_or_directory() {
+        for (name, safe) in [
+            ("cable 2.tif", "cable_2.tif"),
+            ("../../.bashrc", "bashrc"),
+            ("C:\\x\\a\"\r\n.exe", "a___.exe"),
+            ("-rf", "rf"),
+            ("..", "attachment"),
+        ] {
+            assert_eq!(safe_file_name(name), safe);
+        }
+        assert!(safe_file_name(&format!("{}.pcap", "a".repeat(500))).ends_with("a.pcap"));
+    }
+}

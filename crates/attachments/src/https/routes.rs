@@ -1,0 +1,154 @@
+//! Listing, describing and downloading attachments.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::header::RETRY_AFTER;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::response::Response;
+use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::{Caller, HttpError, read_as};
+use cresset_hub::access::Reader;
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde::Deserialize;
+use tokio::time::Instant;
+use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::AttachmentRoutes;
+use super::download::Download;
+use super::summary::{ContentState, Summary};
+use crate::service::Attachments;
+use crate::status::{Attachment, Availability, Selection};
+
+const LISTED: usize = 100;
+const LISTED_MAX: usize = 1_000;
+/// A client is asked to come back when a fetch at this rate would be done, within these seconds.
+const EXPECTED_BYTES_PER_S: u64 = 50 << 20;
+const RETRY_S_MAX: u64 = 60;
+
+type Service = State<Arc<AttachmentRoutes>>;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct Page {
+    /// Only those about the object with this UUID, such as an alert.
+    about: Option<String>,
+    /// How many to skip.
+    offset: Option<usize>,
+    /// 100 by default, at most 1,000.
+    limit: Option<usize>,
+}
+
+pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show)).routes(routes!(content))
+}
+
+/// The attachments, newest first.
+#[utoipa::path(get, path = "/attachments", tag = "Attachments", params(Page),
+    responses((status = 200, description = "Each with its manifest and state. Reading TLP:RED is logged.", body = Vec<Object>))
+)]
+async fn list(
+    State(routes): Service,
+    caller: Caller,
+    page: Result<Query<Page>, QueryRejection>,
+) -> Result<Json<Vec<Summary>>, HttpError> {
+    let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
+    let (about, limit) = (page.about.as_deref().map(uuid).transpose()?, page.limit.unwrap_or(LISTED).min(LISTED_MAX));
+    let (started, selection) = (Instant::now(), Selection { about, skip: page.offset.unwrap_or(0), limit });
+    let listed = read(&routes, caller, move |attachments, reader| {
+        Ok(attachments.list(reader, selection)?.into_iter().map(|one| summary(attachments, reader, one)).collect())
+    });
+    let listed = listed.await;
+    pad_search(started).await;
+    listed.map(Json)
+}
+
+/// One attachment, with the progress of its fetch.
+#[utoipa::path(get, path = "/attachments/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 200, description = "Its manifest, `origin`, `bytes_here`, and `state`: here, absent, fetching, failed, withheld or missing.", body = Object))
+)]
+async fn show(State(routes): Service, caller: Caller, Path(id): Path<String>) -> Result<Json<Summary>, HttpError> {
+    let id = uuid(&id)?;
+    let shown = read(&routes, caller, move |attachments, reader| {
+        Ok(summary(attachments, reader, attachments.status(reader, &id)?))
+    });
+    shown.await.map(Json)
+}
+
+/// The content of an attachment, as a download.
+///
+/// It takes `HEAD`, one `Range` and `If-Range`. The `ETag` is the content's SHA-256. The access log records each download.
+#[utoipa::path(get, path = "/attachments/{id}/content", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+    responses(
+        (status = 200, description = "All of it.", content_type = "application/octet-stream", body = String),
+        (status = 206, description = "The range.", content_type = "application/octet-stream", body = String),
+        (status = 416, description = "The range begins beyond the end."),
+        (status = 422, description = "The file at this hub is damaged or lost."),
+        (status = 503, description = "The hub is fetching it from its origin: ask again after `Retry-After` seconds."),
+        (status = 507, description = "The hub has no room to fetch it.")
+    )
+)]
+async fn content(
+    State(routes): Service,
+    caller: Caller,
+    Path(id): Path<String>,
+    method: Method,
+    headers: HeaderMap,
+) -> Result<Response, HttpError> {
+    let id = uuid(&id)?;
+    let download = read(&routes, caller, move |attachments, reader| {
+        match attachments.status(reader, &id)?.availability {
+            Availability::Here => {}
+            Availability::Withheld => {
+                let message =
+                    "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.";
+                return Err(HttpError::forbidden(message));
+            }
+            _ => require_here(&summary(attachments, reader, attachments.fetch(reader, &id)?))?,
+        }
+        Ok(Download::open(attachments, reader, &id, &method, &headers)?)
+    });
+    Ok(download.await?.response().await?)
+}
+
+fn require_here(summary: &Summary) -> Result<(), HttpError> {
+    if summary.state == ContentState::Here {
+        return Ok(());
+    }
+    let (here, size) = (summary.bytes_here, summary.manifest.size);
+    let waits = summary.problem.as_ref().map(|problem| format!(" It waits: {problem}.")).unwrap_or_default();
+    let message = format!("The hub is fetching the content from its origin, and has {here} of {size} bytes.{waits}");
+    let seconds = (size.saturating_sub(here) / EXPECTED_BYTES_PER_S).clamp(1, RETRY_S_MAX);
+    Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message).with_header(RETRY_AFTER, HeaderValue::from(seconds)))
+}
+
+/// Hints are for operators, and the state of the consortium is for the own organisation.
+fn summary(attachments: &Attachments, reader: &Reader<'_>, attachment: Attachment) -> Summary {
+    let summary = attachments.summary(attachment);
+    Summary { problem: summary.problem.filter(|_| reader.principal().client.kind.is_own()), hint: None, ..summary }
+}
+
+async fn read<T: Send + 'static>(
+    routes: &AttachmentRoutes,
+    caller: Caller,
+    work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
+) -> Result<T, HttpError> {
+    let (started, attachments) = (Instant::now(), routes.attachments.clone());
+    let found = read_as(&routes.access, caller, Surface::Misp, move |reader| work(&attachments, reader)).await;
+    // A hidden attachment must take as long as an absent one.
+    let is_absent = found.as_ref().is_err_and(HttpError::is_not_found);
+    if is_absent {
+        pad_latency(started).await;
+    }
+    found
+}
+
+pub(super) fn uuid(text: &str) -> Result<ObjectUuid, HttpError> {
+    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| HttpError::bad_request("The id is not a UUID."))
+}

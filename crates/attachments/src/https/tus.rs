@@ -1,0 +1,282 @@
+//! Resumable uploads: tus 1.0.0 with its extensions creation, expiration and termination.
+
+use std::sync::{Arc, Weak};
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, LOCATION};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::accounts::Account;
+use cresset_gateway::{Caller, HttpError};
+use cresset_hub::access::Action;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_interop::attachment::ATTACHMENT_BYTES_MAX;
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::AttachmentRoutes;
+use super::headers::number;
+use super::metadata::new_upload;
+use super::routes::uuid;
+use crate::upload::{AppendError, Finish, Upload, Uploader};
+
+const VERSION: &str = "1.0.0";
+const RESUMABLE: &str = "tus-resumable";
+const VERSIONS: &str = "tus-version";
+const OFFSET: &str = "upload-offset";
+const LENGTH: &str = "upload-length";
+const PART_MEDIA_TYPE: &str = "application/offset+octet-stream";
+
+type Service = State<Arc<AttachmentRoutes>>;
+type Reply = Result<Response, HttpError>;
+
+pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
+    OpenApiRouter::new().routes(routes!(offer, create)).routes(routes!(progress, append, terminate, tunnel))
+}
+
+/// What this server offers of tus.
+#[utoipa::path(options, path = "/attachments/uploads", tag = "Attachments",
+    responses((status = 204, description = "In `Tus-Version`, `Tus-Extension` and `Tus-Max-Size`."))
+)]
+async fn offer() -> Reply {
+    let (extensions, size) = ("creation,expiration,termination", ATTACHMENT_BYTES_MAX.to_string());
+    let headers = [(VERSIONS, VERSION), ("tus-extension", extensions), ("tus-max-size", size.as_str())];
+    versioned(Ok((StatusCode::NO_CONTENT, headers).into_response()))
+}
+
+/// Begins the upload of an attachment, by tus 1.0.0.
+///
+/// It needs `Upload-Length`, and `filename`, `kind` and `label` in `Upload-Metadata`. Further keys are `title`, `filetype`, `to`, `group`, `only`, `about`, `recorded`, `licence`, `geometry`, `destroy_by` and `retention`. What could not be released is refused now.
+#[utoipa::path(post, path = "/attachments/uploads", tag = "Attachments",
+    responses(
+        (status = 201, description = "`Location` ends with the UUID of the attachment."),
+        (status = 412, description = "`Tus-Resumable` is not 1.0.0."),
+        (status = 507, description = "The hub has no room for it.")
+    )
+)]
+async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> Reply {
+    versioned(routes.create(&caller, &headers).await)
+}
+
+/// How far an upload is, and who got its attachment.
+///
+/// tus clients ask with `HEAD`. Asking ends a `PATCH` that is under way, and publishes an upload that has all its bytes.
+#[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients` and `warnings`.", body = Object))
+)]
+async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+    versioned(routes.serve(caller, id, Method::GET, request).await)
+}
+
+/// Adds bytes to an upload. The last byte publishes the attachment.
+///
+/// The body is `application/offset+octet-stream` of any length, and continues at `Upload-Offset`. An upload expires a day after its last bytes.
+#[utoipa::path(patch, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+    responses(
+        (status = 204, description = "The bytes up to `Upload-Offset` are durable."),
+        (status = 409, description = "The upload continues at another offset."),
+        (status = 412, description = "`Tus-Resumable` is not 1.0.0."),
+        (status = 415, description = "The body has another type."),
+        (status = 507, description = "The hub's disk is full; resume later.")
+    )
+)]
+async fn append(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+    versioned(routes.serve(caller, id, Method::PATCH, request).await)
+}
+
+/// Deletes an unfinished upload.
+#[utoipa::path(delete, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 204, description = "It is gone."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
+)]
+async fn terminate(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+    versioned(routes.serve(caller, id, Method::DELETE, request).await)
+}
+
+/// For clients that cannot send `PATCH` or `DELETE`, and name it in `X-HTTP-Method-Override`.
+#[utoipa::path(post, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 204, description = "As for that method."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
+)]
+async fn tunnel(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+    let method = text(request.headers(), "x-http-method-override").parse().unwrap_or(Method::POST);
+    versioned(routes.serve(caller, id, method, request).await)
+}
+
+impl AttachmentRoutes {
+    async fn create(&self, caller: &Caller, headers: &HeaderMap) -> Reply {
+        let by = uploader(caller)?;
+        require_version(headers)?;
+        let size = byte_count(headers, LENGTH)?;
+        if size > ATTACHMENT_BYTES_MAX {
+            let message = format!("An attachment has at most {} GiB.", ATTACHMENT_BYTES_MAX >> 30);
+            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+        }
+        let new = new_upload(text(headers, "upload-metadata"), size).map_err(HttpError::bad_request)?;
+        let upload = self.attachments.uploads().begin(by, new).await.map_err(refusal)?;
+        let location = [(LOCATION, format!("/attachments/uploads/{}", upload.id.hyphenated()))];
+        Ok((StatusCode::CREATED, position(&upload), location).into_response())
+    }
+
+    async fn serve(self: Arc<Self>, caller: Caller, id: String, method: Method, request: Request) -> Reply {
+        let (by, id, (head, body)) = (uploader(&caller)?, uuid(&id)?, request.into_parts());
+        if method == Method::GET || method == Method::HEAD {
+            let upload = self.attachments.uploads().resume(by, &id).await.map_err(refusal)?;
+            let (upload, answer) = self.finish_if_complete(caller, upload).await?;
+            return Ok((position(&upload), Json(outcome(&upload, answer))).into_response());
+        }
+        require_version(&head.headers)?;
+        if method == Method::PATCH {
+            let upload = self.append(by, &id, &head.headers, body).await?;
+            let (upload, _) = self.finish_if_complete(caller, upload).await?;
+            Ok((StatusCode::NO_CONTENT, position(&upload)).into_response())
+        } else if method == Method::DELETE {
+            self.attachments.uploads().cancel(by, &id).await.map_err(refusal)?;
+            Ok(StatusCode::NO_CONTENT.into_response())
+        } else {
+            Err(HttpError::bad_request("X-HTTP-Method-Override must be PATCH, HEAD or DELETE."))
+        }
+    }
+
+    async fn append(
+        &self,
+        by: Uploader,
+        id: &ObjectUuid,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<Upload, HttpError> {
+        if !text(headers, CONTENT_TYPE.as_str()).eq_ignore_ascii_case(PART_MEDIA_TYPE) {
+            let message = format!("Content-Type must be {PART_MEDIA_TYPE}.");
+            return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
+        }
+        let offset = byte_count(headers, OFFSET)?;
+        self.attachments.uploads().append(by, id, offset, body.into_data_stream()).await.map_err(|error| match error {
+            AppendError::Offset(at) | AppendError::Interrupted(at) => {
+                HttpError::new(StatusCode::CONFLICT, format!("The upload continues at byte {at}."))
+                    .with_header(HeaderName::from_static(OFFSET), HeaderValue::from(at))
+            }
+            AppendError::TooLong(size) => {
+                let message =
+                    format!("The body reaches beyond the Upload-Length of {size} bytes. Nothing was changed.");
+                HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+            }
+            AppendError::Service(error) => refusal(error),
+        })
+    }
+
+    /// A tus client takes the last offset for success, so it is told that only once the manifest is published or on hold.
+    async fn finish_if_complete(
+        self: Arc<Self>,
+        caller: Caller,
+        upload: Upload,
+    ) -> Result<(Upload, Option<PublishAnswer>), HttpError> {
+        if upload.offset < upload.size {
+            return Ok((upload, None));
+        }
+        // One request may last for hours, in which the account may have lost its rights.
+        let account = self.accounts.snapshot().get(&caller.id).filter(|account| account.is_enabled()).cloned();
+        let account = account.ok_or_else(|| HttpError::forbidden("The account is disabled."))?;
+        let by = uploader(&account)?;
+        // In a task, so that the access log has it also if the client leaves.
+        let finishing = tokio::spawn(async move {
+            let answer = self.attachments.uploads().finish(by, &upload.id, Finish::default()).await?;
+            let record = || {
+                self.access
+                    .reader(account.principal(), Surface::Misp, Weak::new())
+                    .record(Action::Published, &upload.id)
+            };
+            if !upload.is_finished
+                && let Err(error) = block_in_place(record)
+            {
+                tracing::error!(%error, "the access log lacks a published attachment");
+            }
+            Ok::<_, ServiceError>(answer)
+        });
+        let answer = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(refusal)?;
+        Ok((Upload { is_finished: true, ..upload }, Some(answer)))
+    }
+}
+
+/// Nobody can review gigabytes in a queue, so contributing is not enough.
+fn uploader(account: &Account) -> Result<Uploader, HttpError> {
+    if !(account.publishes && account.kind.is_own()) {
+        let message = "Only an account of the hub's own organisation with the right to publish may upload attachments.";
+        return Err(HttpError::forbidden(message));
+    }
+    Ok(Uploader::Account { account: account.id, organisation: account.organisation.uuid })
+}
+
+fn require_version(headers: &HeaderMap) -> Result<(), HttpError> {
+    if text(headers, RESUMABLE) == VERSION {
+        return Ok(());
+    }
+    let error = HttpError::new(StatusCode::PRECONDITION_FAILED, format!("Send the header Tus-Resumable: {VERSION}."));
+    Err(error.with_header(HeaderName::from_static(VERSIONS), HeaderValue::from_static(VERSION)))
+}
+
+fn text<'h>(headers: &'h HeaderMap, name: &str) -> &'h str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+fn byte_count(headers: &HeaderMap, name: &str) -> Result<u64, HttpError> {
+    number(text(headers, name))
+        .ok_or_else(|| HttpError::bad_request(format!("The header {name} must be a number of bytes.")))
+}
+
+/// The headers that say how far an upload is.
+fn position(upload: &Upload) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    headers.insert(OFFSET, HeaderValue::from(upload.offset));
+    headers.insert(LENGTH, HeaderValue::from(upload.size));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let expires = Timestamp::from_second(upload.expires.0.cast_signed()).ok().filter(|_| !upload.is_finished);
+    let expires = expires.map(|time| time.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string());
+    if let Some(expires) = expires.and_then(|text| HeaderValue::from_str(&text).ok()) {
+        headers.insert("upload-expires", expires);
+    }
+    headers
+}
+
+fn outcome(upload: &Upload, answer: Option<PublishAnswer>) -> Value {
+    let (id, Upload { offset, size, .. }) = (upload.id.hyphenated(), *upload);
+    let Some(answer) = answer else {
+        return json!({ "id": id, "offset": offset, "size": size, "state": "unfinished" });
+    };
+    let hubs = answer.objects.iter().flat_map(|object| &object.hubs).filter(|hub| !hub.released.is_empty());
+    json!({
+        "id": id,
+        "offset": offset,
+        "size": size,
+        "state": if answer.hold.is_some() { "on-hold" } else { "published" },
+        "recipients": Vec::from_iter(hubs.map(|hub| &hub.country)),
+        "warnings": Vec::from_iter(answer.objects.iter().flat_map(|object| &object.warnings)),
+    })
+}
+
+/// The own organisation may know what it has to wait for.
+fn refusal(error: ServiceError) -> HttpError {
+    match error.kind {
+        ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
+        ErrorKind::DiskFull => {
+            HttpError::new(StatusCode::INSUFFICIENT_STORAGE, "The hub has no room for this attachment.")
+        }
+        _ => error.into(),
+    }
+}
+
+fn versioned(reply: Reply) -> Reply {
+    let version = HeaderValue::from_static(VERSION);
+    match reply {
+        Ok(mut response) => {
+            response.headers_mut().insert(RESUMABLE, version);
+            Ok(response)
+        }
+        Err(error) => Err(error.with_header(HeaderName::from_static(RESUMABLE), version)),
+    }
+}

@@ -1,0 +1,30 @@
+#![no_main]
+
+// The crate would bring the database with it.
+#[path = "../../../crates/attachments/src/https/headers.rs"]
+mod headers;
+
+use data_encoding::BASE64;
+use headers::Wanted;
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|input: (&str, u64)| {
+    let (text, size) = input;
+    if let Wanted::Part(range) = headers::wanted(text, size) {
+        assert!(range.start < range.end && range.end <= size);
+        let canonical = format!("bytes={}-{}", range.start, range.end - 1);
+        assert_eq!(headers::wanted(&canonical, size), Wanted::Part(range));
+    }
+    if let Ok(pairs) = headers::metadata(text) {
+        let canonical = pairs.iter().map(|(key, value)| format!("{key} {}", BASE64.encode(value.as_bytes())));
+        let canonical = canonical.collect::<Vec<_>>().join(",");
+        // Only visible ASCII and tabs reach the parser from a request.
+        let is_plain = text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
+        if is_plain && canonical.len() <= headers::METADATA_BYTES_MAX {
+            assert_eq!(headers::metadata(&canonical), Ok(pairs));
+        }
+    }
+    let name = headers::safe_file_name(text);
+    assert!(!name.is_empty() && !name.starts_with(['.', '-']));
+    assert!(name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)));
+});
