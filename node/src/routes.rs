@@ -167,6 +167,11 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route("/v1/misp/{name}/withdraw/{event}", post(connectors::withdraw))
         .with_state(gateways.misp.clone())
         .merge(cresset_control::matching::routes(gateways.matching.clone()))
+        .merge(cresset_control::attachments::routes(
+            node.attachments.clone(),
+            context.access.clone(),
+            control.plans.clone(),
+        ))
         .merge(notify::routes(gateways.notify.clone()))
         .merge(cresset_control::concerns::routes(gateways.constituents.concerns.clone()))
         .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })

@@ -16,9 +16,9 @@ use tokio::runtime::Builder;
 use crate::error::{ErrorAnswer, ErrorCode};
 
 /// Largest answer; an object comes back whole.
-const ANSWER_BYTES_MAX: usize = 1 << 30;
+pub(crate) const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// A document at the size limit takes minutes to encrypt; beyond this the daemon hangs.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Talks to one daemon, one connection per call. Every call blocks.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub struct Client {
 
 /// A query string under construction.
 #[derive(Clone, Debug, Default)]
-pub struct Query(String);
+pub struct Query(pub(crate) String);
 
 impl Client {
     pub fn new(socket: &Path) -> Self {
@@ -63,9 +63,13 @@ impl Client {
         if status.is_success() { Ok(bytes) } else { Err(ClientError::Refused(decode(&bytes)?)) }
     }
 
-    async fn exchange(&self, method: Method, target: String, body: Bytes) -> Result<(StatusCode, Bytes), ClientError> {
+    pub(crate) async fn connect(&self) -> Result<UnixStream, ClientError> {
         let unreachable = |source| ClientError::Unreachable { socket: self.socket.clone(), source };
-        let stream = UnixStream::connect(&self.socket).await.map_err(unreachable)?;
+        UnixStream::connect(&self.socket).await.map_err(unreachable)
+    }
+
+    async fn exchange(&self, method: Method, target: String, body: Bytes) -> Result<(StatusCode, Bytes), ClientError> {
+        let stream = self.connect().await?;
         let request = Request::builder()
             .method(method)
             .uri(target)
@@ -76,7 +80,7 @@ impl Client {
     }
 }
 
-fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
     serde_json::from_slice(body).map_err(ClientError::Answer)
 }
 

@@ -8,6 +8,7 @@
 
 pub mod accounts;
 pub mod alerts;
+pub mod attachments;
 pub mod benign;
 pub mod blocklist;
 pub mod client;
@@ -45,5 +46,6 @@ pub mod review;
 pub mod roster;
 pub mod search;
 pub mod status;
+mod streaming;
 pub mod transfer;
 pub mod withdrawals;

@@ -6,6 +6,7 @@
 
 pub mod account;
 pub mod alert;
+pub mod attachment;
 pub mod benign;
 pub mod blocklist;
 pub mod concerns;

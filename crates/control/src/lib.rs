@@ -7,6 +7,7 @@
 
 pub mod accounts;
 pub mod alerts;
+pub mod attachments;
 pub mod benign;
 pub mod blocklist;
 pub mod concerns;

@@ -102,7 +102,31 @@ impl Plans {
         self.policy.second_person.check(method)?;
         let (file, native) = parts_of(&query, body)?;
         let native = native.ok_or_else(|| ServiceError::usage("a plan is approved together with its document"))?;
-        let reason = if query.reason.trim().is_empty() { String::new() } else { reason_of(query.reason)? };
+        self.approve_if(user, query.reason, file, |plan| self.check_fit(native, plan))
+    }
+
+    /// The same for the manifest of an attachment, which the hub has made and no intake takes.
+    pub(crate) fn approve_manifest(
+        &self,
+        caller: Caller,
+        reason: String,
+        file: &[u8],
+        manifest: &[u8],
+    ) -> Result<PlanAnswer, ServiceError> {
+        self.policy.second_person.check(SignInMethod::UnixUser)?;
+        self.approve_if(caller.person()?, reason, file, |plan| {
+            publish::plan_again(&self.publisher, manifest, plan).map(drop)
+        })
+    }
+
+    fn approve_if(
+        &self,
+        user: u32,
+        reason: String,
+        file: &[u8],
+        fits: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
+    ) -> Result<PlanAnswer, ServiceError> {
+        let reason = if reason.trim().is_empty() { String::new() } else { reason_of(reason)? };
         let plan = self.publisher.read_plan(file)?;
         let (digest, until, at) = (plan.digest(), until(&plan), self.log.now());
         let mut approvals = self.publisher.approvals(&digest)?;
@@ -112,7 +136,7 @@ impl Plans {
             approvals.sort_by_key(|approval| approval.by.user);
         }
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
-        self.check_fit(native, &approved)?;
+        fits(&approved)?;
         if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
             let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
             self.log.store.policies.put_approval(&digest, user, &codec::encode(approval), is_over)?;

@@ -5,7 +5,7 @@ use cresset_cli::Help;
 pub(super) const HELP: Help = Help {
     groups: &[
         ("Set up", &["init", "enrol", "config", "run", "migrate"]),
-        ("Share", &["publish", "plan", "marking", "policy", "transfer"]),
+        ("Share", &["publish", "attachment", "plan", "marking", "policy", "transfer"]),
         ("Take back and erase", &["withdraw", "withdrawals", "legal-hold", "subject"]),
         ("Find", &["list", "search", "lookup", "related", "match", "show", "exploited", "report", "log"]),
         ("Review", &["review", "held", "contribution", "benign", "blocklist"]),
@@ -34,6 +34,11 @@ pub(super) const HELP: Help = Help {
         "cresset publish seen.csv --label amber+strict --matchable",
         "cresset publish waiting",
         "cresset publish undo 7",
+        "cresset attachment add cable2.tif --kind imagery --label amber --to EE,FI",
+        "cresset attachment approve cable2.plan cable2.tif",
+        "cresset attachment list",
+        "cresset attachment get 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --out cable2.tif",
+        "cresset attachment drop 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
         "cresset withdraw 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --class error --reason \"false positive\"",
         "cresset withdrawals 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
         "cresset withdrawals confirm 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",

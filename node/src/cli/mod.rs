@@ -109,6 +109,9 @@ pub(crate) enum Command {
     /// Warn other hubs, acknowledge their alerts, and ask for information.
     #[command(subcommand)]
     Alert(alert::AlertCommand),
+    /// Share and fetch large files, such as imagery and packet captures.
+    #[command(subcommand)]
+    Attachment(cresset_commands::attachment::AttachmentCommand),
     /// Take a published object back from every hub.
     Withdraw(WithdrawRequest),
     /// List withdrawals, and what each hub has done with its copy.
@@ -254,6 +257,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Signer => return signer::run(),
         Command::Publish(arguments) => publish::run(&client(config)?, arguments, output),
         Command::Alert(command) => alert::run(&client(config)?, command, output),
+        Command::Attachment(command) => cresset_commands::attachment::run(&client(config)?, command, output),
         Command::Withdraw(arguments) => withdraw::withdraw(&client(config)?, arguments, output),
         Command::Withdrawals(arguments) => withdraw::list(&client(config)?, arguments, output),
         Command::LegalHold(command) => legal_hold::run(&client(config)?, command, output),

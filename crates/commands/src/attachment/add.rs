@@ -1,0 +1,211 @@
+//! `cresset attachment add`.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Cursor, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use cresset_api::attachments::{Dropped, UploadAnswer};
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_attachments::{AttachmentKind, Description, NewUpload};
+use cresset_cli::period;
+use cresset_hub::duration;
+use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_interop::alert::Geometry;
+use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
+use cresset_protocol::ids::UnixSeconds;
+use data_encoding::BASE64;
+
+use super::progress::{bar, note, note_resuming};
+use crate::documents::LaneArgument;
+use crate::publish::exit_code;
+use crate::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
+
+const UPLOADS: &str = "/v1/attachment-uploads";
+/// Of one request. The hub reads all of a request that it refuses, so that the refusal arrives.
+const PART_BYTES: u64 = 256 << 20;
+const GEOMETRY_BYTES_MAX: usize = 512 << 10;
+
+#[derive(Debug, Args)]
+pub struct AddArguments {
+    /// A file of at most 64 GiB. The hub does not inspect it.
+    file: PathBuf,
+    /// What it holds. Captures and sensor data go only to the hubs named with --to or --group.
+    #[arg(long, value_parser = kind_parser())]
+    kind: AttachmentKind,
+    /// Its TLP: clear, green, amber, amber+strict, red.
+    #[arg(long, value_name = "TLP")]
+    label: String,
+    /// One line that describes it [default: the file's name].
+    #[arg(long, value_name = "TEXT")]
+    title: Option<String>,
+    /// The alert or other object that it belongs to.
+    #[arg(long, value_name = "UUID")]
+    about: Option<String>,
+    /// When it was recorded: 2026-03-31 (UTC), RFC 3339 or Unix time.
+    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    recorded: Option<UnixSeconds>,
+    /// The terms under which it may be used.
+    #[arg(long, value_name = "TEXT")]
+    licence: Option<String>,
+    /// A GeoJSON Point, LineString or Polygon of what it shows.
+    #[arg(long, value_name = "FILE")]
+    geometry: Option<PathBuf>,
+    /// Its media type, which recipients are told.
+    #[arg(long, value_name = "TYPE", default_value = "application/octet-stream")]
+    media_type: String,
+    /// Sharing groups by name or id, comma-separated.
+    #[arg(long, value_name = "GROUP,..")]
+    group: Option<String>,
+    /// Hubs by country, domain or id, comma-separated.
+    #[arg(long, value_name = "HUB,..")]
+    to: Option<String>,
+    /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
+    #[arg(long)]
+    only: bool,
+    /// Priority of the manifest.
+    #[arg(long, value_enum, default_value = "normal")]
+    lane: LaneArgument,
+    /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    hold: Option<u64>,
+    /// Every holder destroys it at this time (2027-06-30, 2027-06-30T12:00:00Z), and so does this hub.
+    #[arg(long, value_name = "TIME")]
+    destroy_by: Option<String>,
+    /// The same after a period (90d, 12h), or by a retention class of the configuration.
+    #[arg(long, value_name = "CLASS")]
+    retention: Option<String>,
+    /// An object that this is derived from, as UUID or UUID@VERSION, or a file that lists them. Repeatable. The hub withdraws it when one of them is withdrawn.
+    #[arg(long, value_name = "UUID|LIST")]
+    derived_from: Vec<String>,
+    /// Show who could fetch it, and store nothing.
+    #[arg(long, conflicts_with_all = ["hold", "plan", "plan_out"])]
+    dry_run: bool,
+    /// Store the file and save its plan, for `cresset attachment approve`. Nothing is sent.
+    #[arg(long, value_name = "PLAN", conflicts_with = "plan")]
+    plan_out: Option<PathBuf>,
+    /// Send it as this approved plan says. Repeat the other options that made the plan.
+    #[arg(long, value_name = "PLAN")]
+    plan: Option<PathBuf>,
+}
+
+fn kind_parser() -> impl TypedValueParser<Value = AttachmentKind> {
+    let names = PossibleValuesParser::new(AttachmentKind::ALL.iter().map(|kind| kind.name()));
+    names.map(|name: String| AttachmentKind::from_name(&name).unwrap_or_default())
+}
+
+pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> Outcome {
+    let path = arguments.file.as_path();
+    let at = |source| CommandError::file(path, source);
+    // Before it is opened, which would wait for the writer of a pipe.
+    if !fs::metadata(path).map_err(at)?.is_file() {
+        return Err(CommandError::input(
+            path,
+            "it is not a regular file",
+            "save a stream to a file, and pack a directory with tar",
+        ));
+    }
+    let file = File::open(path).map_err(at)?;
+    let new = new_upload(arguments, &file.metadata().map_err(at)?)?;
+    if arguments.dry_run {
+        return Ok(report(&client.post(&format!("{UPLOADS}/dry-run"), &new)?, output));
+    }
+    let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
+    let upload: UploadAnswer = client.post(UPLOADS, &new)?;
+    let target = format!("{UPLOADS}/{}", upload.id);
+    if plan.is_some() && upload.offset == 0 {
+        client.post::<Dropped>(&format!("{target}/cancel"), &())?;
+        let hint = "give the same file and options as with --plan-out, within a day";
+        return Err(CommandError::input(path, "the hub holds no upload of it that the plan could be for", hint));
+    }
+    note_resuming(output, upload.offset, upload.size);
+    let sent = send(client, path, &file, &upload).inspect_err(|_| {
+        let id = &upload.id;
+        note(
+            output,
+            &format!("Repeat the command within a day to resume it. `cresset attachment drop {id}` gives it up."),
+        );
+    })?;
+    if sent != new.size || Some(fingerprint(&file.metadata().map_err(at)?)) != new.fingerprint {
+        client.post::<Dropped>(&format!("{target}/cancel"), &())?;
+        return Err(CommandError::input(path, "it changed while it was read", "add it again when it is complete"));
+    }
+    let Some(plan_out) = &arguments.plan_out else {
+        let plan = Cursor::new(plan.unwrap_or_default());
+        return Ok(report(&client.send(&format!("{target}/finish"), Query::default(), plan)?, output));
+    };
+    let answer: PublishAnswer = client.send(&format!("{target}/plan"), Query::default(), io::empty())?;
+    let plan = answer.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
+    files::write(plan_out, &plan.ok_or(CommandError::BadAnswer)?)?;
+    Ok(report(&answer, output))
+}
+
+fn report(answer: &PublishAnswer, output: Output) -> ExitCode {
+    output.print(answer, output::publish::text);
+    exit_code(answer)
+}
+
+/// Sends what the hub lacks, and returns how much it then has.
+fn send(client: &Client, path: &Path, file: &File, upload: &UploadAnswer) -> Result<u64, CommandError> {
+    let at = |source| CommandError::file(path, source);
+    let (mut offset, size, target) = (upload.offset, upload.size, format!("{UPLOADS}/{}/content", upload.id));
+    let bar = bar("storing", offset, size);
+    while offset < size {
+        let mut part = file.try_clone().map_err(at)?;
+        part.seek(SeekFrom::Start(offset)).map_err(at)?;
+        let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
+        let answer: UploadAnswer = match client.send(&target, Query::default().with("offset", Some(offset)), part) {
+            // It is the file that has failed, not the hub.
+            Err(ClientError::Http(error)) if error.is_user() => return Err(at(io::Error::other(error))),
+            answer => answer?,
+        };
+        if answer.offset <= offset {
+            break;
+        }
+        offset = answer.offset;
+    }
+    Ok(offset)
+}
+
+fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload, CommandError> {
+    let name = arguments.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let description = Description {
+        title: arguments.title.clone().unwrap_or_else(|| name.clone()),
+        name,
+        media_type: arguments.media_type.clone(),
+        kind: arguments.kind,
+        about: arguments.about.as_deref().map(str::to_lowercase),
+        recorded_at: arguments.recorded.map(|time| time.0),
+        licence: arguments.licence.clone(),
+        geometry: arguments.geometry.as_deref().map(geometry).transpose()?,
+    };
+    let query = PublishQuery {
+        label: Some(arguments.label.clone()),
+        group: arguments.group.clone(),
+        to: arguments.to.clone(),
+        only: arguments.only,
+        lane: if matches!(arguments.lane, LaneArgument::Urgent) { Lane::Urgent } else { Lane::Normal },
+        hold_s: arguments.hold,
+        destroy_by: arguments.destroy_by.clone(),
+        retention: arguments.retention.clone(),
+        derived_from: inputs::of_arguments(&arguments.derived_from)?,
+        plan_out: arguments.plan_out.is_some() || arguments.plan.is_some(),
+        ..PublishQuery::default()
+    };
+    Ok(NewUpload { description, size: metadata.len(), query, fingerprint: Some(fingerprint(metadata)) })
+}
+
+/// Differs for another file, and after any write to this one. Hashing the file here too would halve the speed.
+fn fingerprint(file: &Metadata) -> String {
+    let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
+    format!("{} {} {times:?}", file.ino(), file.len())
+}
+
+fn geometry(path: &Path) -> Result<Geometry, CommandError> {
+    serde_json::from_slice(&files::read(path, GEOMETRY_BYTES_MAX)?).map_err(|error| {
+        CommandError::input(path, error.to_string(), "it must hold one GeoJSON Point, LineString or Polygon")
+    })
+}

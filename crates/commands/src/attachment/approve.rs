@@ -1,0 +1,34 @@
+//! `cresset attachment approve`.
+
+use std::fs::File;
+use std::io::Cursor;
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
+use data_encoding::HEXLOWER;
+
+use super::part::hash_of;
+use crate::output::plans;
+use crate::{CommandError, Outcome, Output, files};
+
+#[derive(Debug, Args)]
+pub struct ApproveArguments {
+    /// Plan file from `cresset attachment add --plan-out`.
+    plan: PathBuf,
+    /// The file that you reviewed.
+    file: PathBuf,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
+
+pub(super) fn run(client: &Client, arguments: &ApproveArguments, output: Output) -> Outcome {
+    let plan = files::read(&arguments.plan, PLAN_FILE_BYTES_MAX)?;
+    let hashed = File::open(&arguments.file).and_then(|mut file| hash_of(&mut file));
+    let (hash, _) = hashed.map_err(|source| CommandError::file(&arguments.file, source))?;
+    let sha256 = HEXLOWER.encode(hash.finish().as_ref());
+    let query = Query::default().with("sha256", Some(sha256)).with("reason", arguments.reason.as_ref());
+    output.finish(&client.send("/v1/attachment-uploads/approve", query, Cursor::new(plan))?, plans::plan)
+}

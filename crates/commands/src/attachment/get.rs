@@ -1,0 +1,155 @@
+//! `cresset attachment get`.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use cresset_api::client::{Client, ClientError, percent_encode};
+use cresset_api::error::{ErrorAnswer, ErrorCode};
+use cresset_attachments::{ContentState, Summary};
+use cresset_hub::duration;
+use cresset_hub::text::clean;
+use cresset_protocol::object::marking::Tlp;
+use serde::Serialize;
+
+use super::part::Part;
+use super::progress::{bar, note, note_resuming};
+use crate::output::bytes;
+use crate::{CommandError, Outcome, Output};
+
+const PAUSE: Duration = Duration::from_millis(100);
+/// Each look at TLP:RED is an entry in the access log.
+const RED_PAUSE: Duration = Duration::from_secs(10);
+/// A download that breaks off is continued: the hub then names the cause, or fetches a damaged copy again.
+const ATTEMPTS: usize = 3;
+
+#[derive(Debug, Args)]
+pub struct GetArguments {
+    /// The attachment.
+    #[arg(value_name = "UUID")]
+    id: String,
+    /// Save it under this name, once its SHA-256 is checked. Without it, the content is only fetched to this hub.
+    #[arg(long, short, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Replace FILE if it exists.
+    #[arg(long, requires = "out")]
+    force: bool,
+    /// Wait at most this long for the fetch (90s, 5m; 0 only starts it), then end with exit code 6. The hub goes on fetching.
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    wait: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Got {
+    #[serde(flatten)]
+    attachment: Summary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<String>,
+}
+
+pub(super) fn run(client: &Client, arguments: &GetArguments, output: Output) -> Outcome {
+    let out = arguments.out.as_deref();
+    if let Some(out) = out
+        && let Ok(found) = out.symlink_metadata()
+    {
+        if !found.is_file() {
+            return Err(CommandError::input(
+                out,
+                "it exists and is not a regular file",
+                "give --out the name of a new file",
+            ));
+        }
+        if !arguments.force {
+            return Err(CommandError::input(out, "the file exists", "choose another name, or replace it with --force"));
+        }
+    }
+    let target = format!("/v1/attachments/{}", percent_encode(&arguments.id));
+    let attachment = fetch(client, &target, arguments.wait, output)?;
+    if let Some(out) = out {
+        save(client, &target, &attachment, out, arguments, output)?;
+    }
+    output.finish(&Got { attachment, file: out.map(|out| out.display().to_string()) }, text)
+}
+
+fn text(got: &Got) -> String {
+    let manifest = &got.attachment.manifest;
+    let (size, tlp) = (bytes(manifest.size), manifest.tlp.label());
+    match &got.file {
+        Some(file) => {
+            format!("Saved {} ({size}, {tlp}). Its SHA-256 matches the manifest:\n{}", clean(file), manifest.sha256)
+        }
+        None => format!("The content of {} ({size}, {tlp}) is at this hub.", manifest.id.hyphenated()),
+    }
+}
+
+/// Waits until the hub has the content.
+fn fetch(client: &Client, target: &str, wait_s: Option<u64>, output: Output) -> Result<Summary, CommandError> {
+    let (began, mut told) = (Instant::now(), None);
+    let mut now: Summary = client.post(&format!("{target}/fetch"), &())?;
+    let bar = bar("fetching", now.bytes_here, now.manifest.size);
+    while now.state == ContentState::Fetching {
+        if now.problem != told {
+            told.clone_from(&now.problem);
+            told.iter()
+                .for_each(|problem| bar.suspend(|| note(output, &format!("The fetch waits: {}", clean(problem)))));
+        }
+        let left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(began.elapsed());
+        if left.is_zero() {
+            let cause = format!("the hub has fetched {} of {}", bytes(now.bytes_here), bytes(now.manifest.size));
+            return Err(failure(ErrorCode::Busy, cause, "it goes on fetching; repeat the command later"));
+        }
+        let pause = if now.manifest.tlp == Tlp::Red { began.elapsed().clamp(PAUSE, RED_PAUSE) } else { PAUSE };
+        std::thread::sleep(pause.min(left));
+        now = client.get(target)?;
+        bar.set_position(now.bytes_here);
+    }
+    if now.state == ContentState::Here {
+        return Ok(now);
+    }
+    let cause = now.problem.unwrap_or_else(|| format!("the fetch has ended, and the content is {}", now.state));
+    Err(failure(ErrorCode::Failure, cause, now.hint.as_deref().unwrap_or("repeat the command to fetch it again")))
+}
+
+fn save(
+    client: &Client,
+    target: &str,
+    attachment: &Summary,
+    out: &Path,
+    arguments: &GetArguments,
+    output: Output,
+) -> Result<(), CommandError> {
+    let manifest = &attachment.manifest;
+    let path = out.with_file_name(format!("{}.part", manifest.id.hyphenated()));
+    let mut part = Part::open(path.clone()).map_err(|source| CommandError::file(&path, source))?;
+    note_resuming(output, part.bytes, manifest.size);
+    let mut attempts = 1;
+    while part.bytes < manifest.size {
+        match download(client, target, &mut part, manifest.size) {
+            Err(CommandError::Client(ClientError::Cut)) if attempts < ATTEMPTS => {
+                attempts += 1;
+                fetch(client, target, arguments.wait, output)?;
+            }
+            Err(error) => return Err(error),
+            Ok(()) => break,
+        }
+    }
+    if part.finish(&manifest.sha256, out, arguments.force).map_err(|source| CommandError::file(out, source))? {
+        return Ok(());
+    }
+    let cause = "the content does not have the SHA-256 of its manifest, and was not saved".to_owned();
+    Err(failure(ErrorCode::Integrity, cause, "repeat the command; if it fails again, tell the attachment's origin"))
+}
+
+fn download(client: &Client, target: &str, part: &mut Part, size: u64) -> Result<(), CommandError> {
+    let (from, bar) = (part.bytes, bar("saving", part.bytes, size));
+    let written = client.download(&format!("{target}/content"), from, |piece| {
+        bar.inc(piece.len() as u64);
+        part.append(piece)
+    })?;
+    written.map_err(|source| CommandError::file(&part.path, source))
+}
+
+/// With the exit code that the same refusal of the hub has.
+fn failure(code: ErrorCode, error: String, hint: &str) -> CommandError {
+    ClientError::Refused(ErrorAnswer { code, error, hint: Some(hint.to_owned()) }).into()
+}

@@ -1,0 +1,93 @@
+//! `cresset attachment`.
+
+mod add;
+mod approve;
+mod get;
+mod part;
+mod progress;
+
+use clap::Subcommand;
+use cresset_api::attachments::{AttachmentList, AttachmentQuery, Dropped};
+use cresset_api::client::{Client, ClientError, Query, percent_encode};
+use cresset_api::error::ErrorCode;
+use cresset_attachments::ContentState;
+use cresset_hub::text::clean;
+
+use crate::output::bytes;
+use crate::{Outcome, Output};
+
+#[derive(Debug, Subcommand)]
+pub enum AttachmentCommand {
+    /// Store a large file, and tell other hubs that they can fetch it. Repeat the command to resume it.
+    Add(Box<add::AddArguments>),
+    /// Approve the plan of an attachment. You must be a different Unix user than the one who adds it.
+    Approve(approve::ApproveArguments),
+    /// List attachments, and whether their content is at this hub.
+    List(AttachmentQuery),
+    /// Fetch the content from its origin if necessary, and save it. Repeat the command to resume it.
+    Get(get::GetArguments),
+    /// Delete this hub's copy of another hub's content, or your own unfinished upload.
+    Drop {
+        /// The attachment or upload.
+        #[arg(value_name = "UUID")]
+        id: String,
+    },
+}
+
+pub fn run(client: &Client, command: &AttachmentCommand, output: Output) -> Outcome {
+    match command {
+        AttachmentCommand::Add(arguments) => add::run(client, arguments, output),
+        AttachmentCommand::Approve(arguments) => approve::run(client, arguments, output),
+        AttachmentCommand::List(AttachmentQuery { about, offset, limit }) => {
+            let query = Query::default().with("about", about.as_ref()).with("offset", *offset).with("limit", *limit);
+            output.finish(&client.get_with("/v1/attachments", query)?, list)
+        }
+        AttachmentCommand::Get(arguments) => get::run(client, arguments, output),
+        AttachmentCommand::Drop { id } => output.finish(&drop_content(client, &percent_encode(id))?, dropped),
+    }
+}
+
+fn drop_content(client: &Client, id: &str) -> Result<Dropped, ClientError> {
+    match client.post(&format!("/v1/attachments/{id}/drop"), &()) {
+        Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => {
+            client.post(&format!("/v1/attachment-uploads/{id}/cancel"), &()).map_err(|_| ClientError::Refused(no))
+        }
+        answer => answer,
+    }
+}
+
+fn dropped(answer: &Dropped) -> String {
+    match answer.dropped {
+        true => format!("The content of {} is deleted at this hub.", answer.id),
+        false => format!("This hub has no copy of {}.", answer.id),
+    }
+}
+
+fn list(list: &AttachmentList) -> String {
+    let mut out = String::new();
+    for one in &list.attachments {
+        let (manifest, origin) = (&one.manifest, one.origin.as_deref().and_then(|name| name.split(' ').next()));
+        let state = match one.state {
+            ContentState::Fetching | ContentState::Failed => {
+                format!("{} {} %", one.state, one.bytes_here.saturating_mul(100) / manifest.size.max(1))
+            }
+            state => state.to_string(),
+        };
+        out.push_str(&format!(
+            "{}  from {}  {}  {}  {}  {state}\n  {}",
+            manifest.id.hyphenated(),
+            origin.unwrap_or("a hub"),
+            manifest.description.kind,
+            manifest.tlp.label(),
+            bytes(manifest.size),
+            clean(&manifest.description.title),
+        ));
+        if manifest.description.name != manifest.description.title {
+            out.push_str(&format!(" ({})", clean(&manifest.description.name)));
+        }
+        out.push('\n');
+        out.extend(one.problem.iter().map(|problem| format!("  {}\n", clean(problem))));
+    }
+    out.extend(list.next.map(|next| format!("There are more: add --offset {next}.\n")));
+    if out.is_empty() { "No attachments.".to_owned() } else { out }
+}

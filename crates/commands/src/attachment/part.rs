@@ -1,0 +1,97 @@
+//! A file that is being saved. It gets its name only when it is complete and has the right digest.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use aws_lc_rs::digest::{Context, SHA256};
+use data_encoding::HEXLOWER;
+
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// The part of an attachment that is saved so far.
+pub(super) struct Part {
+    pub(super) path: PathBuf,
+    pub(super) bytes: u64,
+    file: File,
+    hash: Context,
+}
+
+impl Part {
+    /// Opens the part at `path`, for its owner only, and reads what an earlier run left in it.
+    pub(super) fn open(path: PathBuf) -> io::Result<Self> {
+        let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(&path)?;
+        file.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other("another command is writing it"),
+            TryLockError::Error(error) => error,
+        })?;
+        let (hash, bytes) = hash_of(&mut file)?;
+        Ok(Self { path, bytes, file, hash })
+    }
+
+    pub(super) fn append(&mut self, piece: &[u8]) -> io::Result<()> {
+        self.file.write_all(piece)?;
+        self.hash.update(piece);
+        self.bytes += piece.len() as u64;
+        Ok(())
+    }
+
+    /// Gives it its name if it has this digest. Otherwise it is deleted, and the result is `false`.
+    pub(super) fn finish(self, sha256: &str, name: &Path, overwrites: bool) -> io::Result<bool> {
+        if HEXLOWER.encode(self.hash.finish().as_ref()) != sha256 {
+            return fs::remove_file(&self.path).map(|()| false);
+        }
+        self.file.sync_all()?;
+        // Unlike renaming, linking fails if the name was taken meanwhile. Some file systems have no links.
+        if !overwrites && fs::hard_link(&self.path, name).is_ok() {
+            return fs::remove_file(&self.path).map(|()| true);
+        }
+        if !overwrites && name.symlink_metadata().is_ok() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        fs::rename(&self.path, name).map(|()| true)
+    }
+}
+
+/// The SHA-256 of a file so far, and its length.
+pub(super) fn hash_of(file: &mut File) -> io::Result<(Context, u64)> {
+    let (mut hash, mut bytes, mut buffer) = (Context::new(&SHA256), 0, vec![0; BUFFER_BYTES]);
+    loop {
+        let count = file.read(&mut buffer)?;
+        if count == 0 {
+            return Ok((hash, bytes));
+        }
+        hash.update(buffer.get(..count).unwrap_or_default());
+        bytes += count as u64;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OF_ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+    #[test]
+    fn a_part_is_resumed_checked_and_overwrites_nothing_unasked() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, name) = (directory.path().join("part"), directory.path().join("name"));
+        let with = |piece: &[u8]| {
+            let mut part = Part::open(path.clone()).unwrap();
+            part.append(piece).unwrap();
+            part
+        };
+        assert!(!with(b"abx").finish(OF_ABC, &name, false).unwrap());
+        assert!(!path.exists() && !name.exists());
+
+        let first = with(b"a");
+        assert!(Part::open(path.clone()).is_err(), "two commands write one file");
+        drop(first);
+        fs::write(&name, "precious").unwrap();
+        assert_eq!(with(b"bc").finish(OF_ABC, &name, false).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(&name).unwrap(), b"precious");
+        assert!(with(b"").finish(OF_ABC, &name, true).unwrap());
+        assert_eq!((fs::read(&name).unwrap(), path.exists()), (b"abc".to_vec(), false));
+    }
+}

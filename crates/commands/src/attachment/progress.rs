@@ -1,0 +1,28 @@
+//! What a person is told while bytes move.
+
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+
+use crate::Output;
+use crate::output::bytes;
+
+/// With `--json`, standard error holds nothing but the error.
+pub(super) fn note(output: Output, line: &str) {
+    if !output.json {
+        eprintln!("{line}");
+    }
+}
+
+pub(super) fn note_resuming(output: Output, done: u64, size: u64) {
+    if (1..size).contains(&done) {
+        note(output, &format!("Resuming after {} of {}.", bytes(done), bytes(size)));
+    }
+}
+
+/// It disappears when it is dropped.
+pub(super) fn bar(what: &'static str, done: u64, size: u64) -> ProgressBar {
+    let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}, {bytes_per_sec}, {eta} left");
+    let bar = ProgressBar::new(size).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+    let bar = bar.with_message(what).with_position(done).with_finish(ProgressFinish::AndClear);
+    bar.reset_eta();
+    bar
+}

@@ -1,0 +1,183 @@
+//! Attachments for the operator. Their content passes as a stream.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Method};
+use axum::middleware::from_fn;
+use axum::response::Response;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_alerts::Author;
+use cresset_api::attachments::{AppendQuery, ApprovalQuery, AttachmentList, AttachmentQuery, Dropped, UploadAnswer};
+use cresset_api::plans::{PlanAnswer, PlanQuery};
+use cresset_attachments::{Attachments, Download, Finish, NewUpload, Selection, Summary, Uploader};
+use cresset_gateway::body::drain_body;
+use cresset_hub::access::{Access, Reader};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_policy::Surface;
+use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
+use cresset_protocol::ids::ObjectUuid;
+use tokio::task::block_in_place;
+
+use crate::http::{Answer, Asked, Refusal, asked, blocking, read, read_json};
+use crate::plans::Plans;
+use crate::socket::Caller;
+
+const LISTED: usize = 100;
+/// The description of a file, with its geometry and its inputs.
+const NEW_UPLOAD_BYTES_MAX: usize = INPUT_LIST_BYTES_MAX + (1 << 20);
+const LISTS: &str = "`cresset attachment list` shows the attachments";
+
+#[derive(Clone)]
+struct Service {
+    attachments: Arc<Attachments>,
+    access: Arc<Access>,
+    plans: Plans,
+}
+
+pub fn routes(attachments: Arc<Attachments>, access: Arc<Access>, plans: Plans) -> Router {
+    Router::new()
+        .route("/v1/attachments", get(list))
+        .route("/v1/attachments/{id}", get(show))
+        .route("/v1/attachments/{id}/fetch", post(fetch))
+        .route("/v1/attachments/{id}/content", get(content))
+        .route("/v1/attachments/{id}/drop", post(drop_copy))
+        .route("/v1/attachment-uploads", post(begin))
+        .route("/v1/attachment-uploads/dry-run", post(dry_run))
+        .route("/v1/attachment-uploads/approve", post(approve))
+        .route("/v1/attachment-uploads/{id}/content", post(append).route_layer(from_fn(drain_body)))
+        .route("/v1/attachment-uploads/{id}/plan", post(plan))
+        .route("/v1/attachment-uploads/{id}/finish", post(finish))
+        .route("/v1/attachment-uploads/{id}/cancel", post(cancel))
+        .with_state(Service { attachments, access, plans })
+}
+
+async fn list(State(service): State<Service>, query: Asked<AttachmentQuery>) -> Answer<AttachmentList> {
+    let query = asked(query)?;
+    let (skip, limit) = (query.offset.unwrap_or(0), query.limit.unwrap_or(LISTED));
+    let selection =
+        Selection { about: query.about.as_deref().map(uuid).transpose()?, skip, limit: limit.saturating_add(1) };
+    let listed = service.read(move |attachments, reader| {
+        let all = attachments.list(reader, selection)?;
+        let next = (all.len() > limit).then(|| skip.saturating_add(limit));
+        Ok(AttachmentList {
+            attachments: all.into_iter().take(limit).map(|one| attachments.summary(one)).collect(),
+            next,
+        })
+    });
+    Ok(Json(listed.await?))
+}
+
+async fn show(State(service): State<Service>, Path(id): Path<String>) -> Answer<Summary> {
+    let id = uuid(&id)?;
+    Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?))).await?))
+}
+
+async fn fetch(State(service): State<Service>, Path(id): Path<String>) -> Answer<Summary> {
+    let id = uuid(&id)?;
+    Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.fetch(reader, &id)?))).await?))
+}
+
+async fn content(
+    State(service): State<Service>,
+    Path(id): Path<String>,
+    method: Method,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let id = uuid(&id)?;
+    let download = service.read(move |attachments, reader| Download::open(attachments, reader, &id, &method, &headers));
+    Ok(download.await?.response().await?)
+}
+
+async fn drop_copy(State(service): State<Service>, Path(id): Path<String>) -> Answer<Dropped> {
+    let id = uuid(&id)?;
+    let dropped = service.read(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
+    Ok(Json(Dropped { id: id.hyphenated(), dropped }))
+}
+
+async fn begin(State(service): State<Service>, caller: Caller, body: Body) -> Answer<UploadAnswer> {
+    let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
+    Ok(Json(service.attachments.uploads().begin(Uploader::Operator(caller.uid), new).await?.into()))
+}
+
+async fn dry_run(State(service): State<Service>, caller: Caller, body: Body) -> Answer<PublishAnswer> {
+    let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
+    Ok(Json(service.attachments.uploads().explain(Uploader::Operator(caller.uid), &new).await?))
+}
+
+async fn append(
+    State(service): State<Service>,
+    caller: Caller,
+    Path(id): Path<String>,
+    query: Asked<AppendQuery>,
+    body: Body,
+) -> Answer<UploadAnswer> {
+    let (by, id, offset) = (Uploader::Operator(caller.uid), uuid(&id)?, asked(query)?.offset);
+    Ok(Json(service.attachments.uploads().append(by, &id, offset, body.into_data_stream()).await?.into()))
+}
+
+async fn plan(State(service): State<Service>, caller: Caller, Path(id): Path<String>) -> Answer<PublishAnswer> {
+    let id = uuid(&id)?;
+    Ok(Json(service.attachments.uploads().plan(Uploader::Operator(caller.uid), &id).await?))
+}
+
+/// The body is the plan.
+async fn approve(
+    State(service): State<Service>,
+    caller: Caller,
+    query: Asked<ApprovalQuery>,
+    body: Body,
+) -> Answer<PlanAnswer> {
+    let ApprovalQuery { sha256, reason } = asked(query)?;
+    let file = read(body, PLAN_FILE_BYTES_MAX).await?;
+    let planned = block_in_place(|| service.plans.plan(&PlanQuery::default(), &file))?;
+    let id = uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;
+    let manifest = service.attachments.uploads().document_to_approve(&id, &sha256).await?;
+    Ok(Json(block_in_place(|| service.plans.approve_manifest(caller, reason, &file, &manifest))?))
+}
+
+/// The body is an approved plan, or empty.
+async fn finish(
+    State(service): State<Service>,
+    caller: Caller,
+    Path(id): Path<String>,
+    body: Body,
+) -> Answer<PublishAnswer> {
+    let id = uuid(&id)?;
+    let plan = Some(read(body, PLAN_FILE_BYTES_MAX).await?).filter(|plan| !plan.is_empty());
+    let finish = Finish { plan, ..Finish::default() };
+    Ok(Json(service.attachments.uploads().finish(Uploader::Operator(caller.uid), &id, finish).await?))
+}
+
+async fn cancel(State(service): State<Service>, caller: Caller, Path(id): Path<String>) -> Answer<Dropped> {
+    let id = uuid(&id)?;
+    service.attachments.uploads().cancel(Uploader::Operator(caller.uid), &id).await?;
+    Ok(Json(Dropped { id: id.hyphenated(), dropped: true }))
+}
+
+impl Service {
+    /// As for alerts, the operator reads TLP:RED too, and the access log records it.
+    async fn read<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let request = Arc::new(());
+        let waiting = Arc::downgrade(&request);
+        let reading = blocking(move || {
+            work(&self.attachments, &self.access.reader(Author::operator().principal(), Surface::Misp, waiting))
+        });
+        reading.await.map_err(|error| match error.kind {
+            ErrorKind::NotFound => error.hint(format!("it may have been withdrawn; {LISTS}")),
+            _ => error,
+        })
+    }
+}
+
+fn uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
+    let invalid = |_| ServiceError::usage("invalid id: expected a UUID").hint(LISTS);
+    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(invalid)
+}
