@@ -1,6 +1,7 @@
 // The console in Chromium, against three real hubs. Run it with .ci/test-console.
 import { after, before, describe, it } from "node:test";
 import * as admin from "./admin.js";
+import * as attachments from "./attachments.js";
 import { launch } from "./browser.js";
 import * as constituents from "./constituents.js";
 import * as duty from "./duty.js";
@@ -40,6 +41,7 @@ const TESTS = [
   objects.aValueIsSightedDownloadedAndItsCopyDestroyed,
   duty.anEarlyWarningGoesToTheCsirtsNetwork,
   matching.aValueIsMatchedApprovedAndRevealed,
+  attachments.aRecordingIsFetchedFromTheMapAndNeverRendered,
   admin.aConstituentIsAddedWithItsAssets,
   admin.constituentsAreImportedAfterADryRun,
   admin.aSubscriptionIsChanged,

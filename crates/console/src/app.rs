@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::post;
+use axum::{Extension, Router};
 use cresset_alerts::Alerts;
 use cresset_api::console::{Link, LinkRequest};
+use cresset_attachments::Attachments;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
@@ -37,6 +38,7 @@ pub struct Console {
     matching: Arc<Matching>,
     /// `None` in a process that has only a [`GatewayContext`].
     operations: Option<Operations>,
+    attachments: Option<Arc<Attachments>>,
     notifier: Option<Arc<Notifier>>,
     listener: Mutex<Option<Listener>>,
     /// Ends the streams of open pages.
@@ -56,6 +58,7 @@ impl Console {
             matching: Arc::new(Matching::new(context, alerts.clone(), None)),
             alerts,
             operations: None,
+            attachments: None,
             notifier: None,
             listener: Mutex::default(),
             closing: CancellationToken::new(),
@@ -65,6 +68,11 @@ impl Console {
     /// With the pages that need the node's own services.
     pub fn with_operations(self, operations: Operations) -> Self {
         Self { operations: Some(operations), ..self }
+    }
+
+    /// With the hub's attachments.
+    pub fn with_attachments(self, attachments: Arc<Attachments>) -> Self {
+        Self { attachments: Some(attachments), ..self }
     }
 
     /// With the hub's notification channels.
@@ -134,6 +142,10 @@ impl Console {
         let pages = pages.merge(crate::report::routes(self.reports.clone(), self.operations.clone()));
         let pages = pages.merge(inbox::routes(self.alerts.clone(), self.matching.clone(), queue));
         let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
+
+        // Those pages point to attachments, too.
+        let pages = pages.merge(crate::attachments::routes());
+        let pages = self.attachments.iter().fold(pages, |pages, service| pages.layer(Extension(service.clone())));
 
         let pages = pages.merge(crate::search::routes()).merge(crate::pivot::routes());
         let pages = pages.merge(crate::matching::routes(self.matching.clone()));

@@ -14,6 +14,7 @@
 mod accounts;
 mod alerts;
 mod app;
+mod attachments;
 mod config;
 mod constituents;
 mod error;

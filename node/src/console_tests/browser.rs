@@ -54,6 +54,7 @@ impl Bench {
         let gateways = Gateways::open(node, accounts, &directory, &config, Vec::new()).unwrap();
         let (alerts, operations) = (gateways.alerts.clone(), gateways.operations(node));
         let console = Console::new(&gateways.context, console, alerts).unwrap().with_operations(operations);
+        let console = console.with_attachments(node.attachments.clone());
         Self { context: gateways.context.clone(), console, hub }
     }
 

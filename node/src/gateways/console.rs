@@ -39,6 +39,7 @@ impl Gateways {
         let console =
             Console::new(&self.context, &config.console, self.alerts.clone())?.with_notifier(self.notify.clone());
         let console = console.with_reports(self.reports.clone()).with_matching(self.matching.clone());
+        let console = console.with_attachments(self.attachments.clone());
         Ok(Self { console: Some(Arc::new(console.with_operations(operations).listening(listener))), ..self })
     }
 }

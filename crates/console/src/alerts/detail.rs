@@ -9,8 +9,12 @@ use cresset_alerts::{AlertDetail, AlertEntry, Alerts, Author, SensorReport};
 
 use super::forms::{page_error, uuid};
 use super::present::{self, ShowAlert, ShowMessage};
+use crate::attachments::{self, Row, Service};
 use crate::frame::{Form, Nav, Page, PageError, PageResult, Viewer, render};
 use crate::ui::{Map, text};
+
+/// Attachments that the page lists itself.
+const ATTACHED_MAX: usize = 10;
 
 #[derive(Template)]
 #[template(path = "alerts/detail.html")]
@@ -22,9 +26,15 @@ struct DetailPage {
     map: Option<Map>,
     /// Paths and titles of the related objects that the viewer sees.
     related: Vec<(String, String)>,
+    attached: Vec<Row>,
 }
 
-pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+pub(super) async fn show(
+    State(alerts): State<Arc<Alerts>>,
+    files: Service,
+    viewer: Viewer,
+    Path(id): Path<String>,
+) -> PageResult {
     let (id, listed) = (uuid(&id)?, alerts.clone());
     let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
@@ -34,19 +44,21 @@ pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path
             detail: None,
             map: None,
             related: Vec::new(),
+            attached: Vec::new(),
         });
     }
-    opened(alerts, &viewer, &entry.id).await
+    opened(alerts, files, &viewer, &entry.id).await
 }
 
 /// Opens TLP:RED, which is logged: so it takes a form, which no other site can send.
 pub(super) async fn open(
     State(alerts): State<Arc<Alerts>>,
+    files: Service,
     viewer: Viewer,
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    opened(alerts, &viewer, &id).await
+    opened(alerts, files, &viewer, &id).await
 }
 
 pub(super) async fn acknowledge(
@@ -61,19 +73,20 @@ pub(super) async fn acknowledge(
     Ok(Redirect::to(&next).into_response())
 }
 
-async fn opened(alerts: Arc<Alerts>, viewer: &Viewer, id: &str) -> PageResult {
+async fn opened(alerts: Arc<Alerts>, files: Service, viewer: &Viewer, id: &str) -> PageResult {
     let (id, mut page) = (uuid(id)?, viewer.page(Nav::Alerts, ""));
     let reading = viewer.read(move |reader| {
         let detail = alerts.show(reader, &id)?.ok_or_else(PageError::not_found)?;
         let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
         let related = ids.filter_map(|id| present::reference(reader, id).transpose()).collect::<Result<Vec<_>, _>>()?;
-        Ok((detail, related))
+        let attached = attachments::about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;
+        Ok((detail, related, attached))
     });
-    let (detail, related) = reading.await?;
+    let (detail, related, attached) = reading.await?;
     let mut map = Map::new("Map of Europe with the reported position");
     let map = present::draw_sensor(&mut map, &detail.entry).then(|| map.zoomed());
     detail.entry.title().clone_into(&mut page.title);
-    render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map, related })
+    render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map, related, attached })
 }
 
 impl DetailPage {

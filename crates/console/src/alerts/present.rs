@@ -157,9 +157,5 @@ pub(crate) fn draw_sensor(map: &mut Map, entry: &AlertEntry) -> bool {
     let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
     let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
     let (tone, prefix) = if entry.exercise { (Tone::Info, "Exercise: ") } else { (entry.tone(), "") };
-    let (outline, title) = (geometry.outline(), format!("{prefix}{}", entry.title()));
-    if outline.len() > 1 {
-        map.outline(&outline.into_iter().map(<[f64; 2]>::from).collect::<Vec<_>>(), tone, &title);
-    }
-    geometry.centre().is_some_and(|centre| map.point(centre.into(), tone, title))
+    map.geometry(geometry, tone, &format!("{prefix}{}", entry.title()))
 }

@@ -7,6 +7,7 @@ pub enum Nav {
     Situation,
     Inbox,
     Alerts,
+    Attachments,
     Report,
     /// Also for `/objects/{uuid}`.
     Search,
@@ -26,7 +27,7 @@ pub enum Nav {
 
 /// The entries under their headings.
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
-    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Search, Nav::Matching, Nav::Report]),
+    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Attachments, Nav::Search, Nav::Matching, Nav::Report]),
     ("Share", &[Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Transfers, Nav::Participation]),
     ("Operate", &[Nav::Health, Nav::Connections, Nav::Accounts, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
@@ -52,6 +53,7 @@ impl Nav {
             Self::Situation => ("Situation", "/", "map"),
             Self::Inbox => ("Inbox", "/inbox", "inbox"),
             Self::Alerts => ("Alerts", "/alerts", "siren"),
+            Self::Attachments => ("Attachments", "/attachments", "download"),
             Self::Report => ("Report", "/report", "file-text"),
             Self::Search => ("Search", "/search", "search"),
             Self::Matching => ("Matching", "/matching", "lock"),

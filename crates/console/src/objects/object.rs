@@ -8,6 +8,7 @@ use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader
 use cresset_hub::catalog::source_name;
 use cresset_hub::log::anchoring::Level;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
+use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_interop::fields::of_object;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
@@ -103,6 +104,9 @@ async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
             return Ok(Some(Redirect::to(&format!("/alerts/{}", id.hyphenated())).into_response()));
         }
         let (has_red, quiet) = (grant.strictest_tlp() == Tlp::Red, reader.without_red());
+        if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !request.as_parts && !has_red {
+            return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
+        }
         let request = Request { opens_red: has_red && request.opens_red, ..request };
         let shown = if request.opens_red { reader.open(&handle)? } else { quiet.open(&handle)? };
         let reader = if request.opens_red { reader } else { &quiet };

@@ -6,7 +6,7 @@ mod tests;
 mod trends;
 mod visits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use askama::Template;
@@ -21,6 +21,7 @@ use cresset_report::{OBJECTS_PATH, open_warnings};
 use self::lists::{NEW_PATH, Services, WARNINGS_PATH, affected, note_visit, url};
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
+use crate::attachments;
 use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render};
 use crate::ui::{Map, Shade, Tone, text};
 
@@ -57,24 +58,35 @@ pub(crate) fn routes(alerts: Arc<Alerts>, activity: Arc<Activity>) -> Router {
         .with_state((alerts, activity))
 }
 
-async fn show(State((alerts, activity)): Services, viewer: Viewer, query: Fields) -> PageResult {
+async fn show(
+    State((alerts, activity)): Services,
+    files: attachments::Service,
+    viewer: Viewer,
+    query: Fields,
+) -> PageResult {
     let (page, hub) = (viewer.page(Nav::Situation, "Situation"), &viewer.context().hub);
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
     let reading = viewer.read(move |reader| {
         let filter = Filter { open: true, since: None, limit: SEARCHED_MAX };
         let all = if reader.principal().client.cleared { alerts.list(reader, &filter)? } else { Vec::new() };
-        Ok((open_warnings(&alerts, reader)?, all.iter().filter(|entry| entry.tlp == Tlp::Red).count()))
+        let (warnings, mut attached) = (open_warnings(&alerts, reader)?, BTreeSet::new());
+        let has_sensor = |entry: &&AlertEntry| entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());
+        for entry in warnings.iter().take(DRAWN_MAX).filter(has_sensor) {
+            attached.extend(attachments::about(&files, reader, &entry.id, 1)?.first().map(|_| entry.id.clone()));
+        }
+        Ok((warnings, attached, all.iter().filter(|entry| entry.tlp == Tlp::Red).count()))
     });
     let (open, counted, visit) =
         tokio::join!(reading, activity.counted(viewer.account.principal()), note_visit(&viewer));
-    let ((warnings, closed), _) = (open?, visit?);
+    let ((warnings, attached, closed), _) = (open?, visit?);
     let trends = counted?.map(|counted| Trends::of(&counted.days, hub, page.now, days));
     let labels = warnings.iter().map(|entry| entry.tlp).chain(trends.as_ref().map(|trends| trends.marking));
-    let (marking, map) = (labels.max().unwrap_or(Tlp::Clear), map(&warnings, trends.as_ref()));
+    let (marking, map) = (labels.max().unwrap_or(Tlp::Clear), map(&warnings, &attached, trends.as_ref()));
     render(&SituationPage { page, days, marking, warnings, closed, map, trends })
 }
 
-fn map(warnings: &[AlertEntry], trends: Option<&Trends>) -> Map {
+/// `attached` has the alerts that there are attachments about.
+fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Trends>) -> Map {
     let mut map =
         Map::new("Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports");
     let shared = trends.map(|trends| &trends.by_country).into_iter().flatten();
@@ -103,7 +115,9 @@ fn map(warnings: &[AlertEntry], trends: Option<&Trends>) -> Map {
         map.badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
     }
     for entry in warnings.iter().take(DRAWN_MAX).rev() {
-        present::draw_sensor(&mut map, entry);
+        if present::draw_sensor(&mut map, entry) && attached.contains(&entry.id) {
+            map.link_point(format!("Attachments about {}", entry.title()), format!("/attachments?about={}", entry.id));
+        }
     }
     map
 }

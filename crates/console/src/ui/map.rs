@@ -5,6 +5,7 @@ use std::fmt;
 
 use askama::Template;
 use askama::filters::HtmlSafe;
+use cresset_interop::alert::Geometry;
 
 use super::projection::{HEIGHT, WIDTH, is_inside, project};
 
@@ -68,7 +69,8 @@ pub struct Map {
     /// Where countries lead, by their code.
     links: BTreeMap<String, String>,
     areas: Vec<Mark>,
-    points: Vec<Mark>,
+    /// Each with the name and the target of its link, if it is one.
+    points: Vec<(Mark, Option<(String, String)>)>,
     badges: Vec<(Mark, usize, String)>,
     legend: Vec<(String, String)>,
 }
@@ -136,9 +138,25 @@ impl Map {
         let (x, y) = project(longitude, latitude);
         if is_inside((x, y)) {
             self.focus = (x, y);
-            self.points.push(Mark { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() });
+            self.points.push((Mark { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() }, None));
         }
         is_inside((x, y))
+    }
+
+    /// Makes the last position that was marked a link.
+    pub fn link_point(&mut self, name: String, path: String) {
+        if let Some((_, link)) = self.points.last_mut() {
+            *link = Some((name, path));
+        }
+    }
+
+    /// Draws a position, line or area with a marker in its middle; `false` if that is outside the map.
+    pub fn geometry(&mut self, geometry: &Geometry, tone: Tone, title: &str) -> bool {
+        let outline = geometry.outline();
+        if outline.len() > 1 {
+            self.outline(&outline.into_iter().map(<[f64; 2]>::from).collect::<Vec<_>>(), tone, title);
+        }
+        geometry.centre().is_some_and(|centre| self.point(centre.into(), tone, title))
     }
 
     /// Draws a line, or an area if it ends where it begins.
@@ -156,6 +174,10 @@ impl Map {
     /// Only the surroundings of the last position.
     pub fn zoomed(self) -> Self {
         Self { is_zoomed: true, ..self }
+    }
+
+    fn has_links(&self) -> bool {
+        !self.links.is_empty() || !self.badges.is_empty() || self.points.iter().any(|(_, link)| link.is_some())
     }
 
     fn view_box(&self) -> String {
