@@ -12,7 +12,7 @@ use crate::full_size;
 use crate::load;
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    desk, disk_loss, early_warning, files, first_light, fork, formats, large, members, national, policy,
+    attachments, desk, disk_loss, early_warning, files, first_light, fork, formats, large, members, national, policy,
     policy_examples, renewal, restore, ring, standing, token_faults, upgrade, withdrawal,
 };
 use crate::sim::command::{self as simulate, Simulate};
@@ -93,6 +93,9 @@ enum Command {
         /// How often each accident of `restore` and each fault of `token-faults` happens.
         #[arg(long, default_value_t = 1)]
         rounds: usize,
+        /// Size of the file in `attachments`, in MiB. The run needs three times as much room.
+        #[arg(long, default_value_t = 96, value_parser = clap::value_parser!(u64).range(64..65_536))]
+        mib: u64,
         /// Parts of `restore`, separated by commas; all if absent.
         #[arg(long, value_name = "PARTS", value_delimiter = ',')]
         only: Vec<restore::Part>,
@@ -188,6 +191,8 @@ enum Scenario {
     Desk,
     /// Ordinary files at two hubs: a feed folder, the operator's label, and an event that turns TLP:RED.
     Files,
+    /// A large file reaches one hub although both are killed, passes curl and tus, and is unreadable after its withdrawal.
+    Attachments,
     /// A sample of every format and the test corpus cross two hubs; no TLP:RED part does.
     Formats,
     /// Three hubs are upgraded one by one while all publish, and the hubs of each frozen release go on; the audits are clean.
@@ -248,6 +253,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Desk, dir, keep, .. } => in_directory(dir, "desk", keep, desk::run),
         Command::Scenario { scenario: Scenario::Files, dir, keep, .. } => in_directory(dir, "files", keep, files::run),
+        Command::Scenario { scenario: Scenario::Attachments, dir, keep, mib, .. } => {
+            in_directory(dir, "attachments", keep, |directory| attachments::run(directory, mib))
+        }
         Command::Scenario { scenario: Scenario::Formats, dir, keep, .. } => {
             in_directory(dir, "formats", keep, formats::run)
         }

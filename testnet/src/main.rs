@@ -5,6 +5,7 @@
 
 mod accounts;
 mod answers;
+mod attachment;
 mod audit;
 mod cli;
 mod control;

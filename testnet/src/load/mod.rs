@@ -3,6 +3,7 @@
 //! Every figure stands beside a peer or limit measured in the same run, because machines differ and are shared.
 
 mod alerts;
+mod attachments;
 mod blocklist;
 mod browser;
 mod console;
@@ -62,7 +63,7 @@ pub(crate) struct Options {
     /// Attributes of each of those events.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     attributes: u16,
-    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many, and `alerts` sends as many.
+    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many, and `alerts` and `attachments` send as many alerts.
     #[arg(long, default_value_t = 200)]
     urgent: usize,
     /// Objects of the parts `transfer`, `bulk`, `words` and `alerts`.
@@ -83,6 +84,9 @@ pub(crate) struct Options {
     /// Observables of the first export to a lake; the second has ten times as many.
     #[arg(long, default_value_t = 200_000)]
     observables: usize,
+    /// Size of the attachment in MiB. Its part needs three times as much room.
+    #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u64).range(1..65_536))]
+    mib: u64,
     /// Values of the block list.
     #[arg(long, default_value_t = 1_000_000)]
     listed: usize,
@@ -116,6 +120,8 @@ enum Part {
     Withdrawal,
     /// Alerts one by one, until the webhooks and consoles of nine other hubs have them; also during an import.
     Alerts,
+    /// An attachment of `--mib` is added, fetched and saved, beside `openssl dgst -sha256`; memory; alerts during a fetch.
+    Attachments,
     /// Searches and bulk publishing on PostgreSQL, beside the embedded store. Needs --postgres.
     Postgres,
     /// Searches by words, related objects, the report and every page of the console, at `--events`.
@@ -146,6 +152,7 @@ pub(crate) struct Figures {
     lake: Vec<lake::Lake>,
     withdrawal: Option<withdrawal::Withdrawal>,
     alerts: Option<alerts::Alerts>,
+    attachments: Option<attachments::Attachments>,
     postgres: Option<postgres::Comparison>,
     console: Option<console::Pages>,
     blocklist: Option<blocklist::BlockList>,
@@ -172,6 +179,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         lake: vec![],
         withdrawal: None,
         alerts: None,
+        attachments: None,
         postgres: None,
         console: None,
         blocklist: None,
@@ -244,6 +252,17 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             network.wait_until_connected()?;
             let measure = || alerts::measure(&runtime, &network, webhooks, options.urgent, options.bulk);
             figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
+            network.stop_all()?;
+        }
+        if options.wants(Part::Attachments) {
+            let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
+            founding::found(&story, &programs, &topology, None)?;
+            let webhook = alerts::configure(&runtime, &topology, directory)?.pop().context("there is no receiver")?;
+            let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+            network.wait_until_connected()?;
+            let load = (options.mib, options.urgent);
+            let measure = || attachments::measure(&runtime, &mut network, webhook, directory, load);
+            figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
             network.stop_all()?;
         }
         if options.wants(Part::Postgres) && !options.postgres.is_empty() {

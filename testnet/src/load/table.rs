@@ -2,6 +2,7 @@
 
 use super::Figures;
 use super::alerts::{self, Alerts, Phase};
+use super::attachments::Attachments;
 use super::blocklist::BlockList;
 use super::console::{PAGE_MS_MAX, Pages};
 use super::constituents::Constituents;
@@ -21,6 +22,8 @@ type Row = Vec<String>;
 
 /// What an alert may take during an import, at p99.
 const ALERT_MS_MAX: f64 = 500.0;
+/// What an attachment may add to the memory of a hub.
+const ATTACHMENT_MIB_MAX: f64 = 64.0;
 /// What matching 100,000 events against 50,000 constituents may take.
 const MATCH_S_MAX: f64 = 5.0;
 
@@ -44,6 +47,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.national.iter().flat_map(national));
     rows.extend(figures.withdrawal.iter().flat_map(withdrawals));
     rows.extend(figures.alerts.iter().flat_map(alert_phases));
+    rows.extend(figures.attachments.iter().flat_map(attachment));
     rows.extend(figures.postgres.iter().flat_map(postgres));
     rows
 }
@@ -68,6 +72,21 @@ fn withdrawals(measured: &Withdrawal) -> [Row; 2] {
     [
         beside(&what, measured.hidden_p50_ms, " ms", measured.stored_p50_ms, "to publish to all"),
         beside("  99th percentile", measured.hidden_p99_ms, " ms", measured.stored_p99_ms, "to publish to all"),
+    ]
+}
+
+fn attachment(measured: &Attachments) -> [Row; 7] {
+    let rate = |what: &str, figure| beside(what, figure, " MiB/s", measured.openssl_per_s, "by openssl dgst");
+    let memory = |what: &str, mib: u64| beside(what, mib as f64, " MiB", ATTACHMENT_MIB_MAX, "at most");
+    let alert = |what: &str, n: usize| beside(what, measured.fetching_ms[n], " ms", measured.idle_ms[n], "idle");
+    [
+        rate(&format!("adding an attachment of {} MiB", measured.mib), measured.add_per_s),
+        rate("  fetching it", measured.fetch_per_s),
+        rate("  saving it", measured.save_per_s),
+        memory("  extra memory of the origin", measured.extra_mib[0]),
+        memory("  extra memory of the receiver", measured.extra_mib[1]),
+        alert("  an alert during a fetch, median", 0),
+        alert("  an alert during a fetch, p99", 1),
     ]
 }
 

@@ -18,8 +18,8 @@ pub(super) const PULLED: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/include
 
 /// An account at a hub; by default one of its own organisation that publishes.
 pub(crate) struct Client {
-    pub(super) url: String,
-    pub(super) key: String,
+    pub(crate) url: String,
+    pub(crate) key: String,
     pub(super) http: Http,
 }
 

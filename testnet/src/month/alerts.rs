@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use crate::hub::Hub;
+use crate::attachment::Recording;
+use crate::hub::{Hub, PENDING};
 use crate::network::Network;
 
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
@@ -73,6 +74,9 @@ impl History {
                     hub.run(&["alert", "ack", &id], &[0]).map(Some)
                 })?;
             }
+            if day == LAST_DAY && planned.position.is_some() {
+                attach_recording(&network.hub(planned.hub % hubs), &network.hub(0).site.country, &id)?;
+            }
             self.0.push((planned, id));
         }
         if let Some((_, id)) =
@@ -84,6 +88,19 @@ impl History {
         }
         Ok(())
     }
+}
+
+/// The recording behind a sensor's report, which was the last one that the hub sent.
+fn attach_recording(hub: &Hub<'_>, to: &str, alert: &str) -> Result<()> {
+    // With fewer than three hubs, the sender may be the one that people look at.
+    if hub.site.country == to {
+        return Ok(());
+    }
+    let recording = Recording::write(hub.site.directory.join("segment-4.h5"), 24)?;
+    let mut command = hub.command(&["attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
+    command.args(["--title", "Acoustic recording of the dragged anchor", "--about", alert]).arg(&recording.path);
+    crate::process::run(command.arg("--geometry").arg(hub.site.directory.join("position.json")), &[0, PENDING])
+        .map(drop)
 }
 
 fn send(hub: &Hub<'_>, planned: &Planned, related: &[String]) -> Result<String> {

@@ -1,5 +1,6 @@
 //! Stories that run from nothing to their end.
 
+pub(crate) mod attachments;
 pub(crate) mod desk;
 pub(crate) mod disk_loss;
 pub(crate) mod early_warning;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value, json};
 
+use crate::attachment::{Recording, wait_for_manifest};
 use crate::crash::{self, Promises};
 use crate::eventually::eventually;
 use crate::founding::{self, Office};
@@ -62,8 +63,17 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     }
     network.wait_until_connected()?;
 
-    let loads = story.step("Replace each hub's program while all publish", || {
-        upgrade_under_load(&story, &mut network, &current, directory)
+    let recording = Recording::write(directory.join("recording.h5"), 2)?;
+    let (loads, attachment) = story.step("Replace each hub's program while all publish", || {
+        upgrade_under_load(&story, &mut network, &current, directory, &recording)
+    })?;
+    story.step("The others fetch the attachment whose manifest they got before their upgrade", || {
+        (1..HUBS).try_for_each(|n| {
+            let out = directory.join("saved.h5");
+            wait_for_manifest(&mut network, n, &attachment)?;
+            run_program(network.hub(n).command(&["attachment", "get", &attachment, "--out"]).arg(&out), &[0])?;
+            recording.check_copy(&out)
+        })
     })?;
     story.step("The officers raise the wire version", || {
         raise_wire_version(&story, &mut network, &Office { programs: &current, topology: &topology }, &consortium)
@@ -100,12 +110,15 @@ fn replace_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Progr
     network.restart(n)
 }
 
+/// The first hub that is upgraded adds the recording for the others. Returns its UUID, too.
 fn upgrade_under_load<'a>(
     story: &Story,
     network: &mut Network<'a>,
     current: &'a Programs,
     directory: &Path,
-) -> Result<Vec<Load>> {
+    recording: &Recording,
+) -> Result<(Vec<Load>, String)> {
+    let mut attachment = String::new();
     let (done, acknowledged) = (AtomicBool::new(false), [const { AtomicUsize::new(0) }; HUBS]);
     let stage = || {
         let before = acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
@@ -114,7 +127,7 @@ fn upgrade_under_load<'a>(
             Ok(counts.all(|(count, before)| count.load(Ordering::SeqCst) >= before + PUBLISHES_PER_STAGE).then_some(()))
         })
     };
-    std::thread::scope(|scope| {
+    let loads = std::thread::scope(|scope| -> Result<Vec<Load>> {
         // The clients keep the old command line throughout, as scripts on other machines would.
         let clients = (0..HUBS).map(|n| {
             let (hub, next, done, count) = (network.hub(n), network.hub((n + 1) % HUBS), &done, &acknowledged[n]);
@@ -125,6 +138,10 @@ fn upgrade_under_load<'a>(
             (0..HUBS).try_for_each(|n| {
                 replace_programs(network, n, current)?;
                 network.wait_until_connected()?;
+                if n == 0 {
+                    let others: Vec<&str> = network.hubs().skip(1).map(|hub| hub.site.country.as_str()).collect();
+                    attachment = recording.add(network.hub(0), &others.join(","))?;
+                }
                 stage()?;
                 let hub = network.hub(n);
                 let not_ready = &wire_versions(hub)?["not_ready"];
@@ -135,7 +152,8 @@ fn upgrade_under_load<'a>(
         done.store(true, Ordering::SeqCst);
         upgraded?;
         clients.into_iter().map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?).collect()
-    })
+    })?;
+    Ok((loads, attachment))
 }
 
 /// Publishes TLP:GREEN events until `done`; each has a TLP:RED attribute that is delivered to one hub directly.

@@ -1,0 +1,118 @@
+//! One large attachment is added, fetched and saved, beside `openssl dgst -sha256`; alerts with and without a fetch.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use super::percentile;
+use crate::attachment::{MIB, Recording, wait_for_manifest};
+use crate::figures;
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::process::run;
+use crate::webhook::Webhook;
+
+pub(super) const HUBS: usize = 2;
+const ORIGIN: usize = 0;
+const RECEIVER: usize = 1;
+/// After each alert, so that its receipt does not count against the next sample.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The first alerts grant the audience's key.
+const WARM_UP: usize = 2;
+
+/// Rates are in MiB a second.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Attachments {
+    pub(super) mib: u64,
+    pub(super) openssl_per_s: f64,
+    pub(super) add_per_s: f64,
+    pub(super) fetch_per_s: f64,
+    pub(super) save_per_s: f64,
+    /// Peak resident memory beyond what the origin and the receiver had before.
+    pub(super) extra_mib: [u64; HUBS],
+    /// Until the receiver's webhook has an alert: median and 99th percentile.
+    pub(super) idle_ms: [f64; 2],
+    pub(super) fetching_ms: [f64; 2],
+}
+
+/// `webhook` is the receiver's.
+pub(super) fn measure(
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    mut webhook: Webhook,
+    directory: &Path,
+    (mib, alerts): (u64, usize),
+) -> Result<Attachments> {
+    let (origin, receiver) = (network.hub(ORIGIN), network.hub(RECEIVER));
+    let mut send = |count| send_alerts(runtime, origin, &mut webhook, count);
+    send(WARM_UP)?;
+    let idle_ms = send(alerts)?;
+
+    let recording = Recording::write(directory.join("recording.h5"), mib)?;
+    let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
+    // The first pass fills the page cache for all.
+    digest()?;
+    let (openssl_per_s, _) = rate(&recording, digest)?;
+    let pids = [
+        network.pid(ORIGIN).context("the origin has ended")?,
+        network.pid(RECEIVER).context("the receiver has ended")?,
+    ];
+    let before = pids.map(figures::resident_mib);
+    let (add_per_s, id) = rate(&recording, || recording.add(origin, &receiver.site.country))?;
+    wait_for_manifest(network, RECEIVER, &id)?;
+    let (fetch_per_s, _) = rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;
+    let out = directory.join("saved.h5");
+    let (save_per_s, _) =
+        rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
+    recording.check_copy(&out)?;
+    let extra = |n: usize| {
+        let (peak, before) =
+            figures::peak_mib(pids[n]).zip(before[n]).context("the system does not tell a hub's memory")?;
+        anyhow::Ok(peak.saturating_sub(before))
+    };
+    let extra_mib = [extra(ORIGIN)?, extra(RECEIVER)?];
+
+    let is_done = AtomicBool::new(false);
+    let fetching_ms = std::thread::scope(|scope| {
+        let fetches = scope.spawn(|| {
+            while !is_done.load(Ordering::SeqCst) {
+                receiver.run(&["attachment", "drop", &id], &[0])?;
+                receiver.run(&["attachment", "get", &id], &[0])?;
+            }
+            anyhow::Ok(())
+        });
+        let measured = send(alerts);
+        is_done.store(true, Ordering::SeqCst);
+        fetches.join().ok().context("the fetches panicked")?.and(measured)
+    })?;
+    // The parts after this one need the room.
+    for hub in [origin, receiver] {
+        crate::disk::remove(&hub.site.data().join("attachments"))?;
+    }
+    Ok(Attachments { mib, openssl_per_s, add_per_s, fetch_per_s, save_per_s, extra_mib, idle_ms, fetching_ms })
+}
+
+fn rate<T>(recording: &Recording, work: impl FnOnce() -> Result<T>) -> Result<(f64, T)> {
+    let began = Instant::now();
+    let done = work()?;
+    Ok((recording.bytes as f64 / MIB as f64 / began.elapsed().as_secs_f64(), done))
+}
+
+fn send_alerts(runtime: &Runtime, sender: Hub<'_>, webhook: &mut Webhook, count: usize) -> Result<[f64; 2]> {
+    let mut samples = Vec::new();
+    for number in 0..count {
+        std::thread::sleep(PAUSE);
+        let (title, began) = (format!("Benchmark {number}"), Instant::now());
+        let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
+        let sent: Value = serde_json::from_slice(&sender.run(&send, &[0])?.stdout)?;
+        let id = sent["id"].as_str().context("the alert has no id")?;
+        samples.push(runtime.block_on(webhook.next_about(id))?.0 - began);
+    }
+    Ok([percentile(&mut samples, 50)?, percentile(&mut samples, 99)?])
+}

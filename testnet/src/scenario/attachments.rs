@@ -1,0 +1,243 @@
+//! A large file goes from one hub to another although each is killed, passes stock clients, and is unreadable after its withdrawal.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::attachment::{BUSY, CANARY, MIB, Recording, listed, wait_for_manifest};
+use crate::eventually::eventually;
+use crate::hub::NOT_FOUND;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs, run as run_program};
+use crate::skip::skip;
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::withdrawal::{confirm, withdraw};
+use crate::{audit, disk, figures, founding};
+
+const ORIGIN: usize = 0;
+const OUTSIDER: usize = 1;
+const RECEIVER: usize = 2;
+const HUBS: usize = 3;
+const OFFICERS: usize = 3;
+/// The origin's rate lets a transfer last at least so long, so that a kill hits it.
+const TRANSFER_S: u64 = 8;
+const REPEATED_BYTES_MAX: u64 = 16 * MIB;
+const DEADLINE: Duration = Duration::from_secs(600);
+const SERVED: &str = "cresset_attachments_served_bytes_total";
+const FETCHED: &str = "cresset_attachments_fetched_bytes_total";
+/// Names a Python with tuspy.
+const TUSPY: &str = "CRESSET_TUSPY";
+const TUS_CLIENT: &str = include_str!("../../clients/tus_uploads.py");
+
+/// Tells the story in a new directory, which needs room for three times `mib`.
+pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let story = Story::new();
+    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let settings = format!("[attachments]\nfree_bytes_min = \"256MiB\"\nbytes_per_s = {}", mib * MIB / TRANSFER_S);
+    topology.hubs.iter().try_for_each(|site| site.append_config(&settings))?;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+    let recording = Recording::write(directory.join("recording.h5"), mib)?;
+    let id = story.step(&format!("Austria adds a recording of {mib} MiB for Estonia"), || {
+        let id = recording.add(network.hub(ORIGIN), &topology.hubs[RECEIVER].country)?;
+        let manifest = wait_for_manifest(&mut network, RECEIVER, &id)?;
+        ensure!(manifest["state"] == "absent" && manifest["size"] == recording.bytes, "unexpected: {manifest}");
+        Ok(id)
+    })?;
+    let mut run = Run { story: &story, network, directory, consortium, recording, id };
+    story.step("Austria is killed while Estonia fetches it", || run.survive_kill(ORIGIN))?;
+    story.step("Estonia saves it, beginning with a part from an earlier attempt", || run.save_and_drop())?;
+    story.step("Estonia is killed while it fetches it again", || run.survive_kill(RECEIVER))?;
+    story.step("curl resumes a download", || run.download_with_curl())?;
+    story.step("Luxembourg gets nothing, and no hub keeps plaintext", || run.check_secrecy())?;
+    story.step("The auditor sees the fetch", || run.audit(&programs))?;
+    story.step("Both make a backup, and Austria withdraws it", || run.withdraw())?;
+    story.step("A tus client resumes an upload after Austria is killed", || run.upload_with_tus())?;
+    story.step("Austria's earlier backup does not bring the recording back", || run.restore_alone())?;
+    run.network.stop_all()
+}
+
+struct Run<'a> {
+    story: &'a Story,
+    network: Network<'a>,
+    directory: &'a Path,
+    consortium: String,
+    recording: Recording,
+    id: String,
+}
+
+impl Run<'_> {
+    /// The hub that lives on counts the bytes.
+    fn survive_kill(&mut self, victim: usize) -> Result<()> {
+        let (witness, metric) = if victim == ORIGIN { (RECEIVER, FETCHED) } else { (ORIGIN, SERVED) };
+        let (site, size) = (self.network.hub(witness).site, self.recording.bytes);
+        let before = figures::metric(site, metric)?;
+        let moved = || anyhow::Ok((figures::metric(site, metric)? - before) as u64);
+        self.network.hub(RECEIVER).run(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
+        eventually("half of the content to pass", DEADLINE, || Ok((moved()? >= size / 2).then_some(())))?;
+        self.network.kill(victim)?;
+        let at_kill = moved()?;
+        ensure!(at_kill < size, "the transfer had ended before the kill");
+        self.network.restart(victim)?;
+        self.network.wait(RECEIVER, "the fetch to go on by itself", DEADLINE, |hub| {
+            let entry = listed(hub, &self.id)?.context("the manifest is gone")?;
+            ensure!(entry["state"] == "here", "it is {entry}");
+            Ok(Some(()))
+        })?;
+        let repeated = moved()?.checked_sub(size).context("less than the content has passed")?;
+        self.story.say(&format!(
+            "Killed after {} MiB; {} KiB passed in addition to the content.",
+            at_kill / MIB,
+            repeated >> 10
+        ));
+        ensure!(repeated <= REPEATED_BYTES_MAX, "more than {} MiB were repeated", REPEATED_BYTES_MAX / MIB);
+        self.network.wait_until_connected()
+    }
+
+    fn save_and_drop(&self) -> Result<()> {
+        let (hub, out) = (self.network.hub(RECEIVER), self.out());
+        let mut part = File::create(self.directory.join(format!("{}.part", self.id)))?;
+        std::io::copy(&mut File::open(&self.recording.path)?.take(MIB + 7), &mut part)?;
+        let mut get = hub.command(&["attachment", "get", &self.id, "--out"]);
+        let saved = run_program(get.arg(&out), &[0])?;
+        ensure!(String::from_utf8_lossy(&saved.stderr).contains("Resuming"), "it began anew");
+        // The file exists now.
+        run_program(&mut get, &[1])?;
+        self.recording.check_copy(&out)?;
+        hub.run(&["attachment", "drop", &self.id], &[0])?;
+        check_no_file(&hub.site.data(), &self.id)
+    }
+
+    fn download_with_curl(&self) -> Result<()> {
+        if Command::new("curl").arg("--version").output().is_err() {
+            return skip("resuming a download", "curl", "curl");
+        }
+        let (hub, out) = (self.network.hub(RECEIVER), self.out());
+        let client = Client::with(&hub, "analyst", "--kind person")?;
+        let curl = |options: &[&str]| {
+            let mut command = Command::new("curl");
+            command.args(["-fsS", "--noproxy", "*", "-w", "%{http_code} %{size_download}", "--cacert"]);
+            command.arg(hub.site.certificate()).args(["-H", &format!("Authorization: {}", client.key)]).args(options);
+            command.arg("-o").arg(&out).arg(format!("{}/attachments/{}/content", client.url, self.id));
+            anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
+        };
+        let first = self.recording.bytes / 3;
+        curl(&["--range", &format!("0-{}", first - 1)])?;
+        let rest = curl(&["-C", "-"])?;
+        ensure!(rest == format!("206 {}", self.recording.bytes - first), "curl got status and bytes {rest}");
+        self.recording.check_copy(&out)
+    }
+
+    fn check_secrecy(&mut self) -> Result<()> {
+        self.network.wait_until_equal()?;
+        let outsider = self.network.hub(OUTSIDER);
+        ensure!(listed(outsider, &self.id)?.is_none(), "it lists the attachment");
+        outsider.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
+        check_no_file(&outsider.site.data(), &self.id)?;
+        ensure!(!files_with_canary(&self.recording.path)?.is_empty(), "the search would find nothing");
+        for hub in self.network.hubs() {
+            let files = files_with_canary(&hub.site.directory)?;
+            ensure!(files.is_empty(), "plaintext is in {files}");
+        }
+        Ok(())
+    }
+
+    fn audit(&mut self, programs: &Programs) -> Result<()> {
+        let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
+        self.network.wait_until_equal()?;
+        self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
+        let journey = audit::ask(programs, &bundles, &self.consortium, &["journey", &self.id])?;
+        journey.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
+        let words = journey.split_whitespace().collect::<Vec<_>>().join(" ");
+        ensure!(words.contains("served the content to EE."), "the journey lacks the fetch");
+        Ok(())
+    }
+
+    fn withdraw(&mut self) -> Result<()> {
+        [ORIGIN, RECEIVER].into_iter().try_for_each(|n| self.network.hub(n).backup(&self.backup(n)))?;
+        ensure!(check_no_file(&self.backup(ORIGIN), &self.id).is_err(), "the origin's backup lacks the content");
+        withdraw(self.network.hub(ORIGIN), &self.id, "personal-data", "the crew can be heard")?;
+        for n in [ORIGIN, RECEIVER] {
+            confirm(&mut self.network, n, &self.id)?;
+            let hub = self.network.hub(n);
+            hub.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
+            for directory in [hub.site.data(), self.backup(n)] {
+                eventually("the file to be deleted", DEADLINE, || check_no_file(&directory, &self.id).map(Some))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn upload_with_tus(&mut self) -> Result<()> {
+        let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
+            return skip("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
+        };
+        let (origin, receiver) = (self.network.hub(ORIGIN), self.network.hub(RECEIVER));
+        let (client, path) = (Client::of(&origin)?, self.recording.path.clone());
+        let upload = |earlier: &[&str]| {
+            let mut command = Command::new(&python);
+            command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(&path);
+            command.arg(&receiver.site.country).args(earlier).env("CRESSET_KEY", &client.key);
+            command.env("REQUESTS_CA_BUNDLE", origin.site.certificate()).env("no_proxy", "*");
+            anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
+        };
+        let half = upload(&[])?;
+        let (url, offset) = half.trim().split_once(' ').context("the client printed no offset")?;
+        let files = files_with_canary(&origin.site.directory)?;
+        ensure!(files.is_empty(), "plaintext of an unfinished upload is in {files}");
+        self.network.kill(ORIGIN)?;
+        self.network.restart(ORIGIN)?;
+        self.network.wait_until_connected()?;
+        upload(&[url, offset])?;
+        self.story.say(&format!("It went on at byte {offset}."));
+        let id = url.rsplit('/').next().unwrap_or_default();
+        wait_for_manifest(&mut self.network, RECEIVER, id)?;
+        run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.out()), &[0])?;
+        self.recording.check_copy(&self.out())
+    }
+
+    /// No other hub runs, so none can tell it of the withdrawal.
+    fn restore_alone(&mut self) -> Result<()> {
+        let hub = self.network.hub(ORIGIN);
+        self.network.stop_all()?;
+        disk::remove(&hub.site.data())?;
+        run_program(hub.command(&["restore", "--consortium", &self.consortium]).arg(self.backup(ORIGIN)), &[0])?;
+        self.network.restart(ORIGIN)?;
+        let get = crate::process::output(hub.command(&["attachment", "get", &self.id, "--out"]).arg(self.out()))?;
+        ensure!(!get.status.success() && !self.out().exists(), "the restored hub serves the content");
+        self.story.say(&String::from_utf8_lossy(&get.stderr));
+        check_no_file(&hub.site.data(), &self.id)
+    }
+
+    fn out(&self) -> PathBuf {
+        self.directory.join("saved.h5")
+    }
+
+    fn backup(&self, n: usize) -> PathBuf {
+        self.directory.join(format!("backup-{n}"))
+    }
+}
+
+/// Fails if a data or backup directory has a file of the attachment.
+fn check_no_file(directory: &Path, id: &str) -> Result<()> {
+    for entry in std::fs::read_dir(directory.join("attachments")).into_iter().flatten() {
+        let path = entry?.path();
+        ensure!(path.file_stem() != Some(OsStr::new(id)), "`{}` exists", path.display());
+    }
+    Ok(())
+}
+
+/// One a line. `grep` reads gigabytes in seconds, and ends with 2 if a running database has replaced a file.
+fn files_with_canary(path: &Path) -> Result<String> {
+    let found = run_program(Command::new("grep").env("LC_ALL", "C").args(["-rlsF", CANARY]).arg(path), &[0, 1, 2])?;
+    Ok(String::from_utf8_lossy(&found.stdout).into_owned())
+}
