@@ -119,8 +119,8 @@ machine() { # NAME: go there; the first time it gets a folder, an empty token an
   cd "$home"
 }
 
-# What analysts have on their machines: a Python with PyMISP, in guides that need it.
-python() { "$PYMISP" "$@"; }
+# What analysts have on their machines: a Python with the client that their guide needs.
+python() { "$PYTHON" "$@"; }
 
 # The programs, with the answers that a person would type.
 cresset-pki() {
