@@ -13,6 +13,7 @@ use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::{Outcome, Statement};
 use cresset_protocol::object::marking::Tlp;
 
+use crate::matching::Message;
 use crate::words::plain;
 
 /// What a replay keeps for questions.
@@ -41,6 +42,8 @@ pub(crate) struct Release {
     pub(crate) units: u64,
     /// As its views state it; `None` if the opening of none is shown.
     pub(crate) format: Option<Rc<str>>,
+    /// If every view is the same message of private matching.
+    pub(crate) message: Option<Message>,
     /// Hubs that the publisher named.
     pub(crate) named: Hubs,
     pub(crate) portions: Vec<Portion>,
@@ -50,6 +53,11 @@ pub(crate) struct Release {
 }
 
 impl Release {
+    /// Whether it gives nobody anything but a message of private matching.
+    pub(crate) fn is_message(&self) -> bool {
+        self.message.is_some() && self.portions.iter().all(|portion| portion.tlp == Tlp::AmberStrict)
+    }
+
     /// The strictest label in what any hub got.
     pub(crate) fn tlp(&self) -> Option<Tlp> {
         self.portions.iter().map(|portion| portion.tlp).max()
@@ -93,6 +101,8 @@ pub(crate) enum EventKind {
     /// With the legal ground.
     Kept(Box<str>),
     Destroyed(EraseCause),
+    /// The content of an attachment, to this hub. Its target is a RELEASE.
+    Served(HubId),
 }
 
 impl EventKind {
@@ -146,14 +156,16 @@ impl Facts {
         portions.shrink_to_fit();
         let ((leaf, time), named) = (at, self.intern(audit.named.clone()));
         let (object, version, units) = (share.uuid, share.version, audit.unit_count());
-        let (format, views) = (None, Vec::new());
-        self.releases.push(Release { leaf, time, object, version, units, format, named, portions, views, reasons });
+        let (format, message, views) = (None, None, Vec::new());
+        let release = Release { leaf, time, object, version, units, format, message, named, portions, views, reasons };
+        self.releases.push(release);
     }
 
     /// Takes a view of the RELEASE at this leaf, with its label and format if its opening is shown.
-    pub(crate) fn view(&mut self, release: u64, leaf: u64, shown: Option<(Tlp, &str)>) {
+    pub(crate) fn view(&mut self, release: u64, leaf: u64, shown: Option<(Tlp, &str)>, message: Option<Message>) {
         let at = self.releases.binary_search_by_key(&release, |release| release.leaf);
         if let Some(release) = at.ok().and_then(|at| self.releases.get_mut(at)) {
+            release.message = message.filter(|_| release.views.is_empty() || release.message == message);
             release.views.push((leaf, shown.map(|(tlp, _)| tlp)));
             if let Some((_, format)) = shown {
                 self.formats.insert(format.into());

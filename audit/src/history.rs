@@ -157,8 +157,15 @@ impl History {
         hubs
     }
 
-    /// Every release of those hubs with its log, oldest first.
+    /// [`Self::all_releases`] without the messages of private matching, which share nothing.
     pub(crate) fn releases(&self) -> Vec<(&LogHistory, &Release)> {
+        let mut releases = self.all_releases();
+        releases.retain(|(_, release)| !release.is_message());
+        releases
+    }
+
+    /// Every release of those hubs with its log, oldest first.
+    pub(crate) fn all_releases(&self) -> Vec<(&LogHistory, &Release)> {
         let of_logs = self
             .logs
             .values()
@@ -256,7 +263,7 @@ impl<'h> Holding<'h> {
             EventKind::StoppedServing => self.stopped = self.stopped.or(Some(event.time)),
             EventKind::Kept(ground) => self.kept_on = Some(ground),
             EventKind::Destroyed(_) => self.destroyed = self.destroyed.or(Some(event.time)),
-            EventKind::Withdrawn(..) => {}
+            EventKind::Withdrawn(..) | EventKind::Served(_) => {}
         }
         self.state = match (self.destroyed, self.kept_on, self.stopped) {
             (Some(_), ..) => State::Destroyed,

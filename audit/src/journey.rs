@@ -66,6 +66,18 @@ impl Journeys {
         journey.add(Step { by: by.to_owned(), index, time: time.0, what });
     }
 
+    /// Drops a journey that has only its RELEASE so far. Returns whether nothing of the object is left.
+    pub(crate) fn forget(&mut self, key: &ObjectKey) -> bool {
+        match self.by_object.get(key).map(|journey| journey.steps.as_slice()) {
+            Some([release]) => {
+                self.by_leaf.remove(&(key.0, release.index));
+                self.by_object.remove(key);
+                true
+            }
+            steps => steps.is_none(),
+        }
+    }
+
     /// The object that a leaf publishes.
     pub(crate) fn object_of(&self, log: &LogId, index: u64) -> Option<ObjectKey> {
         self.by_leaf.get(&(*log, index)).copied()

@@ -29,7 +29,7 @@ use crate::suspensions::Suspensions;
 use crate::titles::Titles;
 use crate::verdict::Verdict;
 use crate::words::chain;
-use crate::{coverage, membership, receipts};
+use crate::{coverage, fetches, membership, receipts};
 
 /// A bundle that this program cannot read at all. That says nothing about the hub.
 #[derive(Debug, Error)]
@@ -102,6 +102,7 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
     }
     anchors_named(request, &cx.scope, &replays, &mut gathered);
     receipts::check(&cx, &mut replays, &mut gathered.findings);
+    fetches::check(&cx, &mut replays, &mut gathered);
     coverage::check(&cx, &replicas, &mut replays, &mut gathered.findings);
     let report_of = |primary: &Replica<'_>| {
         let listed = primary.listed;

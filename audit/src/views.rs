@@ -101,6 +101,11 @@ impl OpenRelease {
         (self.share.uuid, self.share.version)
     }
 
+    /// The hubs that get any view; `None` if the table is not shown.
+    pub(crate) fn hubs(&self) -> Option<BTreeSet<HubId>> {
+        Some(self.views.as_ref()?.iter().flat_map(|view| &view.hubs).copied().collect())
+    }
+
     /// Views that are missing.
     pub(crate) fn outstanding(&self) -> u32 {
         self.share.views.saturating_sub(self.published)

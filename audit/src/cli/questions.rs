@@ -1,8 +1,8 @@
-//! `cresset-audit releases`, `journey`, `members` and `policies`.
+//! `cresset-audit releases` and the other questions.
 
 use anyhow::Result;
 use clap::Args;
-use cresset_audit::questions::{Format, Question, QuestionError, ReleaseFilter};
+use cresset_audit::questions::{Format, MatchFilter, Question, QuestionError, ReleaseFilter};
 use cresset_audit::replay::Keep;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -34,6 +34,21 @@ pub(super) struct Journey {
     /// The object, such as the UUID of a MISP event.
     #[arg(value_name = "UUID", value_parser = ObjectUuid::parse_hyphenated)]
     object: ObjectUuid,
+    #[command(flatten)]
+    asked: Asked,
+}
+
+#[derive(Args)]
+pub(super) struct Matches {
+    /// The hub that asked: country, domain or id. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
+    asker: Vec<String>,
+    /// The hub that was asked. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
+    holder: Vec<String>,
+    /// List the totals of each day (UTC), asker and holder.
+    #[arg(long)]
+    daily: bool,
     #[command(flatten)]
     asked: Asked,
 }
@@ -84,6 +99,15 @@ impl Releases {
 impl Journey {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         self.asked.run(&Question::Journey(self.object), json)
+    }
+}
+
+impl Matches {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        let mut filter = MatchFilter::default();
+        (filter.askers, filter.holders) = (self.asker, self.holder);
+        (filter.period, filter.daily) = (self.asked.audit.period(), self.daily);
+        self.asked.run(&Question::Matches(filter), json)
     }
 }
 

@@ -118,6 +118,11 @@ fn limits(report: &Report, activity: Option<&Activity<'_>>) -> String {
         let text = "The hubs left out records outside the scope. A later withdrawal or destruction may be among them.";
         limits.push(("The scope was limited.", text.to_owned()));
     }
+    if report.logs.iter().any(|log| log.records.matching_views > 0) {
+        let text = "Its messages were checked like every release, and are not counted as sharing. The records show who asked \
+                    whom, and neither the values nor the results.";
+        limits.push(("Private matching was used.", text.to_owned()));
+    }
     let items: String =
         limits.iter().map(|(title, text)| format!("<li><b>{title}</b> {}</li>\n", escape(text))).collect();
     section(

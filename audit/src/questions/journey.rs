@@ -26,6 +26,7 @@ enum Kind {
     Held,
     Refused,
     Received,
+    Served,
     Withdrew,
     Stopped,
     Kept,
@@ -44,7 +45,7 @@ struct Step {
 
 pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report) -> Result<Table<'h>, QuestionError> {
     let (names, verdict) = (&history.names, report.verdict());
-    let mut releases = history.releases();
+    let mut releases = history.all_releases();
     releases.retain(|(_, release)| release.object == *object);
     if releases.is_empty() {
         let hubs: BTreeSet<&str> = history.senders().iter().map(|hub| names.short(hub)).collect();
@@ -59,7 +60,7 @@ pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report)
     for (log, release) in &releases {
         let holdings = history.holdings(log, release);
         steps.extend(decision(names, log, release, &holdings));
-        steps.extend(log.events_of(release).map(|event| Step::of(event, release)));
+        steps.extend(log.events_of(release).map(|event| Step::of(names, event, release)));
         for holding in holdings {
             let state = states.entry(names.short(&holding.hub)).or_insert(holding.state);
             *state = holding.state.max(*state);
@@ -115,6 +116,13 @@ fn summary(
     let owners = list(releases.iter().map(|(log, _)| names.short(&log.hub)).collect::<BTreeSet<_>>());
     let recipients = if states.is_empty() { "nobody".to_owned() } else { list(states.keys()) };
     let mut sentences = vec![format!("{owners} gave it to {recipients}.")];
+    let events = releases.iter().flat_map(|(log, release)| log.events_of(release));
+    let served = events.filter_map(|event| match &event.kind {
+        EventKind::Served(hub) => Some(names.short(hub)),
+        _ => None,
+    });
+    let served: BTreeSet<&str> = served.collect();
+    sentences.extend((!served.is_empty()).then(|| format!("It served the content to {}.", list(&served))));
     let versions: BTreeSet<u64> = releases.iter().map(|(_, release)| release.version.0).collect();
     let owners_did = |kind| {
         let by_owner = |step: &&Step| step.kind == kind && releases.first().is_some_and(|(log, _)| log.hub == step.hub);
@@ -187,7 +195,7 @@ fn decision(names: &Names, log: &LogHistory, release: &Release, holdings: &[Hold
 }
 
 impl Step {
-    fn of(event: &Event, release: &Release) -> Self {
+    fn of(names: &Names, event: &Event, release: &Release) -> Self {
         let text = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().to_owned();
         let (kind, detail) = match &event.kind {
             EventKind::Received(Outcome::Admitted, _) => (Kind::Received, String::new()),
@@ -197,6 +205,7 @@ impl Step {
             }
             EventKind::Withdrawn(class, None) => (Kind::Withdrew, class_name(*class).to_owned()),
             EventKind::Withdrawn(class, Some(reason)) => (Kind::Withdrew, format!("{}: {reason}", class_name(*class))),
+            EventKind::Served(hub) => (Kind::Served, format!("the content to {}", names.short(hub))),
             EventKind::StoppedServing => (Kind::Stopped, String::new()),
             EventKind::Kept(ground) => (Kind::Kept, ground.to_string()),
             EventKind::Destroyed(cause) => (Kind::Destroyed, cause_in_words(*cause).to_owned()),
@@ -215,6 +224,7 @@ impl Kind {
             Self::Held => State::Held.name(),
             Self::Refused => State::Refused.name(),
             Self::Received => State::Received.name(),
+            Self::Served => "served",
             Self::Withdrew => "withdrew",
             Self::Stopped => State::StoppedServing.name(),
             Self::Kept => State::Kept.name(),

@@ -5,6 +5,7 @@
 
 mod evidence;
 mod journey;
+mod matches;
 mod members;
 mod output;
 mod policies;
@@ -15,6 +16,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::bundle_signature::Period;
 
 use self::evidence::Evidence;
+pub use self::matches::MatchFilter;
 pub use self::output::{Answer, Format};
 pub use self::releases::ReleaseFilter;
 pub use self::table::QuestionError;
@@ -36,13 +38,15 @@ pub enum Question {
     Policies(Period, Vec<String>),
     /// The rules of those policies.
     Rules(Period, Vec<String>),
+    /// Who asked whom in private matching.
+    Matches(MatchFilter),
 }
 
 impl Question {
     /// What a replay must keep to answer it.
     pub fn needs(&self) -> Keep {
         match self {
-            Self::Releases(_) => Keep::Releases,
+            Self::Releases(_) | Self::Matches(_) => Keep::Releases,
             Self::Journey(object) => Keep::Object(*object),
             Self::Members(_) | Self::Policies(..) | Self::Rules(..) => Keep::Rosters,
         }
@@ -69,6 +73,7 @@ impl Question {
             Self::Members(period) => members::table(history, report, period),
             Self::Policies(period, hubs) => policies::table(history, report, period, hubs)?,
             Self::Rules(period, hubs) => policies::rules(history, report, period, hubs)?,
+            Self::Matches(filter) => matches::table(history, filter, report)?,
         };
         let warning = match verdict {
             Verdict::Invalid | Verdict::Diverged => "NOT VERIFIED, the records may be forged. ",
@@ -87,6 +92,7 @@ impl Question {
             Self::Members(_) => "members",
             Self::Policies(..) => "policies",
             Self::Rules(..) => "rules",
+            Self::Matches(_) => "matches",
         }
     }
 }

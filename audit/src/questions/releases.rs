@@ -6,7 +6,7 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
-use super::table::{QuestionError, Row, Table, time};
+use super::table::{QuestionError, Row, Table, admits, time};
 use crate::facts::Release;
 use crate::history::{History, Holding, LogHistory};
 use crate::report::Report;
@@ -71,12 +71,20 @@ pub(super) fn table<'h>(
 ) -> Result<Table<'h>, QuestionError> {
     let find = |names| history.names.find(names).map_err(QuestionError::UnknownHub);
     let (from, to) = (find(&filter.from)?, find(&filter.to)?);
-    let mut releases = history.releases();
+    let mut releases = history.all_releases();
     releases.retain(|(log, release)| admits(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time)));
+    let all = releases.len();
+    releases.retain(|(_, release)| !release.is_message());
+    let left_out = match (all - releases.len()) as u64 {
+        0 => String::new(),
+        left_out => {
+            format!("\nNot counted: {} of private matching. See `cresset-audit matches`.", count(left_out, "message"))
+        }
+    };
     let selected = Selected { history, filter, from, to, releases };
     let titles = &report.titles;
     Ok(Table {
-        summary: selected.summary(report),
+        summary: selected.summary(report) + &left_out,
         columns: COLUMNS,
         main_columns: if titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS },
         rows: Box::new(move |sink| {
@@ -84,10 +92,6 @@ pub(super) fn table<'h>(
             wanted.try_for_each(|(log, release, holding)| sink(&row(history, titles, log, release, &holding)))
         }),
     })
-}
-
-fn admits<T: PartialEq>(wanted: &[T], value: &T) -> bool {
-    wanted.is_empty() || wanted.contains(value)
 }
 
 impl<'h> Selected<'h> {

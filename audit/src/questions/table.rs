@@ -40,6 +40,11 @@ pub(super) fn time(seconds: impl Into<Option<u64>>) -> Value {
     seconds.into().map(when).into()
 }
 
+/// Whether a filter lets a value pass. An empty one admits everything.
+pub(super) fn admits<T: PartialEq>(wanted: &[T], value: &T) -> bool {
+    wanted.is_empty() || wanted.contains(value)
+}
+
 /// Whether a span of time, which may not have ended, reaches into a period.
 pub(super) fn overlaps(period: &Period, since: u64, until: Option<u64>) -> bool {
     period.until.is_none_or(|end| since <= end.0)

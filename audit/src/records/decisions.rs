@@ -1,16 +1,19 @@
-//! RELEASE, KEYGRANT and PUBLISH records: each decision, and the leaves that carry it out.
+//! RELEASE, KEYGRANT, PUBLISH and Fetch records: each decision, and the leaves that carry it out.
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::KeyGrantShare;
 use cresset_protocol::ids::{Commitment, LeafIndex};
+use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{Place, Records};
+use crate::attachments::Fetch;
 use crate::context::Gathered;
 use crate::facts::Table;
+use crate::matching::Message;
 use crate::release::judge;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
@@ -56,6 +59,7 @@ impl Records<'_, '_> {
             words.push_str(&format!("; {name} left out, {}", self.cx.suspensions.reason(hub, *decided)));
         }
         gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, words);
+        self.out.attachments.note_release((key.1, at.index), judged.open.share().views, judged.open.hubs());
         self.releases.insert(at.leaf.commitment, judged.open);
         self.current_release = Some(at.leaf.commitment);
         self.close_if_complete(&at.leaf.commitment);
@@ -69,8 +73,14 @@ impl Records<'_, '_> {
         let key = (self.log, share.uuid, share.version);
         let how = if at.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
         let (marking, format) = (&share.marking, format_name(&share.media_type));
-        let what = format!("view published {how}, {} {}, format {format}", marking.tlp, marking.pap);
-        gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
+        let message = Message::of(&share);
+        // Daily messages to every hub would push the shared objects out of the report.
+        if message.is_some() && gathered.journeys.forget(&key) {
+            self.out.counts.matching_views += 1;
+        } else {
+            let what = format!("view published {how}, {} {}, format {format}", marking.tlp, marking.pap);
+            gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
+        }
         self.audiences.note_view(at.index);
         let Some(audit) = audit else {
             self.unopened_view(at, gathered);
@@ -83,14 +93,15 @@ impl Records<'_, '_> {
         };
         let Some(release) = self.releases.get_mut(&audit.release) else {
             // The RELEASE may be one of the leaves without opening: then this is no proof of anything.
-            let (verdict, what) = if self.openings.all_shown() && self.out.counts.openings_out_of_scope == 0 {
+            let (verdict, what) = if self.is_all_shown() {
                 (Verdict::Invalid, "no RELEASE before it permits this PUBLISH")
             } else {
                 (Verdict::Incomplete, "the RELEASE of this PUBLISH is not shown")
             };
             return gathered.findings.of_leaf(verdict, &self.log, at.index, what);
         };
-        self.out.facts.view(release.index.0, at.index, Some((marking.tlp, format.as_str())));
+        self.out.facts.view(release.index.0, at.index, Some((marking.tlp, format.as_str())), message);
+        self.out.attachments.note_view((share.uuid, release.index.0), at.index, Some(share.media_type.as_str()));
         let permitted = release.publish(&share, &audit, at.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {
@@ -117,7 +128,8 @@ impl Records<'_, '_> {
             gathered.journeys.leaf((self.log, uuid, version), &self.by, at.index, at.leaf.time, what);
         }
         if let Some(release) = self.releases.get(&commitment) {
-            self.out.facts.view(release.index.0, at.index, None);
+            self.out.facts.view(release.index.0, at.index, None, None);
+            self.out.attachments.note_view((release.object().0, release.index.0), at.index, None);
         }
         self.close_if_complete(&commitment);
         self.openings.note_view(at.index);
@@ -129,6 +141,22 @@ impl Records<'_, '_> {
             Ok(share) => self.audiences.grant(at.index, at.header, share, &mut gathered.findings),
             Err(error) => self.invalid(at, gathered, chain(&error)),
         }
+    }
+
+    /// Keeps a Fetch record with what the leaves before it say. [`crate::fetches`] adds the earlier generations, and judges it.
+    pub(super) fn fetch(&mut self, at: &Place<'_>, opening: &Opening, gathered: &mut Gathered) {
+        let FetchShare { object, hub, .. } = match FetchShare::decode(&opening.share) {
+            Ok(share) => share,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        let (leaf, time, is_all_shown) = (at.index, at.leaf.time.0, self.is_all_shown());
+        let ground = self.out.attachments.ground(object, &hub, time);
+        self.out.attachments.fetches.push(Fetch { leaf, time, object, hub, ground, is_all_shown });
+    }
+
+    /// Whether every private opening so far is shown.
+    fn is_all_shown(&self) -> bool {
+        self.openings.all_shown() && self.out.counts.openings_out_of_scope == 0
     }
 
     /// Reports views that never came, and checks those that stand before their key grant.

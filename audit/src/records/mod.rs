@@ -28,6 +28,7 @@ use self::roster_order::RosterOrder;
 use self::selection::Selection;
 pub(crate) use self::slots::Receipt;
 use crate::alerts::AlertRecords;
+use crate::attachments::AttachmentRecords;
 use crate::audience::{Audiences, Recipients};
 use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleFault};
 use crate::context::{Context, Gathered, Owner};
@@ -66,6 +67,9 @@ pub(crate) struct RecordsReplay {
     pub(crate) selection: Selection,
     pub(crate) facts: Facts,
     pub(crate) alerts: AlertRecords,
+    pub(crate) attachments: AttachmentRecords,
+    /// Leaves that a valid checkpoint covers.
+    pub(crate) signed_size: u64,
 }
 
 /// Figures of a log for the report.
@@ -98,6 +102,9 @@ pub struct RecordCounts {
     pub audiences_confirmed: u64,
     /// Other hubs' receipts of this log's views that its decisions permit.
     pub receipts_confirmed: u64,
+    /// Views that are messages of private matching. They are checked like all others, and have no journey in the report.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub matching_views: u64,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -126,8 +133,6 @@ pub(crate) struct Records<'a, 'c> {
     openings: Openings,
     /// Confirmations in leaves that no valid checkpoint covers yet.
     unsigned: BTreeMap<LogId, u64>,
-    /// Leaves that a valid checkpoint covers.
-    signed_size: u64,
     withdrawn: BTreeMap<NodeHash, u64>,
     closed_at: Option<u64>,
     left: Option<Destruction>,
@@ -170,7 +175,6 @@ impl<'a, 'c> Records<'a, 'c> {
             roster_order: RosterOrder::new(cx.chain.as_ref()),
             openings: Openings::default(),
             unsigned: BTreeMap::new(),
-            signed_size: 0,
             withdrawn: BTreeMap::new(),
             closed_at: None,
             left: None,
@@ -252,7 +256,7 @@ impl<'a, 'c> Records<'a, 'c> {
 
     /// A valid checkpoint covers all leaves so far: the confirmations in them count from now on.
     pub(crate) fn signed(&mut self, size: u64) {
-        self.signed_size = size;
+        self.out.signed_size = size;
         self.out.confirmed.append(&mut self.unsigned);
     }
 
@@ -270,8 +274,8 @@ impl<'a, 'c> Records<'a, 'c> {
         self.out.departure = self.departure(gathered);
         self.check_withdrawals(gathered);
         self.check_evidence_files(gathered)?;
-        self.out.facts.truncate(self.signed_size);
-        self.out.alerts.finish(self.signed_size);
+        self.out.facts.truncate(self.out.signed_size);
+        self.out.alerts.finish(self.out.signed_size);
         Ok(self.out)
     }
 
@@ -361,6 +365,7 @@ impl<'a, 'c> Records<'a, 'c> {
             RecordKind::Withdraw => self.withdraw(at, opening, audit, tree, gathered),
             RecordKind::Slot => self.slot(at, opening, audit, gathered),
             RecordKind::AlertAck => self.out.alerts.note_step(at.index, at.leaf.time.0, &opening.share),
+            RecordKind::Fetch => self.fetch(at, opening, gathered),
             _ => {}
         }
         // The three kinds above that need their audit part say so themselves.

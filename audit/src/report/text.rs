@@ -196,6 +196,10 @@ impl LogReport {
                 "  as decided: {audiences_confirmed} audiences, {receipts_confirmed} receipts of other hubs"
             )?;
         }
+        if self.records.matching_views > 0 {
+            let views = self.records.matching_views;
+            writeln!(out, "  private matching: {views} views, which `cresset-audit matches` lists")?;
+        }
         if let Some(departure) = &self.departure {
             writeln!(out, "  {}", departure.words())?;
         }

@@ -1,0 +1,65 @@
+//! The hubs that were served the content of an attachment, against the hubs that its releases give it to.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::LogId;
+
+use crate::attachments::{Fetch, Ground, Standing};
+use crate::context::{Context, Gathered};
+use crate::facts::{Event, EventKind};
+use crate::journey::Step;
+use crate::log::LogReplay;
+use crate::names::Names;
+use crate::verdict::Verdict;
+
+/// Judges every Fetch record, and adds it to the journey of its object.
+pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, gathered: &mut Gathered) {
+    let Some(names) = cx.chain.as_ref().map(Names::of) else { return };
+    let mut events = Vec::new();
+    for (log, replay) in &*replays {
+        let Some(owner) = &replay.owner else { continue };
+        for fetch in &replay.records.attachments.fetches {
+            let (found, hub) = (ground(replay, fetch, replays), names.domain(&fetch.hub));
+            if let Some((verdict, fault)) = fault(replay, fetch, found.map(|(ground, _)| ground.standing)) {
+                let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
+                gathered.findings.of_leaf(verdict, log, fetch.leaf, what);
+            }
+            let Some((Ground { release, .. }, about)) = found else { continue };
+            let (leaf, time, what) = (fetch.leaf, fetch.time, format!("content served to {hub}"));
+            gathered.journeys.about(&about, release, Step { by: owner.domain.clone(), index: leaf, time, what });
+            let event = Event { target: release, by: owner.hub, leaf, time, kind: EventKind::Served(fetch.hub) };
+            events.extend((leaf < replay.records.signed_size).then_some((*log, about, event)));
+        }
+    }
+    for (log, about, event) in events {
+        if let Some(replay) = replays.get_mut(&log) {
+            replay.records.facts.event(about, event);
+        }
+    }
+}
+
+/// The release that speaks most for a fetch, with its log: the fetch's own, or an earlier generation of it.
+fn ground(replay: &LogReplay, fetch: &Fetch, replays: &BTreeMap<LogId, LogReplay>) -> Option<(Ground, LogId)> {
+    let hub = |replay: &LogReplay| replay.owner.as_ref().map(|owner| owner.hub);
+    let earlier = replays.values().filter(|other| {
+        hub(other) == hub(replay) && other.listed.origin.generation() < replay.listed.origin.generation()
+    });
+    let earlier = earlier.filter_map(|other| {
+        Some((other.records.attachments.ground(fetch.object, &fetch.hub, fetch.time)?, other.listed.log))
+    });
+    earlier.chain(fetch.ground.map(|ground| (ground, replay.listed.log))).max()
+}
+
+fn fault(replay: &LogReplay, fetch: &Fetch, standing: Option<Standing>) -> Option<(Verdict, &'static str)> {
+    // A recovery may have lost the end of the earlier generation.
+    let is_proven = fetch.is_all_shown && replay.prologue.is_none();
+    match (standing, is_proven) {
+        (Some(Standing::Given), _) => None,
+        (Some(Standing::Withdrawn), true) => Some((Verdict::Invalid, "it was withdrawn before")),
+        (Some(Standing::NotGiven) | None, true) => Some((Verdict::Invalid, "no RELEASE before gives it to that hub")),
+        (_, false) => Some((
+            Verdict::Incomplete,
+            "no RELEASE that is shown permits that: ask for the records from the time of its release on",
+        )),
+    }
+}

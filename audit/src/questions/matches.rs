@@ -1,0 +1,166 @@
+//! Who asked whom in private matching, when, and how much. The records hold neither values nor results.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::log::bundle_signature::Period;
+
+use super::table::{QuestionError, Row, Table, admits, listed, time};
+use crate::facts::Release;
+use crate::history::{History, LogHistory};
+use crate::matching::{Kind, Message};
+use crate::names::Names;
+use crate::report::Report;
+use crate::words::{count, list, thousands, when};
+
+const COLUMNS: &[&str] =
+    &["time", "message", "asker", "holder", "size", "asker_domain", "holder_domain", "object", "leaf"];
+const MAIN_COLUMNS: &[&str] = &["time", "message", "asker", "holder", "size"];
+const DAILY_COLUMNS: &[&str] = &["day", "asker", "holder", "queries", "asked", "answers", "answered", "refusals"];
+const DAY_SECONDS: u64 = 86_400;
+
+/// Which messages of private matching are asked for. An empty list admits every hub.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct MatchFilter {
+    /// Hubs that asked, by country, domain or id.
+    pub askers: Vec<String>,
+    /// Hubs that were asked.
+    pub holders: Vec<String>,
+    /// When the message was released.
+    pub period: Period,
+    /// Totals for each day, asker and holder, in place of the messages.
+    pub daily: bool,
+}
+
+/// A message between two hubs. An offer is one line without an asker, however many hubs get it.
+struct Line<'h> {
+    release: &'h Release,
+    message: Message,
+    asker: Option<HubId>,
+    holder: HubId,
+}
+
+/// Messages and their elements.
+#[derive(Clone, Copy, Default)]
+struct Total {
+    queries: u64,
+    asked: u64,
+    answers: u64,
+    answered: u64,
+    refusals: u64,
+}
+
+/// By day, asker and holder.
+type Totals<'h> = BTreeMap<(u64, &'h str, &'h str), Total>;
+
+pub(super) fn table<'h>(
+    history: &'h History,
+    filter: &MatchFilter,
+    report: &Report,
+) -> Result<Table<'h>, QuestionError> {
+    let names = &history.names;
+    let find = |typed: &[String]| names.find(typed).map_err(QuestionError::UnknownHub);
+    let (askers, holders) = (find(&filter.askers)?, find(&filter.holders)?);
+    let mut releases = history.all_releases();
+    releases.retain(|(_, release)| filter.period.contains(UnixSeconds(release.time)));
+    let is_wanted = |line: &Line<'_>| {
+        admits(&holders, &line.holder) && line.asker.map_or(askers.is_empty(), |asker| admits(&askers, &asker))
+    };
+    let lines: Vec<Line<'h>> =
+        releases.into_iter().flat_map(|(log, release)| lines_of(log, release)).filter(is_wanted).collect();
+    let totals = totals(names, &lines);
+    let summary = summary(history, report, &lines, &totals);
+    if filter.daily {
+        let rows = listed(totals.iter().map(|(key, total)| daily_row(*key, total)).collect());
+        return Ok(Table { summary, columns: DAILY_COLUMNS, main_columns: DAILY_COLUMNS, rows });
+    }
+    Ok(Table {
+        summary,
+        columns: COLUMNS,
+        main_columns: MAIN_COLUMNS,
+        rows: Box::new(move |sink| lines.iter().try_for_each(|line| sink(&row(names, line)))),
+    })
+}
+
+fn lines_of<'h>(log: &LogHistory, release: &'h Release) -> Vec<Line<'h>> {
+    let Some(message) = release.message else { return Vec::new() };
+    let line = |asker, holder| Line { release, message, asker, holder };
+    let recipients = release.portions.iter().flat_map(|portion| portion.hubs.iter().copied());
+    match message.kind {
+        Kind::Offer => vec![line(None, log.hub)],
+        Kind::Query => recipients.map(|holder| line(Some(log.hub), holder)).collect(),
+        Kind::Answer | Kind::Refusal => recipients.map(|asker| line(Some(asker), log.hub)).collect(),
+    }
+}
+
+fn totals<'h>(names: &'h Names, lines: &[Line<'_>]) -> Totals<'h> {
+    let mut totals = Totals::new();
+    for line in lines {
+        let Some(asker) = &line.asker else { continue };
+        let key = (line.release.time / DAY_SECONDS, names.short(asker), names.short(&line.holder));
+        let (total, size) = (totals.entry(key).or_default(), line.message.size);
+        match line.message.kind {
+            Kind::Query => (total.queries, total.asked) = (total.queries + 1, total.asked + size),
+            Kind::Answer => (total.answers, total.answered) = (total.answers + 1, total.answered + size),
+            Kind::Refusal => total.refusals += 1,
+            Kind::Offer => {}
+        }
+    }
+    totals
+}
+
+fn summary(history: &History, report: &Report, lines: &[Line<'_>], totals: &Totals<'_>) -> String {
+    let senders: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
+    if senders.is_empty() {
+        return "Unknown: no bundle has a hub's own records.".to_owned();
+    }
+    let sent = |kind: Kind| {
+        let of_kind = lines.iter().filter(|line| line.message.kind == kind);
+        of_kind.map(|line| line.release.object).collect::<BTreeSet<_>>().len() as u64
+    };
+    let queries = sent(Kind::Query);
+    let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
+    let mut text = format!(
+        "{} sent {}, {} {}, {} and {}{scope}.",
+        list(senders),
+        count(sent(Kind::Offer), "offer"),
+        thousands(queries),
+        if queries == 1 { "query" } else { "queries" },
+        count(sent(Kind::Answer), "answer"),
+        count(sent(Kind::Refusal), "refusal"),
+    );
+    let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
+    if let Some(((day, asker, holder), total)) = busiest {
+        let (elements, day) = (thousands(total.answered), date(*day));
+        text += &format!(" The most in one day: {holder} answered {elements} elements for {asker} on {day}.");
+    }
+    text + "\nSizes include padding. The records hold neither the values nor whether any matched."
+}
+
+fn row(names: &Names, line: &Line<'_>) -> Row {
+    vec![
+        time(line.release.time),
+        line.message.kind.name().into(),
+        line.asker.map(|asker| names.short(&asker)).into(),
+        names.short(&line.holder).into(),
+        Some(line.message.size).filter(|size| *size > 0).into(),
+        line.asker.map(|asker| names.domain(&asker)).into(),
+        names.domain(&line.holder).into(),
+        line.release.object.hyphenated().into(),
+        line.release.leaf.into(),
+    ]
+}
+
+fn daily_row((day, asker, holder): (u64, &str, &str), total: &Total) -> Row {
+    let mut row: Row = vec![date(day).into(), asker.into(), holder.into()];
+    row.extend(
+        [total.queries, total.asked, total.answers, total.answered, total.refusals].map(serde_json::Value::from),
+    );
+    row
+}
+
+/// A day in UTC, as `2027-03-31`.
+fn date(day: u64) -> String {
+    when(day * DAY_SECONDS).trim_end_matches("T00:00:00Z").to_owned()
+}
