@@ -22,7 +22,7 @@ use cresset_cli::{FileKind, Help};
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 
-use self::questions::{Journey, Matches, Members, Policies, Releases};
+use self::questions::{Journey, Matches, Members, Policies, Releases, Transfers};
 use self::replay::Replay;
 use self::rosters::{DOES_NOT_VERIFY, Rosters};
 use self::static_log::Tiles;
@@ -34,7 +34,7 @@ use crate::locate::locate;
 pub(crate) const HELP: Help = Help {
     groups: &[
         ("Audit a hub", &["replay", "timestamps", "tiles", "keys"]),
-        ("Ask a question", &["releases", "journey", "matches", "members", "policies"]),
+        ("Ask a question", &["releases", "journey", "transfers", "matches", "members", "policies"]),
         ("Check an accusation", &["evidence"]),
     ],
     examples: &[
@@ -43,6 +43,7 @@ pub(crate) const HELP: Help = Help {
         "cresset-audit releases at.tar ee.tar lu.tar --consortium $ID --tlp red --unnamed",
         "cresset-audit releases at.tar --consortium $ID --from AT --to EE --since 2026-03 --until 2026-03 --csv",
         "cresset-audit journey 5f0c2a9e-7d41-4b8a-9c35-1e6f0b7a2d48 at.tar ee.tar lu.tar --consortium $ID",
+        "cresset-audit transfers lu.tar --consortium $ID --partner-bundle north-fi.tar",
         "cresset-audit matches at.tar ee.tar --consortium $ID --holder AT --daily",
         "cresset-audit members at.tar --consortium $ID",
         "cresset-audit policies at.tar --consortium $ID --hub AT --rules",
@@ -77,9 +78,13 @@ enum Command {
     Releases(Releases),
     /// Show where an object went, and who has destroyed it.
     ///
-    /// Needs its owner's bundle, and each recipient's for that hub's statements. The exit code is the verdict, as for `replay`,
-    /// or 5 if no bundle shows the object.
+    /// Needs its owner's bundle, and each recipient's for that hub's statements; with `--partner-bundle` it follows the
+    /// object into another consortium. The exit code is the verdict, as for `replay`, or 5 if no bundle shows the object.
     Journey(Journey),
+    /// List what left for other consortia and isolated networks, and what arrived.
+    ///
+    /// Needs the own bundle of each hub that sends or imports. The exit code is the verdict, as for `replay`.
+    Transfers(Transfers),
     /// List who asked whom in private matching, when, and how much.
     ///
     /// Queries are in the asker's bundle; offers, answers and refusals in the holder's. No bundle has values or results. The exit code is
@@ -159,6 +164,7 @@ impl Cli {
             Command::Replay(args) => args.run(self.json),
             Command::Releases(args) => args.run(self.json),
             Command::Journey(args) => args.run(self.json),
+            Command::Transfers(args) => args.run(self.json),
             Command::Matches(args) => args.run(self.json),
             Command::Members(args) => args.run(self.json),
             Command::Policies(args) => args.run(self.json),

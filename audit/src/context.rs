@@ -10,6 +10,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use crate::facts::Keep;
 use crate::finding::Findings;
 use crate::journey::{Journeys, Statements};
+use crate::partners::Agreements;
 use crate::progress::Progress;
 use crate::scope::Scope;
 use crate::signature::Signed;
@@ -27,6 +28,7 @@ pub(crate) struct Context<'a> {
     pub(crate) trees: BTreeMap<LogId, ReplayedTree<'a>>,
     pub(crate) policies: BundleSet,
     pub(crate) suspensions: Suspensions,
+    pub(crate) agreements: Agreements,
     pub(crate) public_only: bool,
     /// The audited period.
     pub(crate) period: Period,
@@ -36,6 +38,13 @@ pub(crate) struct Context<'a> {
     pub(crate) signatures: BTreeMap<[u8; 32], Signed>,
     pub(crate) keep: Keep,
     pub(crate) progress: Progress<'a>,
+}
+
+impl Context<'_> {
+    /// Whether the verdict vouches that no private record of a log is missing.
+    pub(crate) fn is_audited(&self, log: &LogId) -> bool {
+        !self.public_only && self.scope.contains(log)
+    }
 }
 
 /// What all logs of a replay add to.

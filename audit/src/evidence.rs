@@ -11,6 +11,7 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::digest::consortium_id;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::sync::directory::Directory;
 use data_encoding::HEXLOWER;
@@ -92,6 +93,16 @@ pub fn chain_of_bundle(source: &dyn Source, consortium: &ConsortiumId) -> Result
 pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
     RosterChain::verify_file(consortium, &file, ANY_TIME, &Verifier).map_err(|error| words(&error))
+}
+
+/// The roster chain of a roster file, of whichever consortium it founds. Only a comparison of that id makes it anybody's.
+///
+/// # Errors
+/// In words: why it is refused.
+pub fn chain_of_any_file(bytes: &[u8]) -> Result<RosterChain, String> {
+    let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
+    let founding = file.rosters.first().ok_or("the roster file is empty")?;
+    RosterChain::verify_file(&consortium_id(&founding.body), &file, ANY_TIME, &Verifier).map_err(|error| words(&error))
 }
 
 /// Verifies a piece of evidence under a roster chain.

@@ -14,6 +14,7 @@ use crate::audience::Recipients;
 use crate::facts::{Event, EventKind, Release};
 use crate::log::LogReplay;
 use crate::names::Names;
+use crate::transfers::Ledger;
 
 /// What the bundles of one replay say about objects and members.
 pub struct History {
@@ -23,7 +24,10 @@ pub struct History {
     /// The logs whose own bundle is at hand.
     pub(crate) logs: BTreeMap<LogId, LogHistory>,
     /// Hubs with every private record shown, and up to when.
-    complete: BTreeMap<HubId, u64>,
+    pub(crate) complete: BTreeMap<HubId, u64>,
+    pub(crate) transfers: Ledger,
+    /// What the bundles of other consortia say.
+    pub(crate) partners: Vec<History>,
 }
 
 /// The releases of one log.
@@ -85,15 +89,31 @@ impl State {
     }
 }
 
+/// The hubs whose own bundles show every private record of all their logs, and up to when.
+pub(crate) fn shown_until(
+    chain: &RosterChain,
+    opened: &BTreeSet<LogId>,
+    replays: &BTreeMap<LogId, LogReplay>,
+) -> BTreeMap<HubId, u64> {
+    let of_log = |log: &LogId| {
+        let replay = replays.get(log).filter(|replay| replay.owner.is_some() && opened.contains(log))?;
+        (replay.records.unopened_count == replay.records.counts.erased).then_some(replay.newest.0)
+    };
+    let until = |hub: &HubEntry| hub.logs.iter().try_fold(0, |until, log| Some(of_log(&log.id)?.max(until)));
+    let roster = chain.current();
+    roster.hubs().iter().filter_map(|hub| Some((hub.id, until(hub)?))).collect()
+}
+
 impl History {
     pub(crate) fn join(
         chain: RosterChain,
         policies: BundleSet,
         opened: &BTreeSet<LogId>,
-        is_audited: impl Fn(&LogId) -> bool,
         replays: BTreeMap<LogId, LogReplay>,
+        transfers: Ledger,
+        partners: Vec<Self>,
     ) -> Self {
-        let (mut logs, mut complete) = (BTreeMap::new(), BTreeMap::new());
+        let (mut logs, complete) = (BTreeMap::new(), shown_until(&chain, opened, &replays));
         let mut events: BTreeMap<LogId, Vec<Event>> = BTreeMap::new();
         for (log, replay) in replays {
             let (Some(owner), records) = (replay.owner, replay.records) else { continue };
@@ -103,16 +123,13 @@ impl History {
             if !opened.contains(&log) {
                 continue;
             }
-            if records.unopened_count == records.counts.erased {
-                complete.insert(log, replay.newest.0);
-            }
             let (releases, recipients) = (records.facts.releases, records.recipients);
             logs.insert(
                 log,
                 LogHistory {
                     id: log,
                     hub: owner.hub,
-                    is_audited: is_audited(&log),
+                    is_audited: transfers.logs.get(&log).is_some_and(|log| log.is_audited),
                     releases,
                     recipients,
                     events: Vec::new(),
@@ -123,11 +140,7 @@ impl History {
             history.events = events.remove(log).unwrap_or_default();
             history.events.sort_by_key(|event| (event.target, event.time));
         }
-        let roster = chain.current();
-        let until =
-            |hub: &HubEntry| hub.logs.iter().try_fold(0, |until, log| Some(*complete.get(&log.id)?.max(&until)));
-        let complete = roster.hubs().iter().filter_map(|hub| Some((hub.id, until(hub)?))).collect();
-        Self { complete, names: Names::of(&chain), chain, policies, logs }
+        Self { complete, names: Names::of(&chain), chain, policies, logs, transfers, partners }
     }
 
     /// What a hub's silence about something at this time means: nothing, if its bundle is partial or ends before.
@@ -235,6 +248,14 @@ impl LogHistory {
     pub(crate) fn events_of<'h>(&'h self, release: &'h Release) -> impl Iterator<Item = &'h Event> {
         let leaves = release.views.iter().map(|(leaf, _)| *leaf).chain([release.leaf]);
         leaves.flat_map(|leaf| self.events_about(leaf))
+    }
+
+    /// When and why a view was first withdrawn.
+    pub(crate) fn withdrawal_of(&self, view: u64) -> Option<(u64, WithdrawReason)> {
+        self.events_about(view).find_map(|event| match event.kind {
+            EventKind::Withdrawn(class, _) => Some((event.time, class)),
+            _ => None,
+        })
     }
 
     fn events_about(&self, leaf: u64) -> impl Iterator<Item = &Event> {

@@ -2,6 +2,7 @@
 //!
 //! [`replay::replay`] takes bundles, the consortium id and the demand on confirmations, and gives a [`report::Report`] with
 //! one [`verdict::Verdict`]. [`replay::examine`] also keeps what the records say, for [`questions`] and the [`page`].
+//! [`replay::examine_across`] adds the rosters and bundles of other consortia.
 //!
 //! Invariants: nothing in a bundle is believed before it is digested, signed or committed to; every read is bounded; the
 //! same bundles and demands give the same bytes of JSON on every machine; what could not be replayed is never a pass.
@@ -20,6 +21,7 @@ mod audience;
 pub mod bundle;
 mod context;
 mod coverage;
+mod crossings;
 pub mod demand;
 pub mod departure;
 pub mod evidence;
@@ -35,6 +37,7 @@ mod matching;
 mod membership;
 mod names;
 pub mod page;
+mod partners;
 pub mod policy;
 pub mod progress;
 pub mod questions;
@@ -54,6 +57,7 @@ mod terms;
 mod tiles;
 pub mod timestamps;
 mod titles;
+mod transfers;
 pub mod verdict;
 mod views;
 mod vkey;

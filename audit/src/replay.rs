@@ -14,22 +14,24 @@ use crate::anchor::{anchoring, confirmed_until};
 use crate::bundle::{Bundle, BundleFault};
 use crate::context::{Context, Gathered};
 pub use crate::coverage::STALE_SECONDS;
-use crate::demand::Demand;
+use crate::demand::{Demand, Fraction};
 pub use crate::facts::Keep;
 use crate::history::History;
 use crate::log::LogReplay;
 use crate::names::Names;
+use crate::partners::Agreements;
 use crate::progress::{Progress, Stage};
 use crate::replicas::{Replica, Replicas};
-use crate::report::{BundleReport, LogReport, Replayed, Report, RosterReport};
-pub use crate::request::{Options, Request};
+use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Replayed, Report, RosterReport};
+pub use crate::request::{Options, PartnerEvidence, Request};
 use crate::scope::Scope;
 use crate::signature::Signed;
+use crate::source::Source;
 use crate::suspensions::Suspensions;
 use crate::titles::Titles;
 use crate::verdict::Verdict;
 use crate::words::chain;
-use crate::{coverage, fetches, membership, receipts};
+use crate::{coverage, crossings, fetches, membership, receipts};
 
 /// A bundle that this program cannot read at all. That says nothing about the hub.
 #[derive(Debug, Error)]
@@ -71,14 +73,117 @@ pub fn try_replay(request: &Request<'_>) -> Result<Report, Unreadable> {
 /// # Errors
 /// As [`try_replay`].
 pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined, Unreadable> {
+    examine_across(request, options, &PartnerEvidence::default())
+}
+
+/// [`examine`] with what the auditor has of other consortia.
+///
+/// # Errors
+/// As [`try_replay`]. The positions of the partners' bundles follow those of the request's.
+pub fn examine_across(
+    request: &Request<'_>,
+    options: &Options<'_>,
+    partners: &PartnerEvidence<'_>,
+) -> Result<Examined, Unreadable> {
     let mut gathered = Gathered::default();
-    let bundles = open(request, options, &mut gathered)?;
+    if request.sources.is_empty() {
+        gathered.findings.of_bundle(Verdict::Incomplete, "no bundle");
+    }
+    let bundles = open(&request.sources, 0, options, &mut gathered)?;
+    let foreign = open(&partners.sources, request.sources.len(), options, &mut gathered)?;
     let consortium = consortium(request, &bundles, &mut gathered);
     // What is not the bundle that was made, or not of this consortium, is not looked into.
     let Some(consortium) = consortium.filter(|_| gathered.findings.worst_of_bundles().is_none()) else {
         return Ok(Examined { report: not_replayed(request, options, gathered), history: None });
     };
-    let chain = rosters(&bundles, &consortium, &mut gathered);
+    let mut home = Side::of(consortium, bundles, gathered);
+    let mut abroad = home.partners(foreign, &partners.consortia);
+    // A chain proves its own consortium id, so whoever brought it, it serves every side.
+    let own_chains = abroad.iter().chain([&home]).filter_map(|side| side.chain.clone());
+    let chains: Vec<RosterChain> = own_chains.chain(partners.rosters.iter().cloned()).collect();
+    abroad.iter_mut().chain([&mut home]).for_each(|side| side.add_chains(&chains));
+    let (mut histories, mut results) = (Vec::new(), PartnerResults::new());
+    for side in abroad {
+        let (id, name) = (side.consortium, home.agreements.name(&side.consortium));
+        let Examined { report, history } = side.replay_as_partner(request, options);
+        if report.verdict() > Verdict::Witnessed {
+            let cause = report.findings.iter().find(|finding| finding.verdict == report.verdict);
+            let cause = cause.map_or(report.verdict().words().to_owned(), |cause| report.finding_in_words(cause));
+            let what = format!("the bundles of partner `{name}`, replayed by themselves: {cause}");
+            home.gathered.findings.of_bundle(report.verdict(), what);
+        }
+        results.insert(id, (report.verdict, report.digest()));
+        histories.extend(history);
+    }
+    Ok(replay_side(request, options, home, histories, &results))
+}
+
+/// The opened bundles of one consortium, with their rosters.
+struct Side<'s> {
+    consortium: ConsortiumId,
+    bundles: Vec<Bundle<'s>>,
+    chain: Option<RosterChain>,
+    agreements: Agreements,
+    gathered: Gathered,
+}
+
+impl<'s> Side<'s> {
+    fn of(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut gathered: Gathered) -> Self {
+        let chain = rosters(&bundles, &consortium, &mut gathered);
+        let mut agreements = Agreements::of(chain.as_ref());
+        agreements.read_chains(&bundles, &mut gathered.findings);
+        Self { consortium, bundles, chain, agreements, gathered }
+    }
+
+    /// Sorts bundles by their consortium, which this one's rosters or the auditor must name.
+    fn partners(&mut self, bundles: Vec<Bundle<'s>>, named: &[ConsortiumId]) -> Vec<Self> {
+        let mut sorted: BTreeMap<ConsortiumId, Vec<Bundle<'s>>> = BTreeMap::new();
+        bundles.into_iter().for_each(|bundle| sorted.entry(bundle.manifest().consortium).or_default().push(bundle));
+        let mut sides = Vec::new();
+        for (id, bundles) in sorted {
+            let is_known = named.contains(&id) || self.agreements.entries().any(|partner| partner.consortium == id);
+            if is_known && id != self.consortium {
+                sides.push(Self::of(id, bundles, Gathered::default()));
+            } else {
+                let what = format!(
+                    "a partner's bundle is of consortium {id}, which no roster lists as a partner: check the bundle, or name that \
+                     id with `--partner-consortium`"
+                );
+                self.gathered.findings.of_bundle(Verdict::Unanchored, what);
+            }
+        }
+        sides
+    }
+
+    fn add_chains(&mut self, chains: &[RosterChain]) {
+        for chain in chains.iter().filter(|chain| chain.founding().consortium() != self.consortium) {
+            self.agreements.add_chain(chain.clone(), &mut self.gathered.findings);
+        }
+    }
+
+    /// Replays for the same period. The hubs and witnesses that the auditor named are not this consortium's.
+    fn replay_as_partner(self, request: &Request<'_>, options: &Options<'_>) -> Examined {
+        let demand = match request.demand {
+            Demand::Fraction(fraction) => Demand::Fraction(fraction),
+            Demand::Policy(_) => Demand::Fraction(Fraction::Majority),
+        };
+        let (consortium, public_only, until) = (Some(self.consortium), request.public_only, request.until);
+        let request = Request { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
+        // Only a journey follows releases abroad; transfers are always kept.
+        let keep = if matches!(options.keep, Keep::Object(_)) { options.keep } else { Keep::Rosters };
+        let options = Options { since: options.since, concerning: Vec::new(), keep, observer: options.observer };
+        replay_side(&request, &options, self, Vec::new(), &PartnerResults::new())
+    }
+}
+
+fn replay_side(
+    request: &Request<'_>,
+    options: &Options<'_>,
+    side: Side<'_>,
+    mut partners: Vec<History>,
+    results: &PartnerResults,
+) -> Examined {
+    let Side { consortium, bundles, chain, agreements, mut gathered } = side;
     let replicas = Replicas::of(&bundles);
     let leaves = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     let cx = Context {
@@ -89,6 +194,7 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
         signatures: signatures(&bundles, chain.as_ref(), &mut gathered),
         concerning: concerning(options, chain.as_ref(), &mut gathered),
         chain,
+        agreements,
         opened: bundles.iter().filter_map(Bundle::proven_own_log).map(|listed| listed.log).collect(),
         trees: replicas.trees(),
         public_only: request.public_only,
@@ -103,6 +209,7 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
     anchors_named(request, &cx.scope, &replays, &mut gathered);
     receipts::check(&cx, &mut replays, &mut gathered.findings);
     fetches::check(&cx, &mut replays, &mut gathered);
+    let transfers = crossings::check(&cx, &mut replays, &mut partners, &mut gathered.findings);
     coverage::check(&cx, &replicas, &mut replays, &mut gathered.findings);
     let report_of = |primary: &Replica<'_>| {
         let listed = primary.listed;
@@ -128,12 +235,12 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
         logs,
         rosters,
         alerts,
+        transfers: PartnerReport::all_of(&transfers, &cx.period, results),
         titles: Titles::of(&bundles),
     };
     let chain = cx.chain.filter(|_| options.keep != Keep::Nothing);
-    let is_audited = |log: &LogId| !request.public_only && cx.scope.contains(log);
-    let history = chain.map(|chain| History::join(chain, cx.policies, &cx.opened, is_audited, replays));
-    Ok(Examined { report: Report::conclude(request, options, replayed, gathered), history })
+    let history = chain.map(|chain| History::join(chain, cx.policies, &cx.opened, replays, transfers, partners));
+    Examined { report: Report::conclude(request, options, replayed, gathered), history }
 }
 
 fn not_replayed(request: &Request<'_>, options: &Options<'_>, gathered: Gathered) -> Report {
@@ -166,21 +273,20 @@ fn concerning(options: &Options<'_>, chain: Option<&RosterChain>, gathered: &mut
     })
 }
 
+/// `first` is the position of the first source.
 fn open<'s>(
-    request: &Request<'s>,
+    sources: &[&'s dyn Source],
+    first: usize,
     options: &Options<'_>,
     gathered: &mut Gathered,
 ) -> Result<Vec<Bundle<'s>>, Unreadable> {
     let (mut bundles, mut faults) = (Vec::new(), BTreeSet::new());
-    for (position, source) in request.sources.iter().enumerate() {
+    for (position, source) in (first..).zip(sources) {
         match Bundle::open_observed(*source, options.observer) {
             Ok(bundle) => bundles.push(bundle),
             Err(fault) if fault.is_unreadable() => return Err(Unreadable { position, fault }),
             Err(fault) => faults.extend([(fault.verdict(), chain(&fault))]),
         }
-    }
-    if request.sources.is_empty() {
-        gathered.findings.of_bundle(Verdict::Incomplete, "no bundle");
     }
     // The order of arguments must not show in the result.
     for (verdict, what) in faults {

@@ -1,6 +1,7 @@
 //! What the auditor asks of a replay.
 
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::membership::chain::RosterChain;
 
 use crate::demand::Demand;
 use crate::facts::Keep;
@@ -34,4 +35,16 @@ pub struct Options<'o> {
     pub keep: Keep,
     /// Is told how far the replay is.
     pub observer: Option<Observer<'o>>,
+}
+
+/// What the auditor has of other consortia.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct PartnerEvidence<'s> {
+    /// Their roster chains, by which the origins of imports are verified.
+    pub rosters: Vec<RosterChain>,
+    /// Their bundles. Those of each consortium are replayed from its own id, and the worst verdict counts.
+    pub sources: Vec<&'s dyn Source>,
+    /// The ids of those that the roster does not list as partners, such as an isolated network that only receives.
+    pub consortia: Vec<ConsortiumId>,
 }

@@ -10,6 +10,8 @@ use thiserror::Error;
 
 /// The titles that the exporting hub may add. The manifest does not list them.
 pub(crate) const TITLES_PATH: &str = "titles.jsonl";
+/// Where the exporting hub may add its partners' roster chains. The manifest does not list them either.
+pub(crate) const PARTNERS_DIRECTORY: &str = "partners";
 
 /// Files by path with `/`. Every read is bounded by the caller.
 pub trait Source {
@@ -62,7 +64,7 @@ impl Directory {
 /// False for what file managers, archivers and people leave in a directory: `.DS_Store`, `Thumbs.db`, `__MACOSX`, notes.
 pub(crate) fn may_be_in_bundle(name: &str, depth: usize) -> bool {
     if depth == 0 {
-        let directories = ["logs", "officers", "policy", "roster", cresset_timestamp::DIRECTORY];
+        let directories = ["logs", "officers", PARTNERS_DIRECTORY, "policy", "roster", cresset_timestamp::DIRECTORY];
         return [MANIFEST_PATH, SIGNATURE_PATH, TITLES_PATH].contains(&name) || directories.contains(&name);
     }
     !name.starts_with('.')

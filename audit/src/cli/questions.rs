@@ -54,6 +54,12 @@ pub(super) struct Matches {
 }
 
 #[derive(Args)]
+pub(super) struct Transfers {
+    #[command(flatten)]
+    asked: Asked,
+}
+
+#[derive(Args)]
 pub(super) struct Members {
     #[command(flatten)]
     asked: Asked,
@@ -108,6 +114,13 @@ impl Matches {
         (filter.askers, filter.holders) = (self.asker, self.holder);
         (filter.period, filter.daily) = (self.asked.audit.period(), self.daily);
         self.asked.run(&Question::Matches(filter), json)
+    }
+}
+
+impl Transfers {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        let question = Question::Transfers(self.asked.audit.period());
+        self.asked.run(&question, json)
     }
 }
 

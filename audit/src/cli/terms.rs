@@ -2,16 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
 use cresset_audit::demand::{Demand, Fraction, POLICY_FILE_BYTES_MAX, WitnessPolicy};
+use cresset_audit::evidence::chain_of_any_file;
 use cresset_audit::progress::Stage;
-use cresset_audit::replay::{Examined, Keep, Options, Request, examine};
+use cresset_audit::replay::{Examined, Keep, Options, PartnerEvidence, Request, examine_across};
 use cresset_audit::source::Source;
 use cresset_audit::verdict::Required;
 use cresset_cli::period;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::log::bundle_signature::Period;
+use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -35,6 +38,15 @@ pub(super) struct Audit {
     /// Accept bundles that were exported with `--hub HUB`, and so have only the records that concern this hub.
     #[arg(long, value_name = "HUB")]
     pub(super) concerning: Vec<String>,
+    /// Roster file of a partner, to verify the origins of imports. Its consortium id must be one that the roster lists. Repeatable.
+    #[arg(long, value_name = "FILE")]
+    partner_roster: Vec<PathBuf>,
+    /// Bundle of a partner's hub, to compare both sides' transfers. It is verified from the partner's id in the roster. Repeatable.
+    #[arg(long, value_name = "BUNDLE")]
+    partner_bundle: Vec<PathBuf>,
+    /// Consortium id for a `--partner-bundle` that the roster does not list, such as an isolated network's. Repeatable.
+    #[arg(long, value_name = "ID", value_parser = parse_consortium, requires = "partner_bundle")]
+    partner_consortium: Vec<ConsortiumId>,
     /// Exit with 0 for this verdict or a better one.
     #[arg(long, value_name = "LEVEL")]
     pub(super) require: Option<Required>,
@@ -74,6 +86,13 @@ impl Audit {
         }
         let located: Vec<_> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
         let request = self.terms.request(located.iter().map(|source| &**source).collect())?;
+        let abroad: Vec<_> = self.partner_bundle.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
+        let mut partners = PartnerEvidence::default();
+        partners.sources.extend(abroad.iter().map(|source| &**source as &dyn Source));
+        partners.consortia.clone_from(&self.partner_consortium);
+        for path in &self.partner_roster {
+            partners.rosters.push(read_roster(path)?);
+        }
         let style = ProgressStyle::with_template("{prefix:17} {wide_bar} {human_pos}/{human_len}, {eta} left")?;
         let bar = ProgressBar::no_length().with_style(style);
         let observer = |stage, done, total| {
@@ -86,10 +105,15 @@ impl Audit {
         };
         let options =
             Options { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
-        let examined = examine(&request, &options);
+        let examined = examine_across(&request, &options, &partners);
         bar.finish_and_clear();
         let examined = examined.map_err(|unreadable| {
-            let path = self.bundles.get(unreadable.position).map_or(Path::new(""), PathBuf::as_path);
+            let path = self
+                .bundles
+                .iter()
+                .chain(&self.partner_bundle)
+                .nth(unreadable.position)
+                .map_or(Path::new(""), PathBuf::as_path);
             Misuse::unreadable(path, &unreadable.fault)
         })?;
         if (1..self.bundles.len()).contains(&examined.report.bundles.len()) {
@@ -114,6 +138,11 @@ impl Terms {
             hubs: self.hub.clone(),
         })
     }
+}
+
+fn read_roster(path: &Path) -> Result<RosterChain> {
+    let chain = chain_of_any_file(&read(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
+    chain.with_context(|| format!("`{}` is not a roster file that verifies", path.display()))
 }
 
 fn read_policy(path: &Path) -> Result<String> {

@@ -7,6 +7,7 @@ mod html;
 mod items;
 mod matrix;
 mod timeline;
+mod transfers;
 mod verdict;
 mod withdrawals;
 
@@ -34,7 +35,8 @@ pub fn render(examined: &Examined) -> String {
         Some(activity) => {
             let alerts = alerts::render(&report.alerts);
             let items = items::render(activity, &report.titles);
-            [timeline::render(report, activity), alerts, matrix::render(activity), items, withdrawals::render(activity)]
+            let (withdrawals, transfers) = (withdrawals::render(activity), transfers::render(&report.transfers));
+            [timeline::render(report, activity), alerts, matrix::render(activity), items, withdrawals, transfers]
                 .concat()
         }
         None => section(

@@ -1,4 +1,4 @@
-//! Where one object went: decision, approvals, receipts, withdrawal and destruction, one row for each.
+//! Where one object went: decision, approvals, receipts, transfers, withdrawal and destruction, one row for each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,7 @@ use crate::facts::{Event, EventKind, Release};
 use crate::history::{History, Holding, LogHistory, State};
 use crate::names::Names;
 use crate::report::Report;
+use crate::transfers::{Ledger, LogTransfers, Sent};
 use crate::words::{class_name, count, list, when};
 
 const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf", "format", "unverified_title"];
@@ -19,6 +20,7 @@ const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
 /// In the order in which the steps of one second are listed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
+    Imported,
     Approved,
     Decided,
     Gave,
@@ -27,8 +29,10 @@ enum Kind {
     Refused,
     Received,
     Served,
+    Transferred,
     Withdrew,
     Stopped,
+    WithdrawalTransferred,
     Kept,
     Destroyed,
 }
@@ -43,54 +47,130 @@ struct Step {
     detail: String,
 }
 
+/// What the records of one consortium say of the object.
+struct Side<'h> {
+    history: &'h History,
+    /// Our name for it, unless it is ours.
+    partner: Option<&'h str>,
+    releases: Vec<(&'h LogHistory, &'h Release)>,
+    steps: Vec<Step>,
+    states: BTreeMap<&'h str, State>,
+}
+
 pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report) -> Result<Table<'h>, QuestionError> {
-    let (names, verdict) = (&history.names, report.verdict());
-    let mut releases = history.all_releases();
-    releases.retain(|(_, release)| release.object == *object);
-    if releases.is_empty() {
-        let hubs: BTreeSet<&str> = history.senders().iter().map(|hub| names.short(hub)).collect();
+    let abroad = history.partners.iter().map(|it| (it, Some(history.transfers.name(&it.transfers.consortium))));
+    let all = std::iter::once((history, None)).chain(abroad);
+    let mut sides: Vec<Side<'_>> = all.map(|(history, partner)| Side::of(history, partner, object)).collect();
+    sides.retain(|side| !side.releases.is_empty() || !side.steps.is_empty());
+    if sides.is_empty() {
+        let hubs: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
         let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
-        let uuid = object.hyphenated();
+        let (uuid, verdict) = (object.hyphenated(), report.verdict());
         return Err(QuestionError::UnknownObject(format!(
             "no release of {uuid} is shown in the records of {records} ({verdict})"
         )));
     }
-    let mut steps = Vec::new();
-    let mut states: BTreeMap<&str, State> = BTreeMap::new();
-    for (log, release) in &releases {
-        let holdings = history.holdings(log, release);
-        steps.extend(decision(names, log, release, &holdings));
-        steps.extend(log.events_of(release).map(|event| Step::of(names, event, release)));
-        for holding in holdings {
-            let state = states.entry(names.short(&holding.hub)).or_insert(holding.state);
-            *state = holding.state.max(*state);
-        }
-    }
-    steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short(&step.hub), step.leaf));
-    // A hub withdraws and destroys each view by a leaf of its own, and may repeat a statement after a restore.
-    let mut seen = BTreeSet::new();
-    steps.retain(|step| {
-        step.kind <= Kind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
-    });
+    // The side that sent it comes first, also within one second.
+    sides.sort_by_key(|side| !side.steps.iter().any(|step| step.kind == Kind::Transferred));
+    let releases: Vec<_> = sides.iter().flat_map(|side| side.releases.iter().copied()).collect();
     let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
     let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
-    let row = |step: &Step| {
-        let (hub, domain, detail) = (names.short(&step.hub), names.domain(&step.hub), step.detail.as_str());
+    let mut steps: Vec<_> = sides.iter().flat_map(|side| side.steps.iter().map(move |step| (side, step))).collect();
+    steps.sort_by_key(|(_, step)| (step.time, step.version));
+    let row = |(side, step): (&Side<'_>, &Step)| {
+        let names = &side.history.names;
+        let hub = names.short(&step.hub);
         vec![
             time(step.time),
-            hub.into(),
+            side.partner.map_or_else(|| hub.to_owned(), |partner| format!("{partner}/{hub}")).into(),
             step.version.into(),
             step.kind.name().into(),
-            detail.into(),
-            domain.into(),
+            step.detail.as_str().into(),
+            names.domain(&step.hub).into(),
             step.leaf.into(),
             format.into(),
             title.into(),
         ]
     };
-    let summary =
-        format!("{}\n{}", description(object, &releases, format, title), summary(names, &releases, &steps, &states));
-    Ok(Table { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows: listed(steps.iter().map(row).collect()) })
+    let mut paragraphs = vec![description(object, &releases, format, title)];
+    paragraphs.extend(sides.iter().map(Side::summary));
+    let rows = listed(steps.into_iter().map(row).collect());
+    Ok(Table { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
+}
+
+impl<'h> Side<'h> {
+    fn of(history: &'h History, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
+        let names = &history.names;
+        let mut releases = history.all_releases();
+        releases.retain(|(_, release)| release.object == *object);
+        let mut steps = crossings(&history.transfers, object);
+        let mut states: BTreeMap<&str, State> = BTreeMap::new();
+        for (log, release) in &releases {
+            let holdings = history.holdings(log, release);
+            steps.extend(decision(names, log, release, &holdings));
+            steps.extend(log.events_of(release).map(|event| Step::of(names, event, release)));
+            for holding in holdings {
+                let state = states.entry(names.short(&holding.hub)).or_insert(holding.state);
+                *state = holding.state.max(*state);
+            }
+        }
+        steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short(&step.hub), step.leaf));
+        // A hub withdraws and destroys each view by a leaf of its own, and may repeat a statement after a restore.
+        let mut seen = BTreeSet::new();
+        steps.retain(|step| {
+            step.kind <= Kind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
+        });
+        Self { history, partner, releases, steps, states }
+    }
+
+    fn summary(&self) -> String {
+        let names = &self.history.names;
+        let latest = |kind: Kind, verb: &str| {
+            let step = self.steps.iter().rfind(|step| step.kind == kind)?;
+            Some(format!("{} {verb} {}.", names.short(&step.hub), step.detail))
+        };
+        let mut lines = Vec::from_iter(latest(Kind::Imported, "imported it"));
+        if !self.releases.is_empty() {
+            lines.push(summary(names, &self.releases, &self.steps, &self.states));
+        }
+        lines.extend(latest(Kind::Transferred, "transferred it"));
+        lines.extend(latest(Kind::WithdrawalTransferred, "transferred its withdrawal"));
+        let place = self.partner.map(|partner| format!("In `{partner}`: ")).unwrap_or_default();
+        format!("{place}{}", lines.join("\n"))
+    }
+}
+
+/// The steps by which the object or its withdrawal left a consortium, or arrived in it.
+fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for (_, LogTransfers { hub, records, .. }) in ledger.audited() {
+        for export in records.exports.iter().filter(|export| export.object == *object) {
+            let to = format!("to `{}` in file {}", ledger.name(&export.receiver.consortium), export.file);
+            let (kind, detail) = match export.item {
+                Sent::View { .. } => (Kind::Transferred, to),
+                Sent::Withdrawal(class) => (Kind::WithdrawalTransferred, format!("{to}, as {}", class_name(class))),
+            };
+            steps.push(Step {
+                time: export.time,
+                kind,
+                hub: *hub,
+                leaf: export.leaf,
+                version: export.version.0,
+                detail,
+            });
+        }
+        for ((_, version, _), import) in records.imports.iter().filter(|((uuid, ..), _)| uuid == object) {
+            let origin = ledger.origin_of(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
+            let mut detail = format!("from {origin}`{}`; origin {}", ledger.name(&import.partner), import.proof.name());
+            if let Some((sender, file)) = import.file {
+                let sender = ledger.hub_abroad(&import.partner, &sender).unwrap_or("the sender");
+                detail += &format!("; in file {file} of {sender}");
+            }
+            let (time, leaf) = (import.time, import.leaf);
+            steps.push(Step { time, kind: Kind::Imported, hub: *hub, leaf, version: version.0, detail });
+        }
+    }
+    steps
 }
 
 /// What the records prove about the object, and what its hub calls it.
@@ -104,7 +184,8 @@ fn description(
     facts.extend(releases.iter().filter_map(|(_, release)| release.tlp()).max().map(|tlp| format!("up to {tlp}")));
     facts.extend(releases.first().map(|(_, release)| format!("first released at {}", when(release.time))));
     let title = title.map(|title| format!("\nUnverified title: {title}")).unwrap_or_default();
-    format!("Object {}: {}.{title}", object.hyphenated(), facts.join(", "))
+    let facts = if facts.is_empty() { "its release is not shown".to_owned() } else { facts.join(", ") };
+    format!("Object {}: {facts}.{title}", object.hyphenated())
 }
 
 fn summary(
@@ -217,6 +298,9 @@ impl Step {
 impl Kind {
     const fn name(self) -> &'static str {
         match self {
+            Self::Imported => "imported",
+            Self::Transferred => "transferred",
+            Self::WithdrawalTransferred => "transferred withdrawal",
             Self::Approved => "approved",
             Self::Decided => "decided",
             Self::Gave => "gave",

@@ -11,6 +11,7 @@ mod output;
 mod policies;
 mod releases;
 mod table;
+mod transfers;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::bundle_signature::Period;
@@ -40,13 +41,15 @@ pub enum Question {
     Rules(Period, Vec<String>),
     /// Who asked whom in private matching.
     Matches(MatchFilter),
+    /// What left by transfer in a period, and what arrived.
+    Transfers(Period),
 }
 
 impl Question {
     /// What a replay must keep to answer it.
     pub fn needs(&self) -> Keep {
         match self {
-            Self::Releases(_) | Self::Matches(_) => Keep::Releases,
+            Self::Releases(_) | Self::Matches(_) | Self::Transfers(_) => Keep::Releases,
             Self::Journey(object) => Keep::Object(*object),
             Self::Members(_) | Self::Policies(..) | Self::Rules(..) => Keep::Rosters,
         }
@@ -74,6 +77,7 @@ impl Question {
             Self::Policies(period, hubs) => policies::table(history, report, period, hubs)?,
             Self::Rules(period, hubs) => policies::rules(history, report, period, hubs)?,
             Self::Matches(filter) => matches::table(history, filter, report)?,
+            Self::Transfers(period) => transfers::table(history, period, report),
         };
         let warning = match verdict {
             Verdict::Invalid | Verdict::Diverged => "NOT VERIFIED, the records may be forged. ",
@@ -93,6 +97,7 @@ impl Question {
             Self::Policies(..) => "policies",
             Self::Rules(..) => "rules",
             Self::Matches(_) => "matches",
+            Self::Transfers(_) => "transfers",
         }
     }
 }

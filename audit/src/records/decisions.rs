@@ -48,6 +48,7 @@ impl Records<'_, '_> {
             None => self.out.counts.releases_not_confirmed += 1,
         }
         if let Some((audit, bytes)) = judged.table.as_ref().zip(audit) {
+            self.note_container(audit);
             let table = Table { audit, bytes, is_confirmed: judged.decisions.is_some() };
             self.out.facts.release((at.index, at.leaf.time.0), judged.open.share(), &table);
         }
@@ -73,12 +74,13 @@ impl Records<'_, '_> {
         let key = (self.log, share.uuid, share.version);
         let how = if at.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
         let (marking, format) = (&share.marking, format_name(&share.media_type));
+        let imported = self.import(at, &share, gathered).map(|words| format!("; {words}")).unwrap_or_default();
         let message = Message::of(&share);
         // Daily messages to every hub would push the shared objects out of the report.
         if message.is_some() && gathered.journeys.forget(&key) {
             self.out.counts.matching_views += 1;
         } else {
-            let what = format!("view published {how}, {} {}, format {format}", marking.tlp, marking.pap);
+            let what = format!("view published {how}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
             gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
         }
         self.audiences.note_view(at.index);

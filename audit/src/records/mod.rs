@@ -7,6 +7,7 @@ mod roster_order;
 mod selection;
 mod slots;
 mod targets;
+mod transfers;
 
 use std::collections::BTreeMap;
 
@@ -37,6 +38,7 @@ use crate::facts::{Event, EventKind, Facts};
 use crate::policy::Policies;
 use crate::signature::Signed;
 use crate::tiles::TreeBuilder;
+use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
 use crate::words::{chain, plain};
@@ -68,6 +70,7 @@ pub(crate) struct RecordsReplay {
     pub(crate) facts: Facts,
     pub(crate) alerts: AlertRecords,
     pub(crate) attachments: AttachmentRecords,
+    pub(crate) transfers: TransferRecords,
     /// Leaves that a valid checkpoint covers.
     pub(crate) signed_size: u64,
 }
@@ -271,6 +274,7 @@ impl<'a, 'c> Records<'a, 'c> {
         }
         self.account_for_openings(gathered);
         self.finish_views(gathered);
+        self.finish_transfers(gathered);
         self.out.departure = self.departure(gathered);
         self.check_withdrawals(gathered);
         self.check_evidence_files(gathered)?;
@@ -365,6 +369,7 @@ impl<'a, 'c> Records<'a, 'c> {
             RecordKind::Withdraw => self.withdraw(at, opening, audit, tree, gathered),
             RecordKind::Slot => self.slot(at, opening, audit, gathered),
             RecordKind::AlertAck => self.out.alerts.note_step(at.index, at.leaf.time.0, &opening.share),
+            RecordKind::Transfer => self.transfer(at, opening, audit, gathered),
             RecordKind::Fetch => self.fetch(at, opening, gathered),
             _ => {}
         }

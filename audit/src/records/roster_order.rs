@@ -36,6 +36,12 @@ impl RosterOrder {
         }
     }
 
+    /// The newest version that a leaf dated before this time names.
+    pub(super) fn named_before(&self, time: UnixSeconds) -> RosterVersion {
+        let named = self.first_named.iter().rfind(|(_, named)| named.time < time);
+        named.map(|(version, _)| *version).unwrap_or_default()
+    }
+
     pub(super) fn note_heads(&mut self) {
         self.heads += 1;
     }

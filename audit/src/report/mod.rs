@@ -3,6 +3,7 @@
 mod confirmation;
 mod limits;
 mod text;
+mod transfers;
 
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::bundle::BundledLog;
@@ -12,6 +13,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 pub(crate) use self::confirmation::Confirmation;
+pub(crate) use self::transfers::{PartnerReport, PartnerResults};
 use crate::alerts::AlertReport;
 use crate::anchor::Anchoring;
 use crate::bundle::Bundle;
@@ -72,6 +74,8 @@ pub struct Report {
     pub objects_omitted: u64,
     #[serde(skip_serializing_if = "AlertReport::is_empty")]
     pub(crate) alerts: AlertReport,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) transfers: Vec<PartnerReport>,
     /// What weighs on the verdict.
     pub findings: Vec<Finding>,
     /// Findings left out.
@@ -184,6 +188,7 @@ pub(crate) struct Replayed {
     pub(crate) logs: Vec<LogReport>,
     pub(crate) rosters: Option<RosterReport>,
     pub(crate) alerts: AlertReport,
+    pub(crate) transfers: Vec<PartnerReport>,
     pub(crate) titles: Titles,
 }
 
@@ -288,7 +293,8 @@ impl Report {
         replayed: Replayed,
         mut gathered: Gathered,
     ) -> Self {
-        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts, titles } = replayed;
+        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts, transfers, titles } =
+            replayed;
         if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
             gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
@@ -297,7 +303,8 @@ impl Report {
         let worst = [gathered.findings.worst_of_bundles(), grave, in_scope].into_iter().flatten().max();
         // Without any of the three nothing was shown, and nothing is no pass.
         let worst = worst.unwrap_or(Verdict::Incomplete);
-        let limits = Limits::of(request, options, &logs);
+        let mut limits = Limits::of(request, options, &logs);
+        limits.0.extend((!transfers.is_empty()).then(|| self::transfers::LIMIT.to_owned()));
         let confirmation = Confirmation::of(&request.demand, &logs).filter(|_| worst < Verdict::Unanchored);
         let (objects, objects_omitted) = gathered.journeys.into_parts();
         let (findings, findings_omitted) = gathered.findings.into_parts();
@@ -318,6 +325,7 @@ impl Report {
             objects,
             objects_omitted,
             alerts,
+            transfers,
             findings,
             findings_omitted,
             decision_inputs: DecisionInputs { verified: VERIFIED_INPUTS, claimed: CLAIMED_INPUTS },

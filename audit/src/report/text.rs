@@ -59,6 +59,10 @@ impl Report {
         }
         self.write_findings(out)?;
         self.logs.iter().try_for_each(|log| log.write_text(out))?;
+        if !self.transfers.is_empty() {
+            writeln!(out, "\nTransfers (`cresset-audit transfers` lists them)")?;
+            self.transfers.iter().try_for_each(|partner| writeln!(out, "  {}", partner.sentences()))?;
+        }
         self.write_alerts(out)?;
         self.write_objects(out)?;
         writeln!(out, "\nLimits of this evidence")?;

@@ -1,0 +1,176 @@
+//! What only several logs show of transfers: exports against their origins' releases, and imports against the senders' records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_federation::{Link, Receiver};
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
+use cresset_protocol::object::marking::Tlp;
+
+use crate::context::Context;
+use crate::finding::Findings;
+use crate::history::{History, shown_until};
+use crate::log::LogReplay;
+use crate::names::Names;
+use crate::partners::GRACE_SECONDS;
+use crate::transfers::{Abroad, Export, Identity, Import, Ledger, LogTransfers, Sent};
+use crate::verdict::Verdict;
+use crate::words::count;
+
+/// Takes the transfers out of the replays, and checks them against each other and against the partners' own replays.
+pub(crate) fn check(
+    cx: &Context<'_>,
+    replays: &mut BTreeMap<LogId, LogReplay>,
+    partners: &mut [History],
+    findings: &mut Findings,
+) -> Ledger {
+    let mut ledger = ledger(cx, replays);
+    check_exports(&ledger, findings);
+    let Some(chain) = &cx.chain else { return ledger };
+    let (complete, hubs) = (shown_until(chain, &cx.opened, replays), Names::of(chain).all());
+    for partner in partners {
+        let name = cx.agreements.name(&partner.transfers.consortium);
+        let sent = Sending::of(&partner.transfers, partner.names.all(), &partner.complete, cx.consortium);
+        for fault in sent.compare(&format!("`{name}`"), &mut ledger, cx.public_only) {
+            findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.what);
+        }
+        let sent = Sending::of(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
+        for fault in sent.compare("this consortium", &mut partner.transfers, cx.public_only) {
+            let place = format!("log {}, leaf {} of partner `{name}`", fault.log, fault.leaf);
+            findings.of_bundle(fault.verdict, format!("{place}: {}", fault.what));
+        }
+    }
+    ledger
+}
+
+fn ledger(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> Ledger {
+    let take = |(log, replay): (&LogId, &mut LogReplay)| {
+        let (hub, records) = (replay.owner.as_ref()?.hub, std::mem::take(&mut replay.records.transfers));
+        Some((*log, LogTransfers { hub, is_audited: cx.is_audited(log), records }))
+    };
+    let logs: BTreeMap<LogId, LogTransfers> = replays.iter_mut().filter_map(take).collect();
+    let mut named: BTreeSet<ConsortiumId> = cx.agreements.entries().map(|partner| partner.consortium).collect();
+    for LogTransfers { records, .. } in logs.values() {
+        named.extend(records.files.keys().copied());
+        named.extend(records.exports.iter().map(|export| export.receiver.consortium));
+        named.extend(records.imports.values().map(|import| import.partner));
+    }
+    let abroad = |consortium: ConsortiumId| {
+        let entries = cx.agreements.entries().filter(|partner| partner.consortium == consortium);
+        let roster = cx.agreements.chains.get(&consortium).map(|chain| (chain.current().version(), Names::of(chain)));
+        let (name, served_by) = (cx.agreements.name(&consortium), entries.map(|partner| partner.hub).collect());
+        (consortium, Abroad { name, served_by, roster })
+    };
+    Ledger { consortium: cx.consortium, logs, partners: named.into_iter().map(abroad).collect() }
+}
+
+/// A Transfer record has no labels, so only the origin's own bundle shows what could not cross.
+fn check_exports(ledger: &Ledger, findings: &mut Findings) {
+    for (log, sender) in &ledger.logs {
+        for export in sender.records.exports.iter().filter(|export| export.link == Link::Bridge) {
+            let Sent::View { root, origin, ceiling, .. } = &export.item else { continue };
+            let Some(LogTransfers { records: origin, .. }) = ledger.logs.get(origin) else { continue };
+            let container = origin.containers.get(&(export.object, export.version));
+            let fault = match container.filter(|tlp| *tlp > ceiling) {
+                Some(tlp) => format!("it is {tlp}, above the ceiling, {ceiling}"),
+                None if origin.imports.contains_key(&(export.object, export.version, *root)) => {
+                    "it had arrived by transfer, and a bridge is one hop".to_owned()
+                }
+                None => continue,
+            };
+            let (object, partner) = (export.object.hyphenated(), ledger.name(&export.receiver.consortium));
+            let what = format!("object {object} left for `{partner}`, but {fault}");
+            findings.of_leaf(Verdict::Invalid, log, export.leaf, what);
+        }
+    }
+}
+
+/// What one consortium's logs say that it sent to another.
+struct Sending {
+    consortium: ConsortiumId,
+    /// By the receiving hub and the object, the first file first.
+    views: BTreeMap<(HubId, Identity), Vec<SentView>>,
+    hubs: Vec<HubId>,
+    /// Its hubs that its rosters name for the other.
+    bridges: BTreeSet<HubId>,
+    /// Its hubs with every private record shown, and up to when.
+    complete: BTreeMap<HubId, u64>,
+}
+
+struct SentView {
+    by: HubId,
+    file: u64,
+    ceiling: Tlp,
+}
+
+/// A finding about an import.
+struct Fault {
+    verdict: Verdict,
+    log: LogId,
+    leaf: u64,
+    what: String,
+}
+
+impl Sending {
+    fn of(ledger: &Ledger, hubs: Vec<HubId>, complete: &BTreeMap<HubId, u64>, to: ConsortiumId) -> Self {
+        let mut views = BTreeMap::<_, Vec<_>>::new();
+        for log in ledger.logs.values() {
+            for export in log.records.exports.iter().filter(|export| export.receiver.consortium == to) {
+                let Export { receiver: Receiver { hub, .. }, object, version, file, .. } = *export;
+                if let Sent::View { root, ceiling, .. } = export.item {
+                    let view = SentView { by: log.hub, file, ceiling };
+                    views.entry((hub, (object, version, root))).or_default().push(view);
+                }
+            }
+        }
+        let bridges = ledger.partners.get(&to).map(|partner| partner.served_by.clone()).unwrap_or_default();
+        Self { consortium: ledger.consortium, views, hubs, bridges, complete: complete.clone() }
+    }
+
+    /// Finds the file of every import from this consortium, which findings call `name`.
+    fn compare(&self, name: &str, receiving: &mut Ledger, public_only: bool) -> Vec<Fault> {
+        let mut faults = Vec::new();
+        for (log, importer) in &mut receiving.logs {
+            let (hub, mut unmatched) = (importer.hub, Vec::new());
+            let mut fault = |verdict, leaf, what: String| faults.push(Fault { verdict, log: *log, leaf, what });
+            for (identity, import) in &mut importer.records.imports {
+                if import.partner != self.consortium {
+                    continue;
+                }
+                let views = self.views.get(&(hub, *identity)).into_iter().flatten();
+                let views: Vec<_> = views.filter(|view| import.sender.is_none_or(|sender| sender == view.by)).collect();
+                import.file = views.first().map(|view| (view.by, view.file));
+                let why = match views.iter().map(|view| view.ceiling).max() {
+                    Some(ceiling) if import.tlp <= ceiling => continue,
+                    Some(ceiling) => format!("it is {}, above the sender's ceiling, {ceiling}", import.tlp),
+                    None if self.shows_all_before(import) => "no Transfer record there lists it".to_owned(),
+                    None => {
+                        unmatched.push(import.leaf);
+                        continue;
+                    }
+                };
+                fault(Verdict::Invalid, import.leaf, format!("it was imported from {name}, but {why}"));
+            }
+            if let Some(first) = unmatched.iter().min().filter(|_| !public_only) {
+                let what = format!(
+                    "no Transfer record is shown for {} from {name}: add a whole, later bundle of the sending hub",
+                    count(unmatched.len() as u64, "import")
+                );
+                fault(Verdict::Incomplete, *first, what);
+            }
+        }
+        faults
+    }
+
+    /// Whether every hub that could have sent an import has shown all that it logged before.
+    fn shows_all_before(&self, import: &Import) -> bool {
+        let senders: Vec<HubId> = match import.sender {
+            Some(sender) => vec![sender],
+            None if import.link == Some(Link::Bridge) && !self.bridges.is_empty() => {
+                self.bridges.iter().copied().collect()
+            }
+            None => self.hubs.clone(),
+        };
+        let end = import.time.saturating_add(GRACE_SECONDS);
+        senders.iter().all(|hub| self.complete.get(hub).is_some_and(|until| end <= *until))
+    }
+}

@@ -1,0 +1,137 @@
+//! The consortium's partners: what its rosters allow with each of them, and their own roster chains (`protocol-spec/18-transfers.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_crypto::Verifier;
+use cresset_federation::{Link, Partner, Partners, RememberingVerifier};
+use cresset_protocol::ids::{ConsortiumId, HubId, RosterVersion, UnixSeconds};
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::membership::RosterFile;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+
+use crate::bundle::Bundle;
+use crate::finding::Findings;
+use crate::source::PARTNERS_DIRECTORY;
+use crate::verdict::Verdict;
+use crate::words::chain as words;
+
+/// How long a record may wait between the check that permits it and its leaf, and how far two clocks may differ, in seconds.
+pub(crate) const GRACE_SECONDS: u64 = 300;
+/// Hexadecimal digits that stand for a consortium without a name.
+const ID_DIGITS: usize = 12;
+
+/// The partner entries of every roster in force, and the partners' chains that are at hand.
+#[derive(Default)]
+pub(crate) struct Agreements {
+    /// Ascending by version.
+    versions: Vec<(Arc<VerifiedRoster>, Partners)>,
+    pub(crate) chains: BTreeMap<ConsortiumId, RosterChain>,
+    pub(crate) verifier: RememberingVerifier,
+    /// Whether any version has a bridge.
+    pub(crate) has_bridge: bool,
+}
+
+/// When a hub logged an import or an export.
+#[derive(Clone, Copy)]
+pub(crate) struct Occasion {
+    pub(crate) hub: HubId,
+    pub(crate) time: u64,
+    /// The newest roster version that it must have followed by then.
+    pub(crate) known: RosterVersion,
+}
+
+impl Agreements {
+    pub(crate) fn of(chain: Option<&RosterChain>) -> Self {
+        let rosters = chain.map(RosterChain::in_force).unwrap_or_default();
+        // A roster with a malformed extension is valid, and has no partners.
+        let version = |roster: &Arc<VerifiedRoster>| (roster.clone(), Partners::of_roster(roster).unwrap_or_default());
+        let mut agreements = Self { versions: rosters.into_iter().map(version).collect(), ..Self::default() };
+        let has_bridge = agreements.entries().any(|partner| partner.link == Link::Bridge);
+        agreements.has_bridge = has_bridge;
+        agreements
+    }
+
+    /// Every entry of every version, oldest first.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Partner> {
+        self.versions.iter().flat_map(|(_, partners)| partners.all())
+    }
+
+    /// The roster's latest name for a consortium, or else the start of its id.
+    pub(crate) fn name(&self, consortium: &ConsortiumId) -> String {
+        let entry = self.entries().filter(|partner| partner.consortium == *consortium).last();
+        entry.map_or_else(|| consortium.to_string().chars().take(ID_DIGITS).collect(), |partner| partner.name.clone())
+    }
+
+    /// Takes the partners' chains that the hubs added to their bundles.
+    pub(crate) fn read_chains(&mut self, bundles: &[Bundle<'_>], findings: &mut Findings) {
+        let partners: BTreeSet<ConsortiumId> = self.entries().map(|partner| partner.consortium).collect();
+        for consortium in &partners {
+            let path = format!("{PARTNERS_DIRECTORY}/{consortium}.cbor");
+            for bundle in bundles {
+                match chain_in(bundle, &path, consortium) {
+                    Ok(Some(chain)) => self.add_chain(chain, findings),
+                    Ok(None) => {}
+                    Err(why) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {why}")),
+                }
+            }
+        }
+    }
+
+    /// Keeps the longest chain of each consortium; all must be of one history.
+    pub(crate) fn add_chain(&mut self, chain: RosterChain, findings: &mut Findings) {
+        let consortium = chain.founding().consortium();
+        let Some(known) = self.chains.remove(&consortium) else {
+            self.chains.insert(consortium, chain);
+            return;
+        };
+        let length = |chain: &RosterChain| (chain.current().version(), chain.iter().count());
+        let (short, long) = if length(&chain) > length(&known) { (known, chain) } else { (chain, known) };
+        if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
+            let (name, version) = (self.name(&consortium), twin.version());
+            findings.of_bundle(Verdict::Diverged, format!("partner `{name}` has two rosters of version {version}"));
+        }
+        self.chains.insert(consortium, long);
+    }
+
+    /// The entry with the highest ceiling under which objects could cross between this hub and a consortium.
+    ///
+    /// # Errors
+    /// Why there is none.
+    pub(crate) fn permit(&self, occasion: &Occasion, consortium: &ConsortiumId) -> Result<&Partner, &'static str> {
+        let mut entries: Vec<&Partner> =
+            self.followed(occasion).filter_map(|(_, partners)| partners.of_consortium(consortium)).collect();
+        if entries.is_empty() {
+            return Err("the roster lists no such partner");
+        }
+        entries.retain(|partner| partner.hub == occasion.hub);
+        if entries.is_empty() {
+            return Err("the roster names another hub for that partner");
+        }
+        entries.retain(|partner| partner.is_in_force(UnixSeconds(occasion.time.saturating_sub(GRACE_SECONDS))));
+        entries.into_iter().max_by_key(|partner| partner.ceiling).ok_or("the agreement had ended")
+    }
+
+    /// Whether the hub could take itself for the end of such a link.
+    pub(crate) fn has_role_for(&self, occasion: &Occasion, link: Link) -> bool {
+        self.followed(occasion).any(|(roster, _)| roster.hub(&occasion.hub).is_some_and(|hub| Link::of(hub) == link))
+    }
+
+    /// The versions that a hub may have followed: the one that it had logged, and those that were issued since.
+    fn followed(&self, occasion: &Occasion) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
+        let (known, latest) = (occasion.known, occasion.time.saturating_add(GRACE_SECONDS));
+        self.versions.iter().filter(move |(roster, _)| {
+            roster.version() == known || (roster.version() > known && roster.body().issued.0 <= latest)
+        })
+    }
+}
+
+fn chain_in(bundle: &Bundle<'_>, path: &str, consortium: &ConsortiumId) -> Result<Option<RosterChain>, String> {
+    let Some(bytes) = bundle.unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| words(&error))? else {
+        return Ok(None);
+    };
+    let file = RosterFile::from_bytes(&bytes).map_err(|error| words(&error))?;
+    let chain = RosterChain::verify_file(consortium, &file, bundle.manifest().created, &Verifier);
+    chain.map(Some).map_err(|error| words(&error))
+}

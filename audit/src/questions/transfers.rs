@@ -1,0 +1,143 @@
+//! What left by transfer and what arrived: one row for every item of a Transfer record, and for every import.
+
+use std::collections::BTreeSet;
+
+use cresset_federation::Link;
+use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
+use cresset_protocol::log::bundle_signature::Period;
+use serde_json::Value;
+
+use super::table::{Row, Table, time};
+use crate::history::History;
+use crate::membership::log_entry;
+use crate::report::{PartnerReport, Report};
+use crate::transfers::{Export, Identity, Import, Sent};
+use crate::words::{class_name, list};
+
+const COLUMNS: &[&str] = &[
+    "time",
+    "direction",
+    "hub",
+    "partner",
+    "file",
+    "item",
+    "object",
+    "version",
+    "origin",
+    "proof",
+    "link",
+    "format",
+    "tlp",
+    "class",
+    "withdrawn",
+    "domain",
+    "partner_consortium",
+    "leaf",
+];
+const MAIN_COLUMNS: &[&str] =
+    &["time", "direction", "hub", "partner", "file", "item", "object", "version", "origin", "proof"];
+
+#[derive(Clone, Copy)]
+enum Crossing<'h> {
+    Left(&'h Export),
+    Arrived(&'h LogId, &'h Identity, &'h Import),
+}
+
+pub(super) fn table<'h>(history: &'h History, period: &Period, report: &Report) -> Table<'h> {
+    let mut crossings: Vec<(u64, HubId, u64, Crossing<'h>)> = Vec::new();
+    for (id, log) in history.transfers.audited() {
+        let (exports, imports) = (log.records.exports.iter(), log.records.imports.iter());
+        crossings.extend(exports.map(|export| (export.time, log.hub, export.leaf, Crossing::Left(export))));
+        crossings.extend(
+            imports.map(|(what, import)| (import.time, log.hub, import.leaf, Crossing::Arrived(id, what, import))),
+        );
+    }
+    crossings.retain(|(time, ..)| period.contains(UnixSeconds(*time)));
+    crossings.sort_by_key(|(time, hub, leaf, _)| (*time, *hub, *leaf));
+    let row = move |hub: &HubId, crossing: Crossing<'h>| match crossing {
+        Crossing::Left(export) => left(history, hub, export),
+        Crossing::Arrived(log, what, import) => arrived(history, (hub, log), what, import),
+    };
+    Table {
+        summary: summary(history, report),
+        columns: COLUMNS,
+        main_columns: MAIN_COLUMNS,
+        rows: Box::new(move |sink| crossings.iter().try_for_each(|(_, hub, _, crossing)| sink(&row(hub, *crossing)))),
+    }
+}
+
+fn summary(history: &History, report: &Report) -> String {
+    let senders = history.senders();
+    let hubs: BTreeSet<&str> = senders.iter().map(|hub| history.names.short(hub)).collect();
+    if hubs.is_empty() {
+        return "Unknown: no bundle has a hub's own records.".to_owned();
+    }
+    let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
+    let what = if report.transfers.is_empty() { "no transfer" } else { "these transfers" };
+    let mut lines = vec![format!("The records of {} show {what}{scope}.", list(hubs))];
+    lines.extend(report.transfers.iter().map(PartnerReport::sentences));
+    for partner in history.transfers.partners.values() {
+        let absent = partner.served_by.iter().filter(|hub| !senders.contains(hub));
+        let absent = list(absent.map(|hub| history.names.short(hub)));
+        if !absent.is_empty() {
+            lines.push(format!("Unknown: what {absent} exchanged with `{}`. Add that own bundle.", partner.name));
+        }
+    }
+    lines.join("\n")
+}
+
+fn left(history: &History, hub: &HubId, export: &Export) -> Row {
+    let (names, receiver) = (&history.names, &export.receiver.consortium);
+    let (item, origin, format, class) = match &export.item {
+        Sent::View { origin, format, .. } => {
+            let origin = log_entry(&history.chain, origin).map(|(hub, _)| names.short(&hub.id));
+            ("object", origin, Some(&**format), None)
+        }
+        Sent::Withdrawal(class) => ("withdrawal", None, None, Some(class_name(*class))),
+    };
+    vec![
+        time(export.time),
+        "left".into(),
+        names.short(hub).into(),
+        history.transfers.name(receiver).into(),
+        export.file.into(),
+        item.into(),
+        export.object.hyphenated().into(),
+        export.version.0.into(),
+        origin.into(),
+        Value::Null,
+        export.link.word().into(),
+        format.into(),
+        Value::Null,
+        class.into(),
+        Value::Null,
+        names.domain(hub).into(),
+        receiver.to_string().into(),
+        export.leaf.into(),
+    ]
+}
+
+fn arrived(history: &History, (hub, log): (&HubId, &LogId), (object, version, _): &Identity, import: &Import) -> Row {
+    let (names, ledger) = (&history.names, &history.transfers);
+    let (withdrawn, class) = history.logs.get(log).and_then(|log| log.withdrawal_of(import.latest)).unzip();
+    vec![
+        time(import.time),
+        "arrived".into(),
+        names.short(hub).into(),
+        ledger.name(&import.partner).into(),
+        import.file.map(|(_, number)| number).into(),
+        "object".into(),
+        object.hyphenated().into(),
+        version.0.into(),
+        ledger.origin_of(import).into(),
+        import.proof.name().into(),
+        import.link.map(Link::word).into(),
+        Value::from(&*import.format),
+        import.tlp.label().into(),
+        class.map(class_name).into(),
+        time(withdrawn),
+        names.domain(hub).into(),
+        import.partner.to_string().into(),
+        import.leaf.into(),
+    ]
+}

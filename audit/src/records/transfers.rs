@@ -1,0 +1,170 @@
+//! Transfer records and imports, against the partner entries of the roster.
+
+use std::collections::BTreeMap;
+
+use cresset_federation::{Item, Link, OriginProof, Receiver, TransferAudit, TransferShare};
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::publish_share::PublishShare;
+
+use super::{Place, Records};
+use crate::context::Gathered;
+use crate::partners::{GRACE_SECONDS, Occasion};
+use crate::transfers::{Export, Import, Proof, Sent};
+use crate::verdict::Verdict;
+use crate::words::{chain, count, format_name};
+
+impl Records<'_, '_> {
+    pub(super) fn transfer(
+        &mut self,
+        at: &Place<'_>,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+        gathered: &mut Gathered,
+    ) {
+        let share = match TransferShare::decode(&opening.share) {
+            Ok(share) => share,
+            Err(error) => return self.invalid(at, gathered, error.to_string()),
+        };
+        let items = match audit.map(|audit| TransferAudit::open(audit, &share)) {
+            Some(Ok(audit)) => audit.items,
+            Some(Err(error)) => return self.invalid(at, gathered, error.to_string()),
+            // Reported with the opening.
+            None => return,
+        };
+        let TransferShare { receiver, link, number: file, .. } = share;
+        if share.part == 0 && self.cx.period.contains(at.leaf.time) {
+            *self.out.transfers.files.entry(receiver.consortium).or_default() += 1;
+        }
+        // Withdrawals cross with or without an agreement.
+        let has_objects = items.iter().any(|item| matches!(item, Item::Object(_)));
+        let occasion = self.occasion(at).filter(|_| has_objects);
+        let ceiling = occasion.map_or(Ok(link.ceiling_max()), |occasion| self.ceiling(&occasion, &share));
+        let ceiling = ceiling.unwrap_or_else(|why| {
+            let partner = self.cx.agreements.name(&receiver.consortium);
+            self.invalid(at, gathered, format!("file {file} to `{partner}` has objects, but {why}"));
+            link.ceiling_max()
+        });
+        for item in items {
+            let (object, version, item) = match item {
+                Item::Object(view) => {
+                    let (root, origin) = (view.object_root, view.origin.map_or(self.log, |origin| origin.log));
+                    let format = format_name(&view.media_type).into();
+                    (view.uuid, view.version, Sent::View { root, format, origin, ceiling })
+                }
+                Item::Withdrawal(taken) => (taken.uuid, taken.version, Sent::Withdrawal(taken.class.0)),
+            };
+            let (leaf, time) = (at.index, at.leaf.time.0);
+            self.out.transfers.exports.push(Export { leaf, time, receiver, link, file, object, version, item });
+        }
+    }
+
+    /// The strictest label that this file could carry.
+    fn ceiling(&self, occasion: &Occasion, share: &TransferShare) -> Result<Tlp, &'static str> {
+        if !self.cx.agreements.has_role_for(occasion, share.link) {
+            return Err("the hub's roles in the roster do not fit this kind of link");
+        }
+        match share.link {
+            Link::Bridge => self.cx.agreements.permit(occasion, &share.receiver.consortium).map(|entry| entry.ceiling),
+            Link::AirGap => Ok(Link::AirGap.ceiling_max()),
+        }
+    }
+
+    /// Keeps the label below which nothing of a released object can cross.
+    pub(super) fn note_container(&mut self, table: &ReleaseAudit) {
+        let container = table.container_class().and_then(|class| table.classes.get(class as usize));
+        if let Some(container) = container.filter(|_| self.cx.agreements.has_bridge) {
+            let known = self.out.transfers.containers.entry((table.object, table.version)).or_insert(container.tlp);
+            *known = container.tlp.min(*known);
+        }
+    }
+
+    /// Checks a view that has an origin proof, and says in words where it is from.
+    pub(super) fn import(&mut self, at: &Place<'_>, share: &PublishShare, gathered: &mut Gathered) -> Option<String> {
+        let proof = match OriginProof::of_share(share) {
+            Ok(proof) => proof?,
+            Err(error) => {
+                self.invalid(at, gathered, error.to_string());
+                return None;
+            }
+        };
+        let (cx, occasion, partner, tlp) = (self.cx, self.occasion(at)?, proof.consortium(), share.marking.tlp);
+        let (name, entry) = (cx.agreements.name(&partner), cx.agreements.permit(&occasion, &partner));
+        let link = entry.ok().map(|entry| entry.link);
+        let verified = self.origin(&proof, share, &occasion, link);
+        let above = entry.ok().filter(|entry| tlp > entry.ceiling);
+        let above = above.map(|entry| format!("{tlp} is above the ceiling, {}", entry.ceiling));
+        for fault in [entry.err().map(str::to_owned), above, verified.clone().err()].into_iter().flatten() {
+            self.invalid(at, gathered, format!("it was imported from `{name}`, but {fault}"));
+        }
+        let proof = verified.unwrap_or(Proof::Invalid);
+        let import = Import {
+            leaf: at.index,
+            time: occasion.time,
+            latest: at.index,
+            partner,
+            link,
+            sender: entry.ok().and_then(|entry| entry.sender),
+            tlp,
+            format: format_name(&share.media_type).into(),
+            proof,
+            file: None,
+        };
+        self.out.transfers.note_import((share.uuid, share.version, share.object_root), import);
+        Some(format!("imported from `{name}`, origin {}", proof.name()))
+    }
+
+    fn origin(
+        &self,
+        proof: &OriginProof,
+        share: &PublishShare,
+        occasion: &Occasion,
+        link: Option<Link>,
+    ) -> Result<Proof, String> {
+        let agreements = &self.cx.agreements;
+        let Some(rosters) = agreements.chains.get(&proof.consortium()) else { return Ok(Proof::NotChecked) };
+        let origin = match proof.verify(share, rosters, &agreements.verifier) {
+            Ok(origin) => origin,
+            Err(error) if error.needs_newer_roster() => return Ok(Proof::NotChecked),
+            Err(error) => return Err(format!("its origin is not proven: {}", chain(&error))),
+        };
+        let here = Receiver { consortium: self.cx.consortium, hub: occasion.hub };
+        if origin.sent_to.is_some_and(|receiver| receiver != here) {
+            return Err("its origin sent it to another hub".to_owned());
+        }
+        if link == Some(Link::Bridge) && origin.imported_from.is_some() {
+            return Err("it had crossed by transfer before, and a bridge is one hop".to_owned());
+        }
+        Ok(Proof::Verified(origin.hub))
+    }
+
+    /// Says once for each partner how many origins could not be checked.
+    pub(super) fn finish_transfers(&mut self, gathered: &mut Gathered) {
+        self.out.transfers.truncate(self.out.signed_size);
+        let mut unchecked = BTreeMap::<ConsortiumId, u64>::new();
+        for import in self.out.transfers.imports.values().filter(|import| import.proof == Proof::NotChecked) {
+            *unchecked.entry(import.partner).or_default() += 1;
+        }
+        for (partner, imports) in unchecked.into_iter().filter(|_| self.shown) {
+            let why = match self.cx.agreements.chains.get(&partner) {
+                Some(rosters) => format!("version {} of its roster lacks their keys", rosters.current().version()),
+                None => "its roster is not at hand".to_owned(),
+            };
+            let what = format!(
+                "the origin of {} from `{}` was NOT checked, because {why}: name its newest roster file with `--partner-roster`",
+                count(imports, "import"),
+                self.cx.agreements.name(&partner),
+            );
+            gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
+        }
+    }
+
+    /// `None` for a log that no roster lists.
+    fn occasion(&self, at: &Place<'_>) -> Option<Occasion> {
+        let (hub, time) = (self.owner.as_ref()?.hub, at.leaf.time.0);
+        let known = self.roster_order.named_before(UnixSeconds(time.saturating_sub(GRACE_SECONDS)));
+        Some(Occasion { hub, time, known })
+    }
+}

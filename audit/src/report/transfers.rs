@@ -1,0 +1,102 @@
+//! The transfers of the audited period, summed up for each partner.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::log::bundle_signature::Period;
+use serde::Serialize;
+
+use crate::transfers::{Ledger, Proof, Sent};
+use crate::words::{count, thousands};
+
+/// What the evidence cannot show of transfers.
+pub(super) const LIMIT: &str = "A Transfer record names objects, and not which of their parts crossed. An import shows only if it \
+     went on to another hub. A partner's roster is proven from its consortium id, but not to be its newest.";
+
+/// What went to one consortium, and what came from it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct PartnerReport {
+    pub(crate) partner: String,
+    consortium: String,
+    /// The newest version of its roster that was at hand.
+    roster_version: Option<u64>,
+    /// The result of replaying its own bundles, if any were given.
+    verdict: Option<&'static str>,
+    result: Option<String>,
+    files_left: u64,
+    /// Versions of objects, as often as they were sent.
+    pub(crate) objects_left: u64,
+    pub(crate) withdrawals_left: u64,
+    pub(crate) objects_arrived: u64,
+    pub(crate) origins_verified: u64,
+    /// Imports that a Transfer record in its own bundles lists.
+    records_found: u64,
+}
+
+/// Verdict and digest of the replay of each partner's bundles.
+pub(crate) type PartnerResults = BTreeMap<ConsortiumId, (&'static str, String)>;
+
+impl PartnerReport {
+    /// Ascending by name. A partner without a transfer or a bundle is left out.
+    pub(crate) fn all_of(ledger: &Ledger, period: &Period, results: &PartnerResults) -> Vec<Self> {
+        let mut sums: BTreeMap<ConsortiumId, Self> = results.keys().map(|id| (*id, Self::default())).collect();
+        for (_, log) in ledger.audited() {
+            for (receiver, files) in &log.records.files {
+                sums.entry(*receiver).or_default().files_left += files;
+            }
+            for export in log.records.exports.iter().filter(|export| period.contains(UnixSeconds(export.time))) {
+                let sum = sums.entry(export.receiver.consortium).or_default();
+                match export.item {
+                    Sent::View { .. } => sum.objects_left += 1,
+                    Sent::Withdrawal(_) => sum.withdrawals_left += 1,
+                }
+            }
+            for import in log.records.imports.values().filter(|import| period.contains(UnixSeconds(import.time))) {
+                let sum = sums.entry(import.partner).or_default();
+                sum.objects_arrived += 1;
+                sum.origins_verified += u64::from(matches!(import.proof, Proof::Verified(_)));
+                sum.records_found += u64::from(import.file.is_some());
+            }
+        }
+        let complete = |(id, sum): (ConsortiumId, Self)| {
+            let roster = ledger.partners.get(&id).and_then(|partner| partner.roster.as_ref());
+            let (verdict, result) = results.get(&id).cloned().unzip();
+            let (partner, roster_version) = (ledger.name(&id).to_owned(), roster.map(|(version, _)| version.0));
+            Self { partner, consortium: id.to_string(), roster_version, verdict, result, ..sum }
+        };
+        let mut reports: Vec<Self> = sums.into_iter().map(complete).collect();
+        reports.sort_by(|a, b| a.partner.cmp(&b.partner));
+        reports
+    }
+
+    /// What left, what arrived, and how far that was checked.
+    pub(crate) fn sentences(&self) -> String {
+        let mut text = format!(
+            "To `{}`: {} and {}, in {}. From it: {}.",
+            self.partner,
+            count(self.objects_left, "object"),
+            count(self.withdrawals_left, "withdrawal"),
+            count(self.files_left, "file"),
+            count(self.objects_arrived, "object"),
+        );
+        if self.objects_arrived > 0 {
+            text += &format!(" {}", self.checks());
+        }
+        text.extend(self.verdict.map(|verdict| format!(" Its own bundles are {verdict}.")));
+        text
+    }
+
+    /// How far the imports were checked.
+    fn checks(&self) -> String {
+        let origins = match self.objects_arrived - self.origins_verified {
+            0 => "Every origin is verified.".to_owned(),
+            others => format!("The origin of {} is NOT verified.", thousands(others)),
+        };
+        let records = match (self.verdict, self.objects_arrived - self.records_found) {
+            (None, _) => "Without its own bundles, its Transfer records were not compared.".to_owned(),
+            (Some(_), 0) => "Its Transfer records list every one.".to_owned(),
+            (Some(_), others) => format!("No Transfer record is shown for {}.", thousands(others)),
+        };
+        format!("{origins} {records}")
+    }
+}
