@@ -102,6 +102,15 @@ impl Log {
         index
     }
 
+    /// Takes back the leaves from this index on, none of which may be HEADS.
+    pub fn truncate(&mut self, size: u64) {
+        self.leaves.truncate(size as usize);
+        self.tree = self.leaves.iter().map(Leaf::hash).collect();
+        self.beside.retain(|index, _| *index < size);
+        self.audits.retain(|index, _| *index < size);
+        self.notes.retain(|covered, _| *covered <= size);
+    }
+
     pub fn genesis(&mut self) {
         for copy in 0..2 {
             let manifest = self.manifest.clone();

@@ -7,6 +7,7 @@
     reason = "tests and benches use parts of it, and fail loudly"
 )]
 
+pub mod bridge;
 pub mod log;
 pub mod mutation;
 pub mod second;
@@ -23,6 +24,7 @@ use cresset_audit::report::Report;
 use cresset_audit::source::{InMemory, Source};
 use cresset_audit::verdict::Verdict;
 use cresset_crypto::Verifier;
+use cresset_federation::Partners;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, KeyPeriod, RosterVersion, SpkiDigest, UnixSeconds};
@@ -101,8 +103,11 @@ impl Consortium {
     }
 
     pub fn sign(&self, body: &RosterBody, officers: usize) -> SignedRoster {
-        let bytes = codec::encode(body);
-        let message = roster_signing_bytes(&self.id, body.version, &roster_digest(&bytes));
+        self.sign_bytes(codec::encode(body), body.version, officers)
+    }
+
+    fn sign_bytes(&self, bytes: Vec<u8>, version: RosterVersion, officers: usize) -> SignedRoster {
+        let message = roster_signing_bytes(&self.id, version, &roster_digest(&bytes));
         let signatures = self.officers.iter().enumerate().take(officers);
         let signatures = signatures
             .map(|(n, signer)| RosterSignature {
@@ -120,6 +125,11 @@ impl Consortium {
 
     /// The next version with one change.
     pub fn change(&mut self, change: impl FnOnce(&mut RosterBody)) {
+        self.change_with(&Partners::default(), change);
+    }
+
+    /// The same with these partners.
+    pub fn change_with(&mut self, partners: &Partners, change: impl FnOnce(&mut RosterBody)) {
         let before: RosterBody = codec::decode(&self.rosters.last().unwrap().body, 1 << 20).unwrap();
         let mut body = RosterBody {
             version: RosterVersion(before.version.0 + 1),
@@ -129,7 +139,7 @@ impl Consortium {
             ..before
         };
         change(&mut body);
-        let signed = self.sign(&body, 2);
+        let signed = self.sign_bytes(partners.append_to(&codec::encode(&body)).unwrap(), body.version, 2);
         self.rosters.push(signed);
     }
 

@@ -37,8 +37,9 @@ fn python(module: &str) -> Option<Command> {
 /// Asserts that the Python verifier ends as `cresset-audit replay` did, unless that had an option which it lacks.
 #[track_caller]
 pub fn compare_command(directory: &Path, arguments: &str, exit_code: i32) {
-    let is_comparable =
-        arguments.split(' ').all(|word| !["--html", "--report", "--require", "--policy"].contains(&word));
+    let is_comparable = arguments
+        .split(' ')
+        .all(|word| !["--html", "--report", "--require", "--policy", "--partner-bundle"].contains(&word));
     let Some(mut command) = python("cresset_verify").filter(|_| is_comparable) else { return };
     let output = command.current_dir(directory).args(arguments.split(' ')).output().unwrap();
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use cresset_audit::source::InMemory;
+use cresset_federation::OriginProof;
 use cresset_policy::plan::{Origin, Recipient};
 use cresset_policy::{Addressing, Carriage, Engine, Lane, PolicyBundle, ReleasePlan, plan_release};
 use cresset_protocol::codec;
@@ -29,6 +30,8 @@ use super::log::{Log, Record, START};
 use super::{COUNTRIES, Consortium, domain, hub_id};
 
 pub const UUID: ObjectUuid = ObjectUuid([0x11; 16]);
+/// Media type and padded count.
+pub const EVENT: (&str, u64) = ("application/vnd.misp.event+json", 8);
 
 pub struct Story {
     pub consortium: Consortium,
@@ -41,6 +44,9 @@ pub struct Story {
     /// The log that decisions and views are written to, and the object that they are about.
     pub sender: usize,
     pub object: ObjectUuid,
+    /// What the shares of views say besides.
+    pub format: (&'static str, u64),
+    pub origin_proof: Option<OriginProof>,
 }
 
 impl Story {
@@ -65,7 +71,16 @@ impl Story {
             }
             log.checkpoint();
         }
-        Self { consortium, logs, release: 0, views: Vec::new(), sender: 0, object: UUID }
+        Self {
+            consortium,
+            logs,
+            release: 0,
+            views: Vec::new(),
+            sender: 0,
+            object: UUID,
+            format: EVENT,
+            origin_proof: None,
+        }
     }
 
     /// The whole story, with every leaf of Austria confirmed by all.
@@ -162,10 +177,13 @@ impl Story {
             uuid: self.object,
             version: ObjectVersion(1),
             object_root: ObjectRoot([5; 32]),
-            padded_count: 8,
-            media_type: "application/vnd.misp.event+json".to_owned(),
+            padded_count: self.format.1,
+            media_type: self.format.0.to_owned(),
         };
-        let share = PublishShare::new(Suite::Hybrid2026, object, marking.clone());
+        let mut share = PublishShare::new(Suite::Hybrid2026, object, marking.clone());
+        if let Some(proof) = &self.origin_proof {
+            share = proof.attach(share).unwrap();
+        }
         match header {
             Some(header) => self.announced(LeafKind::Publish, &share.to_bytes(), audit, header),
             None => self.record(self.sender, LeafKind::Private, &share.to_bytes(), audit),

@@ -8,18 +8,19 @@ use cresset_policy::{Carriage, Engine};
 use cresset_protocol::ids::{Binding, HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::bundle::{MANIFEST_PATH, file_digest};
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
+use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::{LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::private::{WithdrawCode, WithdrawShare};
 use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PublicShare};
 use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::suite::Suite;
 
 use super::hub_id;
 use super::log::{Log, Record, START};
-use super::story::{Event, Story, plan_event};
+use super::story::{EVENT, Event, Story, plan_event};
 
 pub struct Traffic {
     pub story: Story,
@@ -72,6 +73,10 @@ impl Traffic {
     pub fn share(&mut self, sender: usize, markings: &[Marking], named: &[u8]) -> Shared {
         self.objects += 1;
         let object = ObjectUuid(self.objects.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes());
+        self.share_as(sender, object, markings, named)
+    }
+
+    pub fn share_as(&mut self, sender: usize, object: ObjectUuid, markings: &[Marking], named: &[u8]) -> Shared {
         let (story, roster) = (&mut self.story, self.roster.clone());
         (story.sender, story.object) = (sender, object);
         let plan = plan_event(&self.engine, &roster, &Event { sender, object, markings, named, time: self.now });
@@ -93,6 +98,31 @@ impl Traffic {
             }));
         }
         shared
+    }
+
+    /// Publishes the TLP:AMBER manifest of a new attachment.
+    pub fn attach(&mut self, sender: usize, named: &[u8]) -> Shared {
+        self.objects += 1;
+        self.attach_as(sender, ObjectUuid(self.objects.to_be_bytes()), named)
+    }
+
+    pub fn attach_as(&mut self, sender: usize, object: ObjectUuid, named: &[u8]) -> Shared {
+        self.story.format = ("application/vnd.cresset.attachment+json", 32);
+        let shared = self.share_as(sender, object, &[Marking::new(Tlp::Amber)], named);
+        self.story.format = EVENT;
+        shared
+    }
+
+    /// Logs that a hub is served the content of an attachment.
+    pub fn serve(&mut self, origin: usize, object: ObjectUuid, hub: usize) {
+        let share = FetchShare { kind: KindTag, suite: Suite::Hybrid2026, object, hub: hub_id(hub as u8) };
+        self.story.record(origin, LeafKind::Private, &share.to_bytes(), &[]);
+    }
+
+    /// Every hub goes on under the newest roster, and names it in its log.
+    pub fn follow_roster(&mut self) {
+        self.roster = self.story.roster();
+        self.heartbeat();
     }
 
     /// Withdraws every view behind a leaf of the view's own visibility.

@@ -4,11 +4,13 @@
 mod alerts;
 mod archives;
 mod confirmation;
+mod matches;
 mod months;
 mod page;
 mod questions;
 mod timestamps;
 mod titles;
+mod transfers;
 
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};

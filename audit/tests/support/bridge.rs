@@ -1,0 +1,185 @@
+//! Two consortia, each with Luxembourg as its bridge. The north sends, and the south imports.
+
+use cresset_audit::source::InMemory;
+use cresset_crypto::{EncryptionKeyPair, Verifier};
+use cresset_federation::{
+    BRIDGE_ROLE, Closed, Draft, Header, Heads, Known, Link, LogState, Logged, OriginProof, Partner, Partners, Receiver,
+    ReceiverKeyPair, Withdrawal, verify,
+};
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::log::leaf::{LeafKind, WithdrawReason};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::publish_share::PublishShare;
+
+use super::hub_id;
+use super::log::{Log, START};
+use super::traffic::{Shared, Traffic};
+
+pub const BRIDGE: usize = 1;
+/// The first second after both agreements.
+pub const END: u64 = START + 5_000;
+
+pub struct Bridge {
+    pub north: Traffic,
+    pub south: Traffic,
+    /// What the north's files say of their link.
+    pub link: Link,
+    key: ReceiverKeyPair,
+    files: u64,
+}
+
+/// An entry for a bridge up to TLP:GREEN.
+pub fn entry(name: &str, partner: &Traffic) -> Partner {
+    Partner {
+        name: name.to_owned(),
+        consortium: partner.story.consortium.id,
+        hub: hub_id(BRIDGE as u8),
+        link: Link::Bridge,
+        agreement: [8; 32],
+        ceiling: Tlp::Green,
+        until: UnixSeconds(END),
+        sender: None,
+    }
+}
+
+/// The next roster, with these partners.
+pub fn agree(traffic: &mut Traffic, partners: Vec<Partner>) {
+    traffic.story.consortium.change_with(&Partners::new(partners).unwrap(), |body| {
+        body.hubs[BRIDGE].roles.insert(BRIDGE_ROLE.to_owned());
+    });
+    traffic.follow_roster();
+}
+
+impl Bridge {
+    pub fn build() -> Self {
+        Self::build_with(|_, _| ())
+    }
+
+    /// `terms` changes the north's entry for the south, and the south's for the north.
+    pub fn build_with(terms: impl FnOnce(&mut Partner, &mut Partner)) -> Self {
+        let (mut north, mut south) = (Traffic::begin(), Traffic::begin());
+        let (mut outward, mut inward) = (entry("south", &south), entry("north", &north));
+        terms(&mut outward, &mut inward);
+        agree(&mut north, vec![outward]);
+        agree(&mut south, vec![inward]);
+        Self::between(north, south)
+    }
+
+    /// The same consortia, with the south as the sender.
+    pub fn reversed(self) -> Self {
+        Self::between(self.south, self.north)
+    }
+
+    fn between(north: Traffic, south: Traffic) -> Self {
+        let receiver = Receiver { consortium: south.story.consortium.id, hub: hub_id(BRIDGE as u8) };
+        let key = ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate().unwrap() };
+        let mut bridge = Self { north, south, link: Link::Bridge, key, files: 0 };
+        bridge.set_clocks(START + 1_000);
+        bridge
+    }
+
+    pub fn set_clocks(&mut self, now: u64) {
+        self.north.set_clocks(now);
+        self.south.set_clocks(now);
+    }
+
+    /// A hub of the north shares an object with the bridge, or the bridge with Austria.
+    pub fn share(&mut self, sender: usize, tlp: Tlp) -> Shared {
+        self.north.share(sender, &[Marking::new(tlp)], &[u8::from(sender != BRIDGE)])
+    }
+
+    /// Sends an object, and returns the proof that the south gets with it.
+    pub fn send(&mut self, shared: &Shared) -> OriginProof {
+        let (closed, records) = self.log_file(self.draft_of(shared));
+        let logs = &mut self.north.story.logs;
+        logs.iter_mut().for_each(Log::checkpoint);
+        let states: Vec<LogState<'_>> = logs.iter().map(state).collect();
+        let mut file = Vec::new();
+        closed.write(&records, &states, &mut file).unwrap();
+        let (partner, heads, now) = (entry("north", &self.north), Heads::default(), UnixSeconds(self.north.now));
+        let known = Known { partner: &partner, chain: None, heads: &heads, now, verifier: &Verifier };
+        verify(file.as_slice(), &self.key, &known).unwrap().objects[0].origin_proof()
+    }
+
+    /// A valid proof for an object of another hub than the bridge, whose log keeps no trace of it.
+    pub fn proof_without_a_record(&mut self, shared: &Shared) -> OriginProof {
+        let size = self.north.story.logs[BRIDGE].size();
+        let proof = self.send(shared);
+        self.north.story.logs[BRIDGE].truncate(size);
+        proof
+    }
+
+    pub fn draft_of(&self, shared: &Shared) -> Draft {
+        let mut draft = Draft::default();
+        draft.add_rosters(self.north.story.consortium.chain().iter().cloned()).unwrap();
+        let view = logged(&self.north.story.logs[shared.sender], shared.views[0].0.index.0);
+        let share = PublishShare::from_bytes(&view.opening.share).unwrap();
+        draft.add_object(share, b"a view".to_vec(), Some(view).filter(|_| shared.sender != BRIDGE)).unwrap();
+        draft
+    }
+
+    pub fn send_withdrawal(&mut self, object: ObjectUuid, class: WithdrawReason) {
+        let mut draft = Draft::default();
+        draft.add_withdrawal(Withdrawal::new(object, ObjectVersion(1), class)).unwrap();
+        self.log_file(draft);
+    }
+
+    /// The north's bridge logs the records of a file.
+    pub fn log_file(&mut self, draft: Draft) -> (Closed, Vec<Logged>) {
+        self.files += 1;
+        let (to, roster, time) = (self.key.public(), self.north.story.roster(), UnixSeconds(self.north.now));
+        let header = Header { to: &to, link: self.link, roster: &roster, number: self.files, time, fills: None };
+        let closed = draft.close(&header).unwrap();
+        let mut records = Vec::new();
+        for record in closed.records() {
+            let index = self.north.story.record(BRIDGE, LeafKind::Private, &record.share, &record.audit);
+            records.push(logged(&self.north.story.logs[BRIDGE], index));
+        }
+        (closed, records)
+    }
+
+    /// A hub of the south publishes an object with a proof of origin.
+    pub fn import(&mut self, hub: usize, object: ObjectUuid, tlp: Tlp, proof: &OriginProof) -> Shared {
+        self.south.story.origin_proof = Some(proof.clone());
+        let shared = self.south.share_as(hub, object, &[Marking::new(tlp)], &[0]);
+        self.south.story.origin_proof = None;
+        shared
+    }
+
+    /// Finland's object of this label crosses. Returns it as the north and as the south have it.
+    pub fn cross(&mut self, tlp: Tlp) -> (Shared, Shared) {
+        let shared = self.share(3, tlp);
+        let proof = self.send(&shared);
+        let imported = self.import(BRIDGE, shared.object, tlp, &proof);
+        (shared, imported)
+    }
+
+    pub fn heartbeat(&mut self) {
+        self.north.heartbeat();
+        self.south.heartbeat();
+    }
+
+    pub fn north_roster_file(&self) -> Vec<u8> {
+        self.north.story.consortium.chain().to_file().to_bytes()
+    }
+
+    pub fn north_roster_path(&self) -> String {
+        format!("partners/{}.cbor", self.north.story.consortium.id)
+    }
+
+    /// The bundle of a hub of the south, with the north's roster chain.
+    pub fn export_south(&self, hub: usize) -> InMemory {
+        let mut bundle = self.south.export(hub);
+        bundle.0.insert(self.north_roster_path(), self.north_roster_file());
+        bundle
+    }
+}
+
+fn logged(log: &Log, index: u64) -> Logged {
+    let opening = log.beside[&index].opening.clone().unwrap();
+    Logged { log: log.id, index: LeafIndex(index), leaf: log.leaves[index as usize], opening }
+}
+
+fn state(log: &Log) -> LogState<'_> {
+    LogState { log: log.id, note: log.notes[&log.size()].clone(), nodes: &log.tree, earlier: &[] }
+}
