@@ -252,6 +252,20 @@ async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
+    let world = World::new(Link::Bridge).await;
+    assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
+    let hub = world.hub();
+    let record = hub.catalog.current(&id(1)).unwrap().live().unwrap();
+    assert!(release_table(&hub.catalog, &record).unwrap().is_some());
+    let parts = hub.log.store.logs.audit_parts(&hub.log.id, cresset_protocol::ids::LeafIndex(0), 1_000).unwrap();
+    let kept = Vec::from_iter(parts.iter().filter_map(|(_, part)| cresset_federation::kept_share(&part.audit)));
+    assert_eq!(kept.len(), 1);
+    let share = PublishShare::from_bytes(&kept[0]).unwrap();
+    assert!(share.uuid == id(1) && share.origin_proof.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_file_has_an_outcome_for_each_object_in_order() {
     let world = World::new(Link::Bridge).await;
     let amber = || whole(&event(41, 100, AMBER, &[AMBER]));

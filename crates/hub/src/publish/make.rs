@@ -13,7 +13,7 @@ use cresset_policy::plan::{Carriage, PlannedView};
 use cresset_protocol::envelope::Relay;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectRoot};
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_protocol::limits::{OBJECT_BYTES_MAX, RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
@@ -276,7 +276,12 @@ fn direct_view(
 
 fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -> Result<NewLeaf, PublishError> {
     let plan = &planned.plan;
-    let audit = plan.audit.to_record(planned.interventions())?;
+    let mut audit = plan.audit.to_record(planned.interventions())?;
+    // Without a view, nothing else in the log would say that the object is an import.
+    let kept = planned.foreign.as_deref().filter(|_| plan.views.is_empty());
+    if let Some(foreign) = kept.filter(|_| audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX) {
+        cresset_federation::add_kept_share(&mut audit, foreign.view.share());
+    }
     let share = ReleaseShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

@@ -1,0 +1,30 @@
+//! An import that goes to no other hub has no PUBLISH. Its RELEASE then shows the auditor the share with the origin proof (18.10).
+
+use cresset_protocol::codec;
+use cresset_protocol::object::publish_share::PublishShare;
+use minicbor::Decode;
+use minicbor::bytes::ByteVec;
+
+/// Key of the share in the map of a decision table.
+const EXTENSION_KEY: u64 = 1001;
+
+#[derive(Decode)]
+#[cbor(map)]
+struct Extensions {
+    #[n(1001)]
+    share: Option<ByteVec>,
+}
+
+/// Adds the share of the importer's own copy to an encoded decision table.
+pub fn add_kept_share(table: &mut Vec<u8>, share: &PublishShare) {
+    // The map has fewer than 23 entries, so its first byte holds their number; this key sorts last.
+    if let Some(head) = table.first_mut() {
+        *head += 1;
+        table.extend([codec::encode(&EXTENSION_KEY), codec::encode(&ByteVec::from(share.to_bytes()))].concat());
+    }
+}
+
+/// The bytes of that share, if a decision table has them.
+pub fn kept_share(table: &[u8]) -> Option<Vec<u8>> {
+    minicbor::decode::<Extensions>(table).ok()?.share.map(Vec::from)
+}
