@@ -1,9 +1,12 @@
-//! Which private records concern some other hubs: releases to them, the withdrawals of those, and receipts of their objects.
+//! Which private records concern some other hubs: releases to them, the withdrawals of those, what they were served, and receipts and
+//! transfers of their objects.
 
 use std::collections::BTreeSet;
 
+use cresset_federation::{Item, TransferAudit, TransferShare};
 use cresset_policy::ReleaseAudit;
-use cresset_protocol::ids::{Commitment, HubId, LeafIndex, LogId};
+use cresset_protocol::ids::{Commitment, HubId, LeafIndex, LogId, ObjectUuid};
+use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::{PublishAudit, WithdrawShare};
@@ -20,6 +23,7 @@ pub(super) struct Counterparts<'s> {
     their_logs: BTreeSet<LogId>,
     releases: BTreeSet<Commitment>,
     views: BTreeSet<LeafIndex>,
+    transferred: BTreeSet<ObjectUuid>,
 }
 
 impl<'s> Counterparts<'s> {
@@ -31,6 +35,7 @@ impl<'s> Counterparts<'s> {
             their_logs: hubs.iter().flat_map(|hub| &hub.logs).map(|log| log.id).collect(),
             releases: BTreeSet::new(),
             views: BTreeSet::new(),
+            transferred: BTreeSet::new(),
         }
     }
 
@@ -53,8 +58,28 @@ impl<'s> Counterparts<'s> {
                 .is_ok_and(|share| share.target_log.is_none() && self.views.contains(&share.target)),
             Some(RecordKind::Slot) => SlotAudit::decode(&audit)
                 .is_ok_and(|slot| slot.statements.iter().any(|about| self.their_logs.contains(&about.target().log))),
+            Some(RecordKind::Fetch) => FetchShare::decode(&opening.share).is_ok_and(|it| self.hubs.contains(&it.hub)),
+            Some(RecordKind::Transfer) => TransferShare::decode(&opening.share)
+                .and_then(|share| TransferAudit::open(&audit, &share))
+                .is_ok_and(|record| self.passes_on(&record.items)),
             _ => false,
         })
+    }
+
+    /// Whether a Transfer record lists an object of theirs, or the withdrawal of one that an earlier record listed.
+    fn passes_on(&mut self, items: &[Item]) -> bool {
+        let mut is_theirs = false;
+        for item in items {
+            match item {
+                Item::Object(view) if view.origin.is_some_and(|origin| self.their_logs.contains(&origin.log)) => {
+                    self.transferred.insert(view.uuid);
+                    is_theirs = true;
+                }
+                Item::Object(_) => {}
+                Item::Withdrawal(withdrawal) => is_theirs |= self.transferred.contains(&withdrawal.uuid),
+            }
+        }
+        is_theirs
     }
 
     fn gets_something(&self, table: &ReleaseAudit) -> bool {

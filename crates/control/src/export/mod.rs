@@ -1,6 +1,7 @@
 //! Exporting an audit bundle.
 
 mod counterparts;
+mod partners;
 mod readme;
 #[cfg(test)]
 mod tests;
@@ -132,7 +133,12 @@ impl Export {
 
         // cresset-audit 0.1.0 calls a directory with an unlisted file INVALID, so what it can read stays as it was.
         let mut signed = false;
+        let partners = partners::files(&self.lifecycle, &self.catalog)?;
+        if !request.archive && is_whole && !partners.is_empty() {
+            warnings.push(partners::LEFT_OUT.to_owned());
+        }
         if request.archive || !is_whole {
+            partners.iter().try_for_each(|(path, chain)| bundle.add_unlisted(path, chain))?;
             let ids = hubs.iter().map(|hub| hub.id).collect();
             let statement = ExportStatement { manifest: bundle.digest(), log: log.id, period, hubs: ids };
             // An audit matters most when the token is lost or the hub has left, and the logs prove themselves.

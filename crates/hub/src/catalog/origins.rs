@@ -131,6 +131,14 @@ impl Catalog {
         Ok(Some((partner, origin)))
     }
 
+    /// A partner's roster chain as this consortium's hub for it has published it; `None` if there is none that verifies.
+    pub fn partner_chain(&self, partner: &Partner) -> Result<Option<Arc<RosterChain>>, StoreError> {
+        match self.chain_of(partner) {
+            Err(OriginFault::Store(error)) => Err(error),
+            chain => Ok(chain.ok()),
+        }
+    }
+
     fn partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {
         let mut cached = self.origins.partners.lock();
         cached.take_if(|(digest, _)| *digest != roster.digest());
