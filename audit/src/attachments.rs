@@ -8,8 +8,6 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use crate::facts::{Hubs, intern};
 
 const MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
-/// How long a Fetch record that was made just before a withdrawal may wait behind it, in seconds.
-const OVERTAKEN_SECONDS_MAX: u64 = 300;
 
 /// A RELEASE by its object and leaf.
 type Key = (ObjectUuid, u64);
@@ -30,8 +28,6 @@ struct Given {
     hubs: Option<Hubs>,
     /// Views that are not withdrawn.
     standing: u32,
-    /// Time of the latest WITHDRAW.
-    withdrawn: u64,
 }
 
 /// A Fetch record.
@@ -66,7 +62,7 @@ impl AttachmentRecords {
     pub(crate) fn note_release(&mut self, key: Key, views: u32, hubs: Option<BTreeSet<HubId>>) {
         if views > 0 {
             let hubs = hubs.map(|hubs| intern(&mut self.hub_sets, hubs));
-            self.releases.insert(key, Given { hubs, standing: views, withdrawn: 0 });
+            self.releases.insert(key, Given { hubs, standing: views });
         }
     }
 
@@ -79,18 +75,18 @@ impl AttachmentRecords {
         }
     }
 
-    pub(crate) fn note_withdrawal(&mut self, view: u64, time: u64) {
+    pub(crate) fn note_withdrawal(&mut self, view: u64) {
         if let Some(given) = self.views.remove(&view).and_then(|key| self.releases.get_mut(&key)) {
-            (given.standing, given.withdrawn) = (given.standing.saturating_sub(1), time);
+            given.standing = given.standing.saturating_sub(1);
         }
     }
 
-    /// What the releases so far say to serving a hub at this time.
-    pub(crate) fn ground(&self, object: ObjectUuid, hub: &HubId, time: u64) -> Option<Ground> {
+    /// What the releases so far say to serving a hub.
+    pub(crate) fn ground(&self, object: ObjectUuid, hub: &HubId) -> Option<Ground> {
         let standing = |given: &Given| {
             if given.hubs.as_ref().is_some_and(|hubs| !hubs.contains(hub)) {
                 Standing::NotGiven
-            } else if given.standing == 0 && time > given.withdrawn.saturating_add(OVERTAKEN_SECONDS_MAX) {
+            } else if given.standing == 0 {
                 Standing::Withdrawn
             } else {
                 Standing::Given

@@ -44,9 +44,8 @@ fn ground(replay: &LogReplay, fetch: &Fetch, replays: &BTreeMap<LogId, LogReplay
     let earlier = replays.values().filter(|other| {
         hub(other) == hub(replay) && other.listed.origin.generation() < replay.listed.origin.generation()
     });
-    let earlier = earlier.filter_map(|other| {
-        Some((other.records.attachments.ground(fetch.object, &fetch.hub, fetch.time)?, other.listed.log))
-    });
+    let earlier = earlier
+        .filter_map(|other| Some((other.records.attachments.ground(fetch.object, &fetch.hub)?, other.listed.log)));
     earlier.chain(fetch.ground.map(|ground| (ground, replay.listed.log))).max()
 }
 

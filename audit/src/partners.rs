@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_crypto::Verifier;
 use cresset_federation::{Link, Partner, Partners, RememberingVerifier};
 use cresset_protocol::ids::{ConsortiumId, HubId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
-use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 
 use crate::bundle::Bundle;
+use crate::evidence::chain_of_file;
 use crate::finding::Findings;
 use crate::source::PARTNERS_DIRECTORY;
 use crate::verdict::Verdict;
@@ -100,15 +99,20 @@ impl Agreements {
     /// # Errors
     /// Why there is none.
     pub(crate) fn permit(&self, occasion: &Occasion, consortium: &ConsortiumId) -> Result<&Partner, &'static str> {
-        let mut entries: Vec<&Partner> =
-            self.followed(occasion).filter_map(|(_, partners)| partners.of_consortium(consortium)).collect();
-        if entries.is_empty() {
+        let listed = self.followed(occasion).filter_map(|(roster, all)| Some((roster, all.of_consortium(consortium)?)));
+        let mut listed: Vec<_> = listed.collect();
+        if listed.is_empty() {
             return Err("the roster lists no such partner");
         }
-        entries.retain(|partner| partner.hub == occasion.hub);
-        if entries.is_empty() {
+        listed.retain(|(_, partner)| partner.hub == occasion.hub);
+        if listed.is_empty() {
             return Err("the roster names another hub for that partner");
         }
+        listed.retain(|(roster, partner)| partner.check(roster.body()).is_ok());
+        if listed.is_empty() {
+            return Err("the hub is not active, or its roles do not fit the link");
+        }
+        let mut entries: Vec<&Partner> = listed.into_iter().map(|(_, partner)| partner).collect();
         entries.retain(|partner| partner.is_in_force(UnixSeconds(occasion.time.saturating_sub(GRACE_SECONDS))));
         entries.into_iter().max_by_key(|partner| partner.ceiling).ok_or("the agreement had ended")
     }
@@ -131,7 +135,5 @@ fn chain_in(bundle: &Bundle<'_>, path: &str, consortium: &ConsortiumId) -> Resul
     let Some(bytes) = bundle.unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| words(&error))? else {
         return Ok(None);
     };
-    let file = RosterFile::from_bytes(&bytes).map_err(|error| words(&error))?;
-    let chain = RosterChain::verify_file(consortium, &file, bundle.manifest().created, &Verifier);
-    chain.map(Some).map_err(|error| words(&error))
+    chain_of_file(&bytes, consortium).map(Some)
 }

@@ -50,10 +50,10 @@ pub(crate) enum Sent {
 
 /// A version that a hub published with the proof of an origin abroad.
 pub(crate) struct Import {
-    /// Its first view.
+    /// Its first view, or its RELEASE if it went to no other hub.
     pub(crate) leaf: u64,
     pub(crate) time: u64,
-    /// Its latest view.
+    /// The latest such leaf.
     pub(crate) latest: u64,
     pub(crate) partner: ConsortiumId,
     /// As the partner's entry says; `None` where there is no entry.

@@ -59,6 +59,9 @@ impl Records<'_, '_> {
             let name = name.unwrap_or_else(|| hub.to_string());
             words.push_str(&format!("; {name} left out, {}", self.cx.suspensions.reason(hub, *decided)));
         }
+        if let Some(imported) = audit.and_then(|table| self.kept_import(at, judged.open.share(), table, gathered)) {
+            words.push_str(&format!("; {imported}"));
+        }
         gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, words);
         self.out.attachments.note_release((key.1, at.index), judged.open.share().views, judged.open.hubs());
         self.releases.insert(at.leaf.commitment, judged.open);
@@ -152,7 +155,7 @@ impl Records<'_, '_> {
             Err(error) => return self.invalid(at, gathered, chain(&error)),
         };
         let (leaf, time, is_all_shown) = (at.index, at.leaf.time.0, self.is_all_shown());
-        let ground = self.out.attachments.ground(object, &hub, time);
+        let ground = self.out.attachments.ground(object, &hub);
         self.out.attachments.fetches.push(Fetch { leaf, time, object, hub, ground, is_all_shown });
     }
 

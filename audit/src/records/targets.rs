@@ -41,7 +41,7 @@ impl Records<'_, '_> {
         let event = (EventKind::Withdrawn(share.reason.0, reason), at.leaf.time.0);
         self.note_event(at, (share.target_log.unwrap_or(self.log), share.target), event);
         if share.target_log.is_none() {
-            self.out.attachments.note_withdrawal(share.target.0, at.leaf.time.0);
+            self.out.attachments.note_withdrawal(share.target.0);
             self.about_own(at, share.target.0, format!("withdrawn ({:?})", share.reason.0), gathered);
         }
     }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cresset_federation::{Item, Link, OriginProof, Receiver, TransferAudit, TransferShare};
+use cresset_federation::{Item, Link, OriginProof, Receiver, TransferAudit, TransferShare, kept_share};
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::publish_share::PublishShare;
@@ -81,6 +82,23 @@ impl Records<'_, '_> {
         }
     }
 
+    /// [`Self::import`] for a RELEASE without views, whose decision table may have the share of the hub's own copy.
+    pub(super) fn kept_import(
+        &mut self,
+        at: &Place<'_>,
+        release: &ReleaseShare,
+        table: &[u8],
+        gathered: &mut Gathered,
+    ) -> Option<String> {
+        let bytes = Some(table).filter(|_| release.views == 0).and_then(kept_share)?;
+        let is_its_own = |share: &PublishShare| (share.uuid, share.version) == (release.uuid, release.version);
+        let Some(share) = PublishShare::from_bytes(&bytes).ok().filter(is_its_own) else {
+            self.invalid(at, gathered, "the import in its decision table is not a share of its object".to_owned());
+            return None;
+        };
+        self.import(at, &share, gathered)
+    }
+
     /// Checks a view that has an origin proof, and says in words where it is from.
     pub(super) fn import(&mut self, at: &Place<'_>, share: &PublishShare, gathered: &mut Gathered) -> Option<String> {
         let proof = match OriginProof::of_share(share) {
@@ -123,6 +141,9 @@ impl Records<'_, '_> {
         occasion: &Occasion,
         link: Option<Link>,
     ) -> Result<Proof, String> {
+        if share.parents != Some(vec![proof.leaf()]) {
+            return Err("its origin's leaf is not its only parent".to_owned());
+        }
         let agreements = &self.cx.agreements;
         let Some(rosters) = agreements.chains.get(&proof.consortium()) else { return Ok(Proof::NotChecked) };
         let origin = match proof.verify(share, rosters, &agreements.verifier) {

@@ -10,8 +10,8 @@ use crate::transfers::{Ledger, Proof, Sent};
 use crate::words::{count, thousands};
 
 /// What the evidence cannot show of transfers.
-pub(super) const LIMIT: &str = "A Transfer record names objects, and not which of their parts crossed. An import shows only if it \
-     went on to another hub. A partner's roster is proven from its consortium id, but not to be its newest.";
+pub(super) const LIMIT: &str = "A Transfer record names objects, and not which of their parts crossed. Only the importer says that an \
+     object is an import. A partner's roster is proven from its consortium id, but not to be its newest.";
 
 /// What went to one consortium, and what came from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

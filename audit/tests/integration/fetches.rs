@@ -54,21 +54,21 @@ fn a_later_release_does_not_excuse_a_fetch() {
 }
 
 #[test]
-fn a_withdrawal_may_overtake_a_fetch_by_five_minutes() {
-    let served = |seconds: u64, is_released_again: bool| {
+fn nobody_is_served_behind_the_withdrawal() {
+    let served = |is_served_before: bool| {
         after(|traffic| {
             let shared = traffic.attach(0, &[2]);
-            traffic.withdraw(&shared, WithdrawReason::PersonalData, "shows a crew");
-            traffic.set_clocks(traffic.now + seconds);
-            if is_released_again {
-                traffic.attach_as(0, shared.object, &[2]);
+            if is_served_before {
+                traffic.serve(0, shared.object, 2);
             }
-            traffic.serve(0, shared.object, 2);
+            traffic.withdraw(&shared, WithdrawReason::PersonalData, "shows a crew");
+            if !is_served_before {
+                traffic.serve(0, shared.object, 2);
+            }
         })
     };
-    expect_clean(&served(300, false), Verdict::Witnessed);
-    expect(&served(301, false), Verdict::Invalid, "it was withdrawn before");
-    expect_clean(&served(301, true), Verdict::Witnessed);
+    expect_clean(&served(true), Verdict::Witnessed);
+    expect(&served(false), Verdict::Invalid, "it was withdrawn before");
 }
 
 #[test]

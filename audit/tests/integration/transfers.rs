@@ -55,6 +55,22 @@ fn the_far_auditor_verifies_an_origin_from_the_partner_id_in_its_own_roster() {
 }
 
 #[test]
+fn an_import_that_stays_at_its_hub_is_checked_by_its_release() {
+    let kept = |ceiling: Tlp, logged_as: Option<ObjectUuid>| {
+        let mut bridge = Bridge::build_with(|_, inward| inward.ceiling = ceiling);
+        let shared = bridge.share(FI, Tlp::Amber);
+        let proof = bridge.send(&shared);
+        bridge.keep(logged_as.unwrap_or(shared.object), shared.object, Tlp::Amber, &proof);
+        south(&mut bridge, BRIDGE)
+    };
+    let honest = kept(Tlp::Amber, None);
+    expect_clean(&honest, Verdict::Witnessed);
+    assert!(honest.to_text().contains("From it: 1 object. Every origin is verified."), "{}", honest.to_text());
+    expect(&kept(Tlp::Green, None), Verdict::Invalid, "above the ceiling");
+    expect(&kept(Tlp::Amber, Some(ObjectUuid([7; 16]))), Verdict::Invalid, "not a share of its object");
+}
+
+#[test]
 fn an_origin_that_cannot_be_checked_is_no_pass() {
     let mut bridge = Bridge::build();
     bridge.cross(Tlp::Green);
@@ -101,6 +117,8 @@ fn an_import_needs_an_entry_for_its_hub_and_its_label() {
     expect(&imported(unlisted, Tlp::Green), Verdict::Invalid, "the roster lists no such partner");
     let other_hub = Bridge::build_with(|_, inward| inward.hub = hub_id(2));
     expect(&imported(other_hub, Tlp::Green), Verdict::Invalid, "the roster names another hub");
+    let other_link = Bridge::build_with(|_, inward| inward.link = Link::AirGap);
+    expect(&imported(other_link, Tlp::Green), Verdict::Invalid, "its roles do not fit the link");
     expect(&imported(Bridge::build(), Tlp::Amber), Verdict::Invalid, "TLP:AMBER is above the ceiling, TLP:GREEN");
     let higher = Bridge::build_with(|_, inward| inward.ceiling = Tlp::Amber);
     expect_clean(&imported(higher, Tlp::Amber), Verdict::Witnessed);

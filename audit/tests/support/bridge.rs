@@ -4,8 +4,9 @@ use cresset_audit::source::InMemory;
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_federation::{
     BRIDGE_ROLE, Closed, Draft, Header, Heads, Known, Link, LogState, Logged, OriginProof, Partner, Partners, Receiver,
-    ReceiverKeyPair, Withdrawal, verify,
+    ReceiverKeyPair, Withdrawal, add_kept_share, verify,
 };
+use cresset_policy::Engine;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::leaf::{LeafKind, WithdrawReason};
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -13,6 +14,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 use super::hub_id;
 use super::log::{Log, START};
+use super::story::{Event, plan_event};
 use super::traffic::{Shared, Traffic};
 
 pub const BRIDGE: usize = 1;
@@ -144,6 +146,20 @@ impl Bridge {
         let shared = self.south.share_as(hub, object, &[Marking::new(tlp)], &[0]);
         self.south.story.origin_proof = None;
         shared
+    }
+
+    /// The south's bridge takes in an object that goes to no other hub. `share_of` is the object of the share that it logs.
+    pub fn keep(&mut self, object: ObjectUuid, share_of: ObjectUuid, tlp: Tlp, proof: &OriginProof) {
+        let (story, marking) = (&mut self.south.story, Marking::new(tlp));
+        (story.sender, story.object) = (BRIDGE, object);
+        let markings = std::slice::from_ref(&marking);
+        let event = Event { sender: BRIDGE, object, markings, named: &[], time: self.south.now };
+        let (roster, engine) = (story.roster(), Engine::baseline().unwrap());
+        let plan = plan_event(&engine, &roster, &event);
+        assert!(plan.views.is_empty());
+        let mut table = plan.audit.to_bytes().unwrap();
+        add_kept_share(&mut table, &proof.attach(story.share_of(share_of, &marking)).unwrap());
+        story.decide(&plan, &table, 0, &roster);
     }
 
     /// Finland's object of this label crosses. Returns it as the north and as the south have it.

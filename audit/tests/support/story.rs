@@ -172,15 +172,19 @@ impl Story {
         self.view_under(marking, header, &audit.to_bytes())
     }
 
-    pub fn view_under(&mut self, marking: &Marking, header: Option<Vec<u8>>, audit: &[u8]) -> u64 {
+    pub fn share_of(&self, uuid: ObjectUuid, marking: &Marking) -> PublishShare {
         let object = PublishedObject {
-            uuid: self.object,
+            uuid,
             version: ObjectVersion(1),
             object_root: ObjectRoot([5; 32]),
             padded_count: self.format.1,
             media_type: self.format.0.to_owned(),
         };
-        let mut share = PublishShare::new(Suite::Hybrid2026, object, marking.clone());
+        PublishShare::new(Suite::Hybrid2026, object, marking.clone())
+    }
+
+    pub fn view_under(&mut self, marking: &Marking, header: Option<Vec<u8>>, audit: &[u8]) -> u64 {
+        let mut share = self.share_of(self.object, marking);
         if let Some(proof) = &self.origin_proof {
             share = proof.attach(share).unwrap();
         }
