@@ -78,6 +78,12 @@ class Bundle:
             raise Fault(f"{path} is not the file that the manifest lists")
         return data
 
+    def unlisted(self, path: str, limit: int) -> bytes | None:
+        """A file that nothing vouches for."""
+        data = self._source.read(path, limit)
+        require(data is None or len(data) <= limit, f"{path} is too large")
+        return data
+
     def need(self, path: str) -> bytes:
         if (data := self.get(path)) is None:
             raise Missing(f"{path} is missing")

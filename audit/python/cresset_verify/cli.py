@@ -10,7 +10,9 @@ from pathlib import Path
 
 from .replay import LogSummary, Result, replay
 from .request import Request
+from .rosters import CHAIN_BYTES_MAX, Chain
 from .sources import Unreadable, locate
+from .verdict import Fault
 
 USAGE_ERROR = 2
 FINDINGS_SHOWN = 50
@@ -26,6 +28,14 @@ def consortium_id(text: str) -> bytes:
     except (OSError, ValueError):
         pass
     raise argparse.ArgumentTypeError("expected 64 hexadecimal digits, or a file that holds them")
+
+
+def roster_file(path: str) -> Chain:
+    try:
+        with Path(path).open("rb") as stream:
+            return Chain.of_file(stream.read(min(Path(path).stat().st_size, CHAIN_BYTES_MAX)))
+    except (OSError, Fault) as error:
+        raise argparse.ArgumentTypeError(f"{path} is not a roster file that verifies: {error}") from error
 
 
 def point_in_time(text: str) -> int:
@@ -90,6 +100,7 @@ def main() -> int:
     add("--until", metavar="TIME", type=point_in_time, help="end of the audited period (RFC 3339, or Unix time)")
     add("--hub", action="append", default=[], help="the audited hub: domain, country or id")
     add("--concerning", metavar="HUB", action="append", default=[], help="accept bundles limited to this hub")
+    add("--partner-roster", metavar="FILE", type=roster_file, action="append", default=[], help="to verify imports")
     add("--json", action="store_true", help="print the result as JSON")
     options = parser.parse_args()
     request = Request(
@@ -102,7 +113,7 @@ def main() -> int:
         options.concerning,
     )
     try:
-        result = replay([locate(path) for path in options.bundles], request)
+        result = replay([locate(path) for path in options.bundles], request, options.partner_roster)
     except Unreadable as error:
         print(f"cresset-verify: {error}", file=sys.stderr)
         return USAGE_ERROR

@@ -69,6 +69,8 @@ def permitted_views(
     require(all(digest in bundles for digest in table.bundles[1:]), "a policy bundle is absent", Verdict.INCOMPLETE)
     agreed = [digest for digest in table.bundles[1:] if bundles[digest].layer == CONSORTIUM_LAYER]
     require(agreed == ([roster.policy] if roster.policy else []), "the consortium's bundle is not the roster's")
+    container, known = label_of(table.classes[table.runs[0].marking_class]).tlp, log.records.containers
+    known[share.uuid, share.version] = min(container, known.get((share.uuid, share.version), container))
     return _views(table)
 
 

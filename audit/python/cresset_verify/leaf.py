@@ -37,6 +37,8 @@ class Kind(IntEnum):
     ALERT_ACK = 38
     ACCESS_HEAD = 39
     CONTACTS = 40
+    TRANSFER = 41
+    FETCH = 42
 
 
 LEAF_KINDS = frozenset(kind for kind in Kind if kind <= Kind.PRIVATE)

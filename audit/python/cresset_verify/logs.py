@@ -1,8 +1,9 @@
-"""What logs say about each other: replicas, confirmations, receipts, coverage (steps 9 to 12 of 10.4, and 10.6)."""
+"""What logs say about each other: replicas, confirmations, receipts, coverage (steps 9 to 14 of 10.4, and 10.6)."""
 
 from collections import defaultdict
 
 from .leaf import Kind
+from .note import split_origin
 from .replica import Entry, Replica
 from .request import Request
 from .roster_rules import ACTIVE
@@ -30,6 +31,29 @@ class Logs:
             self._compare_predecessors(log)
             self._compare_heads(log)
             self._compare_statements(log)
+        for log in self.counted.values():
+            self._compare_fetches(log)
+            self._compare_exports(log)
+
+    def _compare_fetches(self, log: Replica) -> None:
+        """What the log's own releases do not permit, those of an earlier generation may."""
+        generation = split_origin(log.origin)[1]
+        own = (other for other in self.counted.values() if other.manifest.hub == log.manifest.hub)
+        earlier = [other.records.attachments for other in own if split_origin(other.origin)[1] < generation]
+        for index, fetch, is_all_shown in log.records.attachments.unexplained:
+            verdict = Verdict.INVALID if is_all_shown and not log.manifest.prologue else Verdict.INCOMPLETE
+            with self.findings.step(log.at(index), log.id):
+                permitted = any(attachments.permits(fetch) for attachments in earlier)
+                require(permitted, "no RELEASE that is shown and not withdrawn permits this Fetch", verdict)
+
+    def _compare_exports(self, log: Replica) -> None:
+        for index, item, ceiling in log.records.bridged:
+            if origin := self.counted.get(item.origin.log if item.origin else log.id):
+                with self.findings.step(log.at(index), log.id):
+                    container = origin.records.containers.get((item.uuid, item.version), 0)
+                    require(container <= ceiling, "an object above the ceiling has left")
+                    is_import = (item.uuid, item.version, item.object_root) in origin.records.imports
+                    require(not is_import, "an imported object has left, and a bridge is one hop")
 
     def _compare_predecessors(self, log: Replica) -> None:
         prologue = log.manifest.prologue

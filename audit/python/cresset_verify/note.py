@@ -17,6 +17,10 @@ NOTE = re.compile(r"([^\n]+)\n(0|[1-9][0-9]{0,14})\n([^\n]+)\n\n((?:— [^\s+]+ 
 CONTROL = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]")
 
 
+class UnknownKeys(Fault):
+    """The key periods have no keys for a note."""
+
+
 @dataclass(frozen=True)
 class Checkpoint:
     size: int
@@ -82,10 +86,10 @@ def verify(note: bytes, origin: str, periods: Sequence[KeyPeriod]) -> Checkpoint
         message = signed_bytes(origin, time, size, root)
         require(p384_verifies(period.keys.p384, message, classical[0][8:]), "the P-384 signature does not verify")
         require(ml_dsa_verifies(period.keys.ml_dsa, message, pq[0][8:]), "the ML-DSA-65 signature does not verify")
-        dated = time >= period.start and keys_at(periods, time)
-        require(dated, "the checkpoint is dated before its keys, or outside every key period")
+        if time < period.start or not keys_at(periods, time):
+            raise UnknownKeys("the checkpoint is dated before its keys, or outside every key period")
         return Checkpoint(size, root, time, number, late=keys_at([period], time) is None)
-    raise Fault("the checkpoint lacks the signature of a log key")
+    raise UnknownKeys("the checkpoint lacks the signature of a log key")
 
 
 def convicts(evidence: Evidence, origin: str, periods: Sequence[KeyPeriod]) -> bool:

@@ -1,12 +1,15 @@
-"""The private records of a hub's own log: releases, views, grants, withdrawals and slots (steps 6 to 9 of 10.4)."""
+"""The private records of a hub's own log (steps 6 to 9, 13 and 14 of 10.4)."""
 
 from dataclasses import dataclass
 
-from . import cbor, decisions, slots
+from . import attachments, cbor, decisions, slots
+from .attachments import Given
 from .decisions import View, label_of
 from .leaf import Kind
+from .partners import Agreements
 from .replica import Entry, Replica
-from .shapes import Header, KeyGrant, PolicyBundle, Publish, PublishAudit, Release, Slot, Withdraw
+from .shapes import Fetch, Header, KeyGrant, PolicyBundle, Publish, PublishAudit, Release, Slot, Withdraw
+from .transfers import Transfers
 from .verdict import Fault, Verdict, require
 
 RED = 4
@@ -18,6 +21,7 @@ RECORDS = frozenset(kind for kind in Kind if kind >= Kind.PUBLISH and kind != Ki
 class Released:
     index: int
     share: Release
+    given: Given
     views: list[View] | None = None
     """None if the decision table is absent or at fault."""
     published: int = 0
@@ -33,8 +37,11 @@ class Released:
 
 
 class PrivateRecords:
-    def __init__(self, log: Replica, bundles: dict[bytes, PolicyBundle], public_only: bool) -> None:
+    def __init__(
+        self, log: Replica, bundles: dict[bytes, PolicyBundle], agreements: Agreements, public_only: bool
+    ) -> None:
         self.log, self.bundles, self.public_only = log, bundles, public_only
+        self.transfers, self.attachments = Transfers(log, agreements, public_only), log.records.attachments
         self.releases: dict[bytes, Released] = {}
         self.current: Released | None = None
         """The RELEASE that only grants and views have followed so far."""
@@ -78,13 +85,24 @@ class PrivateRecords:
         require(fits, "this record cannot stand behind this leaf")
         match kind:
             case Kind.RELEASE:
-                self._check_release(entry, cbor.read(Release, share))
+                release = cbor.read(Release, share)
+                with self.log.findings.step(self.log.at(entry.index), self.log.id):
+                    self.transfers.check_kept(entry, release)
+                self._check_release(entry, release)
             case Kind.PUBLISH:
-                self._check_view(entry, cbor.read(Publish, share))
+                view = cbor.read(Publish, share)
+                with self.log.findings.step(self.log.at(entry.index), self.log.id):
+                    self.transfers.check_import(entry, view)
+                self._check_view(entry, view)
             case Kind.KEYGRANT:
                 self._check_grant(entry, cbor.read(KeyGrant, share))
             case Kind.WITHDRAW:
                 self._check_withdrawal(entry, cbor.read(Withdraw, share))
+            case Kind.TRANSFER:
+                self.transfers.check_record(entry, entry.opening.share)
+            case Kind.FETCH:
+                if not self.attachments.permits(fetch := cbor.read(Fetch, share)):
+                    self.attachments.unexplained.append((entry.index, fetch, not self.has_absent))
             case Kind.SLOT if entry.audit is not None:
                 self.log.records.statements += slots.statements(cbor.read(Slot, share), entry.audit)
         require(entry.audit is not None, "the audit part is not shown", Verdict.INCOMPLETE)
@@ -111,9 +129,11 @@ class PrivateRecords:
         require(self.grants.setdefault(grant.audience, members) == members, "an audience is granted again")
 
     def _check_release(self, entry: Entry, share: Release) -> None:
-        self.current = self.releases[entry.leaf.commitment] = release = Released(entry.index, share)
+        self.current = self.releases[entry.leaf.commitment] = release = Released(entry.index, share, Given(share.views))
+        self.attachments.releases[share.uuid].append(release.given)
         roster = decisions.check_share(self.log, entry, share)
         release.views = decisions.permitted_views(self.log, entry, share, roster, self.bundles)
+        release.given.hubs = frozenset().union(*(view.hubs for view in release.views))
 
     def _check_view(self, entry: Entry, share: Publish) -> None:
         self.log.records.recipients[entry.index] = None
@@ -127,6 +147,7 @@ class PrivateRecords:
             verdict = Verdict.INCOMPLETE if self.has_absent else Verdict.INVALID
             raise Fault("no RELEASE that is shown before this view leaves room for it", verdict)
         require((share.uuid, share.version) == (release.share.uuid, release.share.version), "another object's RELEASE")
+        release.given.may_be_attachment &= share.media_type == attachments.MEDIA_TYPE
         whole = label_of(audit.strictest)
         require(label.tlp <= whole.tlp and label.pap <= whole.pap, "the view is stricter than its object")
         views = [view for view in release.views or [] if view.label == label]
@@ -135,6 +156,7 @@ class PrivateRecords:
 
     def _count_view(self, entry: Entry, release: Released, candidates: list[View]) -> None:
         release.published += 1
+        self.attachments.views[entry.index] = release.given
         release.direct += entry.leaf.kind == Kind.PRIVATE
         if candidates:
             self.log.records.recipients[entry.index] = frozenset().union(*(view.hubs for view in candidates))
@@ -157,6 +179,8 @@ class PrivateRecords:
         if leaf.kind == Kind.WITHDRAW:
             require((share.leaf, share.reason) == (leaf.binding, leaf.reason), "the share contradicts its leaf")
         self.log.check_target(entry, share.log, share.target, share.leaf)
+        if share.log is None:
+            self.attachments.withdraw(share.target)
 
 
 def _header(entry: Entry) -> Header:

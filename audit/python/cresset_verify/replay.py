@@ -7,6 +7,7 @@ from . import cbor
 from .bundle import Bundle
 from .crypto import label, sha256
 from .logs import Logs
+from .partners import Agreements
 from .private import PrivateRecords
 from .public import PublicRecords
 from .replica import Replica
@@ -44,8 +45,8 @@ class Result:
         return max(verdicts, default=Verdict.INCOMPLETE)
 
 
-def replay(sources: Sequence[Source], request: Request) -> Result:
-    """Raises `Unreadable` if a source is not a bundle."""
+def replay(sources: Sequence[Source], request: Request, partners: Sequence[Chain] = ()) -> Result:
+    """Raises `Unreadable` if a source is not a bundle. `partners` are the roster chains that the auditor has."""
     findings = Findings()
     bundles = _open(sources, request, findings)
     if findings.items or not bundles:
@@ -59,6 +60,8 @@ def replay(sources: Sequence[Source], request: Request) -> Result:
         with findings.step("scope"):
             require(hubs_named(chain.hubs, name), f"no roster lists the hub {name!r}", Verdict.INCOMPLETE)
     policies = _policy_bundles(bundles, findings)
+    agreements = Agreements(chain)
+    agreements.read_chains(bundles, partners, findings)
     replicas: list[Replica] = []
     for bundle in bundles:
         with findings.step("suspensions"):
@@ -72,7 +75,7 @@ def replay(sources: Sequence[Source], request: Request) -> Result:
                 PublicRecords(log).check()
                 if listed.own:
                     log.selection = request.selection([entry.leaf.time for entry in log.entries], statement, chain.hubs)
-                    PrivateRecords(log, policies, request.public_only).check()
+                    PrivateRecords(log, policies, agreements, request.public_only).check()
                 replicas.append(log)
     logs = Logs(replicas, chain, request, findings)
     logs.compare()
@@ -104,7 +107,7 @@ def _open(sources: Sequence[Source], request: Request, findings: Findings) -> li
 
 
 def _longest_chain(bundles: list[Bundle], findings: Findings) -> Chain:
-    chains = [Chain(bundle, findings) for bundle in bundles]
+    chains = [Chain.of_bundle(bundle, findings) for bundle in bundles]
     longest = max(chains, key=lambda chain: (len(chain.versions), len(chain.digests)))
     with findings.step("rosters"):
         agree = all(chain.digests <= longest.digests for chain in chains)

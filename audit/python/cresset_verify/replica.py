@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from . import cbor, note
+from .attachments import Attachments
 from .bundle import Bundle
 from .crypto import label, mac, sha256
 from .leaf import LAYOUT, Kind, Leaf, commitment, header_digest
@@ -17,6 +18,7 @@ from .shapes import (
     KeyPeriod,
     LeafRef,
     LogManifest,
+    ObjectItem,
     Opening,
     RosterBody,
     Sidecar,
@@ -56,6 +58,13 @@ class Records:
     statements: list[Statement] = field(default_factory=list)
     recipients: dict[int, frozenset[bytes] | None] = field(default_factory=dict)
     """The hubs that may have a view, by its leaf; None where the records do not show them."""
+    attachments: Attachments = field(default_factory=Attachments)
+    containers: dict[tuple[bytes, int], int] = field(default_factory=dict)
+    """The lowest TLP that a RELEASE states for the container, by UUID and version."""
+    imports: set[tuple[bytes, int, bytes]] = field(default_factory=set)
+    """UUID, version and root."""
+    bridged: list[tuple[int, ObjectItem, int]] = field(default_factory=list)
+    """Objects that left over a bridge, each with the leaf of its record and the ceiling."""
 
 
 class Replica:

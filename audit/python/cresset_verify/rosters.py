@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from dataclasses import dataclass
+from itertools import groupby
 
 from . import cbor, roster_rules
 from .bundle import SUSPENSIONS, Bundle
@@ -13,12 +14,14 @@ from .shapes import (
     Hub,
     ListedLog,
     RosterBody,
+    RosterFile,
     SignedRoster,
     SignedSuspension,
     Suspension,
 )
 from .verdict import Fault, Findings, Missing, Verdict, require
 
+CHAIN_BYTES_MAX = 2**29
 CLOCK_SKEW_SECONDS_MAX = 300
 SUSPENSION_SECONDS_MAX = 172_800
 
@@ -31,13 +34,17 @@ class Roster:
 
 
 class Chain:
-    """The rosters of one bundle, as far as they verify."""
+    """The rosters of one consortium, as far as they verify."""
 
-    def __init__(self, bundle: Bundle, findings: Findings) -> None:
-        self.consortium, self._clock = bundle.manifest.consortium, bundle.manifest.created
+    def __init__(self, consortium: bytes, clock: int) -> None:
+        self.consortium, self._clock = consortium, clock
         self.versions: list[list[Roster]] = []
         """All rosters by version: more than one are twins."""
         self.in_force: list[Roster] = []
+
+    @classmethod
+    def of_bundle(cls, bundle: Bundle, findings: Findings) -> "Chain":
+        chain = cls(bundle.manifest.consortium, bundle.manifest.created)
         files: defaultdict[int, list[str]] = defaultdict(list)
         for path in bundle.below("roster/"):
             files[int(path[7:15])].append(path)
@@ -46,8 +53,18 @@ class Chain:
             for version in range(len(files)):
                 if version not in files:
                     raise Missing(f"roster version {version} is not in the bundle")
-                self._extend([bundle.need(path) for path in files[version]])
-            require(len(self.versions[-1]) == 1, "nothing resolves the newest twins", Verdict.DIVERGED)
+                chain._extend([bundle.need(path) for path in files[version]])
+            require(len(chain.versions[-1]) == 1, "nothing resolves the newest twins", Verdict.DIVERGED)
+        return chain
+
+    @classmethod
+    def of_file(cls, data: bytes) -> "Chain":
+        """The chain in a roster file, of whichever consortium its first roster founds. No clock limits it."""
+        files = [cbor.encode(roster) for roster in cbor.parse(RosterFile, data).rosters]
+        chain = cls(sha256(label("consortium"), cbor.parse(SignedRoster, files[0]).body), 2**64)
+        for _, twins in groupby(files, _version):
+            chain._extend(list(twins))
+        return chain
 
     def _extend(self, files: list[bytes]) -> None:
         version = len(self.versions)
@@ -153,3 +170,7 @@ class Chain:
         )
         keys = keys_at(log.periods, bundle.manifest.created)
         return statement if keys and both_verify(keys, message, signed.signatures) else None
+
+
+def _version(file: bytes) -> int:
+    return cbor.parse(RosterBody, cbor.parse(SignedRoster, file).body).version

@@ -337,6 +337,7 @@ class Publish(Share):
     marking: Marking
     retention: int | None
     parents: Annotated[list[object] | None, Key(11)]
+    origin_proof: Annotated[bytes | None, Key(1000)]
 
 
 @dataclass
@@ -454,6 +455,8 @@ class RosterBody:
     versions: VersionRange
     exceptions: Annotated[list[str], Range(0, 32)]
     associates: Annotated[list[Associate], Range(1, 32)] | None
+    partners: Annotated[object | None, Key(1000)]
+    """Not read here, because a malformed list leaves the roster valid."""
 
 
 @dataclass
@@ -486,6 +489,11 @@ class SignedRoster:
     body: bytes
     signatures: Annotated[list[RosterSignature], Range(1, 32)]
     rescue: Rescue | None
+
+
+@dataclass
+class RosterFile:
+    rosters: Annotated[list[object], Range(1, 4096)]
 
 
 @dataclass
@@ -590,3 +598,111 @@ class DecisionTable:
     relay: list[Relay]
     approval: Approval | None
     detectors: str
+
+
+# transfer.cddl and attachment.cddl
+
+Link = Literal[0, 1]
+Item = Annotated[list[object], Range(2, 2)]
+"""A variant and its map, kept as they were encoded because they are hashed."""
+
+
+@dataclass
+class Partner:
+    name: Role
+    consortium: Hash
+    hub: Id
+    link: Link
+    agreement: Hash
+    ceiling: Tlp
+    until: int
+    sender: Id | None
+
+
+@dataclass
+class PartnerList:
+    partners: Annotated[list[Partner], Range(1, 64)]
+
+
+@dataclass
+class Receiver:
+    consortium: Hash
+    hub: Id
+
+
+@dataclass
+class Transfer(Share):
+    receiver: Receiver
+    link: Link
+    number: int
+    time: int
+    part: int
+    parts: Annotated[int, Range(0, 2**32 - 1)]
+    manifest: Hash
+    root: Hash
+
+
+@dataclass
+class TransferAudit:
+    seed: Hash
+    items: Annotated[list[Item], Range(0, 100)]
+
+
+@dataclass
+class Parent:
+    log: Hash
+    leaf: Hash
+
+
+@dataclass
+class ObjectItem:
+    uuid: Id
+    version: int
+    object_root: Hash
+    padded_count: int
+    media_type: str
+    view: Hash
+    origin: Parent | None
+
+
+@dataclass
+class WithdrawalItem:
+    uuid: Id
+    version: int
+    reason: Literal[1, 2, 3, 4]
+
+
+@dataclass
+class LoggedLeaf:
+    log: Hash
+    index: int
+    leaf: Annotated[bytes, Range(80, 80)]
+    opening: Opening
+
+
+@dataclass
+class IncludedLeaf:
+    logged: LoggedLeaf
+    path: Proof
+
+
+@dataclass
+class ProvenItem:
+    place: int
+    salt: Hash
+    item: Item
+    path: Proof
+
+
+@dataclass
+class OriginProof:
+    consortium: Hash
+    included: IncludedLeaf
+    note: str
+    item: ProvenItem | None
+
+
+@dataclass
+class Fetch(Share):
+    uuid: Id
+    hub: Id

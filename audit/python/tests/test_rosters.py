@@ -29,7 +29,7 @@ def chain_of(consortium, versions):
     files = {f"roster/{v:08}.{n}": file for v, twins in enumerate(versions) for n, file in enumerate(twins)}
     manifest = SimpleNamespace(consortium=consortium, created=TIME)
     findings = Findings()
-    chain = Chain(SimpleNamespace(manifest=manifest, below=lambda _: files, need=files.get), findings)
+    chain = Chain.of_bundle(SimpleNamespace(manifest=manifest, below=lambda _: files, need=files.get), findings)
     return chain, [finding.what for finding in findings.items]
 
 
