@@ -122,6 +122,18 @@ pub(crate) struct Anchoring {
     pub(crate) confirmed_by: Vec<String>,
 }
 
+/// `cresset list`.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct List {
+    pub(crate) objects: Vec<Listed>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Listed {
+    pub(crate) uuid: String,
+    pub(crate) version: u64,
+}
+
 /// `cresset search`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Found {

@@ -33,11 +33,24 @@ pub(crate) struct Replay {
 /// Replays bundles against a consortium id, and demands one confirmation by another Member State for everything up to
 /// `until`, if given: with fewer than four hubs no majority of the others can be had.
 pub(crate) fn replay(programs: &Programs, bundles: &[PathBuf], consortium: &str, until: Option<u64>) -> Result<Replay> {
+    match until {
+        Some(until) => {
+            replay_with(programs, bundles, consortium, &["--confirmed-by", "any", "--until", &until.to_string()])
+        }
+        None => replay_with(programs, bundles, consortium, &[]),
+    }
+}
+
+/// Replays bundles with options that both verifiers know.
+pub(crate) fn replay_with(
+    programs: &Programs,
+    bundles: &[PathBuf],
+    consortium: &str,
+    options: &[&str],
+) -> Result<Replay> {
     let mut arguments: Vec<OsString> = bundles.iter().map(Into::into).collect();
     arguments.extend(["--json", "--consortium", consortium].map(Into::into));
-    if let Some(until) = until {
-        arguments.extend(["--confirmed-by", "any", "--until", &until.to_string()].map(Into::into));
-    }
+    arguments.extend(options.iter().map(Into::into));
     let mut command = programs.command("cresset-audit");
     let output = output(command.arg("replay").args(&arguments)).context("cannot run cresset-audit")?;
     let code = output.status.code().unwrap_or(-1);
@@ -75,6 +88,14 @@ pub(crate) fn ask(programs: &Programs, bundles: &[PathBuf], consortium: &str, qu
         bail!("cresset-audit ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Some columns of each row of an answer in JSON, joined by spaces.
+pub(crate) fn rows(answer: &str, columns: &[&str]) -> Result<Vec<String>> {
+    let answer: Value = serde_json::from_str(answer).context("the auditor's answer is no JSON")?;
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let row = |row: &Value| Vec::from_iter(columns.iter().map(|column| text(&row[column]))).join(" ");
+    Ok(answer["rows"].as_array().with_context(|| format!("the auditor answers {answer}"))?.iter().map(row).collect())
 }
 
 /// Where the tests provide the Python verifier, it must come to the same verdict.

@@ -12,8 +12,9 @@ use crate::full_size;
 use crate::load;
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    attachments, desk, disk_loss, early_warning, files, first_light, fork, formats, large, members, national, policy,
-    policy_examples, renewal, restore, ring, standing, token_faults, upgrade, withdrawal,
+    attachments, desk, disk_loss, early_warning, files, first_light, fork, formats, large, matching, members, national,
+    policy, policy_examples, renewal, restore, ring, standing, token_faults, transfer_ring, transfers, upgrade,
+    withdrawal,
 };
 use crate::sim::command::{self as simulate, Simulate};
 use crate::topology::{absolute, default_directory};
@@ -195,6 +196,12 @@ enum Scenario {
     Attachments,
     /// A sample of every format and the test corpus cross two hubs; no TLP:RED part does.
     Formats,
+    /// Events cross a bridge and an air gap, redacted and with a verified origin, while files are lost and hubs killed.
+    Transfers,
+    /// Three consortia with bridges to each other: every event arrives once, then there is silence.
+    TransferRing,
+    /// Hubs learn who else has a value without showing it; absence, approval, quotas and the audit.
+    Matching,
     /// Three hubs are upgraded one by one while all publish, and the hubs of each frozen release go on; the audits are clean.
     Upgrade,
     /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
@@ -270,6 +277,15 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Ring, dir, keep, .. } => in_directory(dir, "ring", keep, ring::run),
         Command::Scenario { scenario: Scenario::Large, dir, keep, .. } => in_directory(dir, "large", keep, large::run),
+        Command::Scenario { scenario: Scenario::Transfers, dir, keep, seed, .. } => {
+            in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed))
+        }
+        Command::Scenario { scenario: Scenario::TransferRing, dir, keep, .. } => {
+            in_directory(dir, "transfer-ring", keep, transfer_ring::run)
+        }
+        Command::Scenario { scenario: Scenario::Matching, dir, keep, .. } => {
+            in_directory(dir, "matching", keep, matching::run)
+        }
         Command::Scenario { scenario: Scenario::Upgrade, dir, keep, from, releases, .. } => {
             in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
         }

@@ -7,7 +7,8 @@ use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 
 use crate::answers::{
-    Evidence, EvidenceItem, Exported, Found, Fsck, Leaf, Log, Peer, Peers, Published, Recovered, Shown, Status,
+    Evidence, EvidenceItem, Exported, Found, Fsck, Leaf, List, Listed, Log, Peer, Peers, Published, Recovered, Shown,
+    Status,
 };
 use crate::process::{Programs, output, run};
 use crate::token;
@@ -99,6 +100,11 @@ impl<'a> Hub<'a> {
     pub(crate) fn show(&self, uuid: &str) -> Result<Option<Shown>> {
         let output = self.run(&["--json", "show", uuid], &[0, NOT_FOUND])?;
         if output.status.success() { parse(&output).map(Some) } else { Ok(None) }
+    }
+
+    /// The newest thousand objects that the hub serves.
+    pub(crate) fn list(&self) -> Result<Vec<Listed>> {
+        Ok(self.ask::<List>(&["list", "--limit", "1000"])?.objects)
     }
 
     /// How many objects with this value the hub holds.
@@ -205,7 +211,13 @@ impl<'a> Hub<'a> {
         command
     }
 
-    fn ask<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
+    /// What a command prints for people.
+    pub(crate) fn text(&self, arguments: &[&str]) -> Result<String> {
+        Ok(String::from_utf8_lossy(&self.run(arguments, &[0])?.stdout).into_owned())
+    }
+
+    /// What a command prints with `--json`.
+    pub(crate) fn ask<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let arguments: Vec<&str> = std::iter::once("--json").chain(arguments.iter().copied()).collect();
         parse(&self.run(&arguments, &[0])?)
     }

@@ -27,6 +27,11 @@ impl Story {
         Self { print: |line| eprintln!("{line}"), ..Self::new() }
     }
 
+    /// For a part that another story tells in one step.
+    pub(crate) fn silent() -> Self {
+        Self { print: |_| (), ..Self::new() }
+    }
+
     /// Tells a step: its title, what it says while it runs, its seconds.
     pub(crate) fn step<T>(&self, title: &str, body: impl FnOnce() -> Result<T>) -> Result<T> {
         self.steps.set(self.steps.get() + 1);
@@ -41,6 +46,11 @@ impl Story {
     /// A paragraph, wrapped.
     pub(crate) fn say(&self, text: &str) {
         wrap(text, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
+    }
+
+    /// What a program printed, line by line.
+    pub(crate) fn quote(&self, output: &str) {
+        output.lines().for_each(|line| (self.print)(format!("{INDENT}| {line}").trim_end()));
     }
 
     /// Rows in columns as wide as their widest cell; the last column is wrapped under itself.

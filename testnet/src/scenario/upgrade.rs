@@ -1,6 +1,7 @@
 //! A rolling upgrade: three hubs move to the current programs one by one while all of them publish. Then the hubs that each frozen
 //! release stored go on with the current programs.
 
+mod partners;
 mod stored;
 
 use std::path::{Path, PathBuf};
@@ -87,6 +88,9 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
             stored::go_on(&story, &current, release, &directory.join(name))
         })?;
     }
+    story.step("Hubs that are not upgraded, beside a bridge and private matching", || {
+        partners::keep_working(&story, &current, &old, &directory.join("partners"))
+    })?;
     story.step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
         audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until)?;
         story.say("WITNESSED.");

@@ -1,0 +1,179 @@
+//! A running consortium among others: its partners, and the transfers of its hubs.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::answers::Shown;
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs, run};
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::{audit, founding};
+
+/// How long anything may take to cross.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
+/// The hub of a consortium that is its bridge; the first one is an ordinary member.
+pub(crate) const BRIDGE: usize = 1;
+pub(crate) const MEMBER: usize = 0;
+/// The account whose view a bridge sends.
+pub(crate) const BRIDGE_ACCOUNT: &str = "bridge";
+/// Exit code of `cresset-audit`: everything verifies, but other hubs have not confirmed the newest leaves yet.
+const SIGNED_ONLY: i32 = 10;
+
+pub(crate) struct Consortium<'a> {
+    /// What its partners call it.
+    pub(crate) name: &'static str,
+    pub(crate) id: String,
+    pub(crate) network: Network<'a>,
+    /// What its officers and its auditor run.
+    pub(crate) programs: &'a Programs,
+    topology: &'a Topology,
+    version: u64,
+}
+
+/// Lays out a consortium with a single officer in a folder of its own.
+pub(crate) fn lay_out(directory: &Path, name: &str, countries: &[&str]) -> Result<Topology> {
+    Topology::of_countries(&directory.join(name), countries, 1)
+}
+
+impl<'a> Consortium<'a> {
+    /// Founds it and starts its hubs.
+    pub(crate) fn start(name: &'static str, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
+        let id = founding::found(&Story::silent(), programs, topology, None)?.consortium;
+        let mut network = Network::start(programs, topology, Lifetime::Story)?;
+        network.wait_until_connected()?;
+        Ok(Self { name, id, network, programs, topology, version: 1 })
+    }
+
+    pub(crate) fn hub(&self, n: usize) -> Hub<'a> {
+        self.network.hub(n)
+    }
+
+    /// The file of the roster in force.
+    pub(crate) fn roster(&self) -> PathBuf {
+        founding::roster_file(self.topology, self.version)
+    }
+
+    /// Gives all hubs a roster with these options of `cresset-pki roster next`.
+    pub(crate) fn change_roster(&mut self, options: &[String]) -> Result<()> {
+        self.version += 1;
+        let options = Vec::from_iter(options.iter().map(String::as_str));
+        let chain = founding::change_roster(self.programs, self.topology, &self.id, self.version, &options)?;
+        self.network.hubs().try_for_each(|hub| hub.import_roster(&chain))
+    }
+
+    /// The options that list a partner, with one of the own hubs for it.
+    pub(crate) fn partner(&self, (name, id): (&str, &str), hub: usize, ceiling: &str) -> Result<Vec<String>> {
+        let agreement = self.topology.root.join(format!("agreement-{name}.txt"));
+        std::fs::write(&agreement, format!("The agreement of {} with {name}.\n", self.name))?;
+        let until = jiff::Zoned::now().date().checked_add(jiff::Span::new().years(1))?;
+        let settings = [
+            ("partner", id.to_owned()),
+            ("partner-hub", self.hub(hub).site.country.clone()),
+            ("agreement", agreement.display().to_string()),
+            ("ceiling", ceiling.to_owned()),
+            ("until", until.to_string()),
+        ];
+        Ok(settings.map(|(option, value)| format!("--{option}={name}={value}")).into())
+    }
+
+    /// Makes the hub [`BRIDGE`] the bridge to these partners, for TLP:GREEN. It sends nothing yet.
+    pub(crate) fn appoint_bridge(&mut self, partners: &[(&str, &str)]) -> Result<()> {
+        let mut options = vec![format!("--roles={}=bridge", self.hub(BRIDGE).site.country)];
+        for partner in partners {
+            options.extend(self.partner(*partner, BRIDGE, "green")?);
+        }
+        self.change_roster(&options)?;
+        add_account(self.hub(BRIDGE), BRIDGE_ACCOUNT, "--kind organisation")
+    }
+
+    /// Restarts a hub, so that it reads its configuration.
+    pub(crate) fn reconfigure(&mut self, n: usize) -> Result<()> {
+        self.network.stop(n)?;
+        self.network.restart(n)?;
+        self.network.wait_until_connected()
+    }
+
+    /// Waits until a hub serves an object.
+    pub(crate) fn arrives(&mut self, n: usize, uuid: &str) -> Result<Shown> {
+        self.network.wait(n, &format!("object {uuid}"), DEADLINE, |hub| hub.show(uuid))
+    }
+
+    /// Waits until no hub serves an object.
+    pub(crate) fn drops(&mut self, uuid: &str) -> Result<()> {
+        self.network.running().into_iter().try_for_each(|n| {
+            let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
+            self.network.wait(n, &format!("the withdrawal of {uuid}"), DEADLINE, is_gone)
+        })
+    }
+
+    /// Exports the bundles of all hubs into a new folder.
+    pub(crate) fn export(&mut self, folder: &str) -> Result<Vec<PathBuf>> {
+        self.network.wait_until_equal()?;
+        let directory = self.topology.root.join(folder);
+        std::fs::create_dir(&directory)?;
+        let export = |hub: Hub<'_>| {
+            let bundle = directory.join(hub.site.country.to_lowercase());
+            hub.export(&bundle).map(|_| bundle)
+        };
+        self.network.hubs().map(export).collect()
+    }
+
+    /// Replays bundles with these options. Heartbeats confirm logs once a minute, and nothing here waits for them.
+    pub(crate) fn verify(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::Replay> {
+        let replay = audit::replay_with(self.programs, bundles, &self.id, options)?;
+        let (name, verdict) = (self.name, &replay.verdict);
+        ensure!([0, SIGNED_ONLY].contains(&replay.code), "the bundles of {name} are {verdict}:{}", replay.findings());
+        Ok(replay)
+    }
+}
+
+/// Adds an account that only reads, with these options of `cresset account add`.
+pub(crate) fn add_account(hub: Hub<'_>, name: &str, options: &str) -> Result<()> {
+    let arguments = ["account", "add", name, "--organisation", "National CERT"];
+    hub.run(&Vec::from_iter(arguments.into_iter().chain(options.split(' '))), &[0]).map(drop)
+}
+
+/// Configures a new directory as the one that a hub imports from; gives the file of its key.
+pub(crate) fn receive_from(hub: Hub<'_>, partner: &str, directory: &Path) -> Result<PathBuf> {
+    std::fs::create_dir_all(directory)?;
+    let key = hub.site.directory.join("transfer.key");
+    run(hub.command(&["transfer", "key", "--out"]).arg(&key), &[0])?;
+    hub.site.append_config(&format!("[[transfer_in]]\npartner = {partner:?}\ndirectory = {directory:?}"))?;
+    Ok(key)
+}
+
+/// Configures a transfer of what an account may read.
+pub(crate) fn send_to(hub: Hub<'_>, name: &str, account: &str, key: &Path, directory: &Path) -> Result<()> {
+    std::fs::create_dir_all(directory)?;
+    hub.site.append_config(&format!(
+        "[[transfer_out]]\nname = {name:?}\naccount = {account:?}\nkey_file = {key:?}\ndirectory = {directory:?}"
+    ))
+}
+
+/// Configures one direction between two bridges. They share its directory, so nothing has to move the files.
+pub(crate) fn link(from: &Consortium<'_>, to: &Consortium<'_>) -> Result<()> {
+    let directory = to.topology.root.join(format!("from-{}", from.name));
+    let key = receive_from(to.hub(BRIDGE), from.name, &directory)?;
+    send_to(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)
+}
+
+/// What `cresset transfer status` says of the import from a partner.
+pub(crate) fn incoming(hub: Hub<'_>, partner: &str) -> Result<Value> {
+    transfer(hub, "incoming", partner)
+}
+
+/// What it says of an outgoing transfer.
+pub(crate) fn outgoing(hub: Hub<'_>, name: &str) -> Result<Value> {
+    transfer(hub, "outgoing", name)
+}
+
+fn transfer(hub: Hub<'_>, direction: &str, name: &str) -> Result<Value> {
+    let status: Value = hub.ask(&["transfer", "status"])?;
+    let found = status[direction].as_array().into_iter().flatten().find(|one| one["target"]["name"] == name);
+    found.cloned().with_context(|| format!("{} has no {direction} transfer `{name}`", hub.site.name))
+}

@@ -1,0 +1,98 @@
+//! Private matching through the command line.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::consortium::Consortium;
+use crate::hub::{Hub, NOT_FOUND, PENDING};
+use crate::network::Network;
+
+const DEADLINE: Duration = Duration::from_secs(90);
+
+/// An own query with its results.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Query {
+    pub(crate) id: String,
+    pub(crate) verdict: String,
+    pub(crate) values: Vec<Asked>,
+    pub(crate) hubs: Vec<Holder>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Asked {
+    pub(crate) value: String,
+    pub(crate) verdict: String,
+    pub(crate) hubs: Vec<Name>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Holder {
+    pub(crate) hub: Name,
+    pub(crate) state: String,
+    pub(crate) matches: usize,
+    pub(crate) cause: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Name {
+    pub(crate) country: String,
+}
+
+impl Query {
+    /// Checks the verdict, and what each hub has said, as in `EE refused quota, LU no-match`.
+    pub(crate) fn expect(self, verdict: &str, hubs: &str) -> Result<Self> {
+        let said = |holder: &Holder| {
+            let words = [&holder.hub.country, &holder.state].into_iter().chain(&holder.cause);
+            Vec::from_iter(words.map(String::as_str)).join(" ")
+        };
+        let mut said = Vec::from_iter(self.hubs.iter().map(said));
+        said.sort();
+        let said = said.join(", ");
+        ensure!(self.verdict == verdict && said == hubs, "it is {} ({said}), not {verdict} ({hubs})", self.verdict);
+        Ok(self)
+    }
+}
+
+/// Gives the first `count` hubs the role `matching`.
+pub(crate) fn give_roles(consortium: &mut Consortium<'_>, count: usize) -> Result<()> {
+    let hubs = consortium.network.hubs().take(count);
+    consortium.change_roster(&Vec::from_iter(hubs.map(|hub| format!("--roles={}=matching", hub.site.country))))
+}
+
+/// Writes values into a file, and publishes that for matching alone; gives the object's UUID.
+pub(crate) fn hold(hub: Hub<'_>, file: &Path, values: &[String]) -> Result<String> {
+    std::fs::write(file, values.join("\n"))?;
+    let published = hub.publish(file, &["--format", "list", "--label", "amber+strict", "--matchable"])?;
+    Ok(published.objects.into_iter().next().context("nothing was published")?.uuid)
+}
+
+/// Replaces a holder's offer, and waits until the asker has it; gives the number of its values.
+pub(crate) fn refresh(network: &mut Network<'_>, holder: usize, asker: usize) -> Result<u64> {
+    let offer: Value = network.hub(holder).ask(&["match", "refresh"])?;
+    let country = network.hub(holder).site.country.as_str();
+    network.wait(asker, &format!("the offer of {country}"), DEADLINE, |hub| {
+        let list: Value = hub.ask(&["match", "list"])?;
+        let peer = list["hubs"].as_array().into_iter().flatten().find(|peer| peer["hub"]["country"] == country);
+        Ok((peer.and_then(|peer| peer["offer"]["at"].as_u64()) >= offer["at"].as_u64()).then_some(()))
+    })?;
+    offer["values"].as_u64().context("the offer has no number of values")
+}
+
+/// Runs `cresset match ask` or `show`, whose exit code must tell the verdict.
+pub(crate) fn query(hub: Hub<'_>, arguments: &[&str]) -> Result<Query> {
+    let output = hub.run(&[&["--json", "match"], arguments].concat(), &[0, PENDING, NOT_FOUND])?;
+    let query: Query = serde_json::from_slice(&output.stdout).with_context(|| {
+        format!("no query: {}", String::from_utf8_lossy(&[output.stdout.clone(), output.stderr].concat()))
+    })?;
+    let told = match output.status.code() {
+        Some(0) => "match",
+        Some(NOT_FOUND) => "no-match",
+        _ => "unknown",
+    };
+    ensure!(query.verdict == told, "the verdict is {}, and the exit code says {told}", query.verdict);
+    Ok(query)
+}

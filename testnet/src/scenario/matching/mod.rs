@@ -1,0 +1,260 @@
+//! Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.
+
+mod indicators;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use self::indicators::Indicator;
+use crate::consortium::{self, Consortium, DEADLINE};
+use crate::eventually::eventually;
+use crate::hub::{Hub, NOT_FOUND};
+use crate::matching::{self, Query};
+use crate::process::{Programs, run as run_program};
+use crate::story::Story;
+use crate::{audit, withdrawal};
+
+const AUSTRIA: usize = 0;
+const LUXEMBOURG: usize = 1;
+const ESTONIA: usize = 2;
+const FRANCE: usize = 3;
+/// Each holder, and the step at which it has indicators. Some are at both, and some at neither.
+const HOLDERS: [(usize, usize); 2] = [(LUXEMBOURG, 2), (ESTONIA, 3)];
+const REASON: &str = "case Nightjar";
+const WAIT: &str = "--wait=90s";
+/// Estonia holds the first in an object of its own, and nobody the second.
+const HELD: &str = "quiet-relay.example.org";
+const UNHELD: &str = "unheard-of.example.org";
+
+struct Scene<'a> {
+    story: &'a Story,
+    /// For the lists of values, which must not lie in a hub's folder.
+    directory: &'a Path,
+    hubs: Consortium<'a>,
+    indicators: Vec<Indicator>,
+}
+
+/// Runs the scenario in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = consortium::lay_out(directory, "hubs", &["AT", "LU", "EE", "FR"])?;
+    let story = Story::new();
+    println!("Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.");
+    let hubs = story.step("Found a consortium", || Consortium::start("hubs", &programs, &topology))?;
+    let mut scene = Scene { story: &story, directory, hubs, indicators: indicators::collect()? };
+    let object = story.step("Two hubs consent, and offer values", || scene.offer())?;
+    let query = story.step("The results equal a plain intersection", || scene.intersect())?;
+    story.step("The holders have no asked value", || scene.search_holders(&query))?;
+    story.step("Austria reveals a value", || scene.reveal(&object))?;
+    story.step("A withdrawn value stops matching", || scene.withdraw(&object))?;
+    story.step("Estonia is away, and then approves each query", || scene.approve())?;
+    story.step("A quota outlasts a crash", || scene.exhaust_quota())?;
+    story.step("The auditor sees who asked whom, and no value", || scene.audit(&query))?;
+    scene.hubs.network.stop_all()
+}
+
+impl Scene<'_> {
+    fn ask(&self, asker: usize, arguments: &[&str]) -> Result<Query> {
+        matching::query(self.hubs.hub(asker), &[&["ask"], arguments].concat())
+    }
+
+    fn held_by(&self, step: usize) -> impl Iterator<Item = &Indicator> {
+        self.indicators.iter().step_by(step)
+    }
+
+    /// Gives the UUID of the object with [`HELD`].
+    fn offer(&mut self) -> Result<String> {
+        matching::give_roles(&mut self.hubs, FRANCE)?;
+        self.hubs.hub(LUXEMBOURG).site.append_config("[matching]\nper_day_for = { EE = 16 }")?;
+        self.hubs.hub(ESTONIA).site.append_config("[matching]")?;
+        let object = matching::hold(self.hubs.hub(ESTONIA), &self.directory.join("port.txt"), &[HELD.to_owned()])?;
+        for (way, (holder, step)) in HOLDERS.into_iter().enumerate() {
+            let (hub, values) = (self.hubs.hub(holder), Vec::from_iter(self.held_by(step).map(|it| it.spelt(way))));
+            matching::hold(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
+            self.hubs.reconfigure(holder)?;
+            let offered = matching::refresh(&mut self.hubs.network, holder, AUSTRIA)?;
+            let (name, count) = (&hub.site.name, values.len());
+            self.story.say(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
+        }
+        let refused = self.hubs.hub(FRANCE).command(&["match", "ask", HELD]).output()?;
+        let said = String::from_utf8_lossy(&refused.stderr);
+        ensure!(!refused.status.success() && said.contains("roster role"), "France can ask: {said}");
+        Ok(object)
+    }
+
+    fn intersect(&self) -> Result<Query> {
+        let file = self.directory.join("asked.txt");
+        // Not in step with the holders, so that each spelling meets each other one.
+        let asked = Vec::from_iter(self.indicators.iter().enumerate().map(|(n, it)| it.spelt(n / 6)));
+        std::fs::write(&file, asked.join("\n"))?;
+        let query = self.ask(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
+        let query = query.expect("match", "EE match, LU match")?;
+        ensure!(query.values.len() == asked.len(), "{} values became {}", asked.len(), query.values.len());
+
+        let held = HOLDERS.map(|(holder, step)| {
+            let values = self.held_by(step).flat_map(|it| it.host().into_iter().chain([it.plain.as_str()]));
+            (self.hubs.hub(holder).site.country.as_str(), BTreeSet::from_iter(values))
+        });
+        for ((indicator, spelling), result) in self.indicators.iter().zip(&asked).zip(&query.values) {
+            let has_it = held.iter().filter(|(_, values)| values.contains(indicator.plain.as_str()));
+            let expected = BTreeSet::from_iter(has_it.map(|(country, _)| *country));
+            let found = BTreeSet::from_iter(result.hubs.iter().map(|hub| hub.country.as_str()));
+            let verdict = if expected.is_empty() { "no-match" } else { "match" };
+            ensure!(found == expected && result.verdict == verdict, "`{spelling}` is at {expected:?}: {result:?}");
+        }
+        let nowhere = query.values.iter().filter(|value| value.hubs.is_empty()).count();
+        let counts = Vec::from_iter(query.hubs.iter().map(|it| format!("{} at {}", it.matches, it.hub.country)));
+        let (count, counts) = (asked.len(), counts.join(", "));
+        self.story.say(&format!("Of {count} values in three spellings: {counts}, and {nowhere} at neither."));
+        Ok(query)
+    }
+
+    fn search_holders(&self, query: &Query) -> Result<()> {
+        let needles = self.directory.join("needles.txt");
+        let spellings = self.indicators.iter().flat_map(|it| [0, 1, 2].map(|way| it.spelt(way)));
+        std::fs::write(&needles, Vec::from_iter(spellings.chain([REASON.to_owned()])).join("\n"))?;
+        let files_with_any = |path: &Path| -> Result<String> {
+            let mut grep = Command::new("grep");
+            // A running hub replaces files, which grep reports with 2.
+            let found = run_program(grep.env("LC_ALL", "C").args(["-rlsFf"]).arg(&needles).arg(path), &[0, 1, 2])?;
+            Ok(String::from_utf8_lossy(&found.stdout).into_owned())
+        };
+        ensure!(!files_with_any(&self.directory.join("asked.txt"))?.is_empty(), "the search finds nothing at all");
+
+        let unheld = query.values.iter().find(|value| value.hubs.is_empty()).context("every value is held")?;
+        ensure!(places_of(self.hubs.hub(AUSTRIA), &unheld.value)? > 0, "`subject find` misses the asker's own query");
+        let mut elements = BTreeSet::new();
+        for hub in self.hubs.network.hubs().skip(1) {
+            let (name, files) = (&hub.site.name, files_with_any(&hub.site.directory)?);
+            ensure!(files.is_empty(), "{name} has an asked value in {files}");
+            ensure!(places_of(hub, &unheld.value)? == 0, "`subject find` finds an asked value at {name}");
+            // The query as the hub decrypts it.
+            let stored = hub.show(&query.id)?.map(|shown| shown.native);
+            ensure!(stored.is_some() == (hub.site.country != "FR"), "{name} has the query: {}", stored.is_some());
+            let Some(stored) = stored else { continue };
+            let known = self.directory.join(format!("known-{}.txt", hub.site.country));
+            std::fs::write(&known, stored.to_string() + &hub.text(&["match", "list"])?)?;
+            ensure!(files_with_any(&known)?.is_empty(), "{name} can read an asked value: {}", known.display());
+            elements.extend(stored["elements"].as_array().into_iter().flatten().map(Value::to_string));
+        }
+        ensure!(elements.len() == 1_024, "the query has {} different elements", elements.len());
+        self.story.say(
+            "No spelling of any value, and not the reason, is in a file or the service log of another hub. The query that the \
+             holders decrypt has 1,024 blinded elements, and France did not get it.",
+        );
+        Ok(())
+    }
+
+    fn reveal(&mut self, object: &str) -> Result<()> {
+        let query = self.ask(AUSTRIA, &["QUIET-relay[.]example.org", UNHELD, WAIT])?;
+        let query = query.expect("match", "EE match, LU no-match")?;
+        let (austria, estonia) = (self.hubs.hub(AUSTRIA), self.hubs.hub(ESTONIA));
+        self.story.quote(&austria.text(&["match", "show", &query.id])?);
+        ensure!(!estonia.text(&["match", "list"])?.contains(HELD), "Estonia sees the value before it is revealed");
+        austria.run(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
+        self.hubs.network.wait(ESTONIA, "the revealed value", DEADLINE, |hub| {
+            let list: Value = hub.ask(&["match", "list"])?;
+            let (revealed, holding) = (&list["revealed"][0], &list["revealed"][0]["holding"]);
+            let is_shown = holding["value"] == HELD && holding["objects"][0]["uuid"] == object;
+            ensure!(is_shown && revealed["from"]["country"] == "AT", "its inbox has {revealed}");
+            Ok(Some(()))
+        })?;
+        self.story.quote(&estonia.text(&["match", "list"])?);
+        self.hubs.network.wait_until_equal()?;
+        ensure!(places_of(estonia, UNHELD)? == 0, "Estonia has the other value too");
+        ensure!(places_of(self.hubs.hub(LUXEMBOURG), HELD)? == 0, "Luxembourg has the revealed value");
+        Ok(())
+    }
+
+    fn withdraw(&mut self, object: &str) -> Result<()> {
+        withdrawal::withdraw(self.hubs.hub(ESTONIA), object, "error", "a false positive")?;
+        matching::refresh(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
+        self.ask(AUSTRIA, &[HELD, WAIT])?.expect("no-match", "EE no-match, LU no-match")?;
+        self.story.say("After `cresset match refresh`, no hub has it, although Estonia keeps what Austria revealed.");
+        Ok(())
+    }
+
+    fn approve(&mut self) -> Result<()> {
+        let (austria, estonia) = (self.hubs.hub(AUSTRIA), self.hubs.hub(ESTONIA));
+        // A value of Estonia alone.
+        let value = self.indicators[3].plain.clone();
+        let later = |query: &Query| matching::query(austria, &["show", &query.id, WAIT]);
+        self.hubs.network.stop(ESTONIA)?;
+        let query = self.ask(AUSTRIA, &[&value, "--wait=0"])?;
+        eventually("Luxembourg's answer", DEADLINE, || {
+            matching::query(austria, &["show", &query.id])?.expect("unknown", "EE waiting, LU no-match").map(Some)
+        })?;
+        self.hubs.network.restart(ESTONIA)?;
+        later(&query)?.expect("match", "EE match, LU no-match")?;
+        self.story.say("While Estonia is stopped the result is unknown; it answers when it returns.");
+
+        estonia.site.append_config("answer = \"ask\"")?;
+        self.hubs.reconfigure(ESTONIA)?;
+        matching::refresh(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
+        for (decision, verdict, said) in
+            [("approve", "match", "EE match"), ("refuse", "unknown", "EE refused declined")]
+        {
+            let query = self.ask(AUSTRIA, &[&value, "--to=EE", "--wait=0"])?;
+            self.hubs.network.wait(ESTONIA, "the query", DEADLINE, |hub| {
+                let first = hub.ask::<Value>(&["match", "list"])?["received"][0].clone();
+                Ok((first["id"] == query.id && first["state"] == "waiting").then_some(()))
+            })?;
+            matching::query(austria, &["show", &query.id])?.expect("unknown", "EE waiting")?;
+            self.story.quote(&estonia.text(&["match", decision, &query.id])?);
+            later(&query)?.expect(verdict, said)?;
+        }
+        Ok(())
+    }
+
+    fn exhaust_quota(&mut self) -> Result<()> {
+        // Quotas begin anew at midnight.
+        const MARGIN: Duration = Duration::from_secs(120);
+        eventually("the next day", 2 * MARGIN, || {
+            let now = jiff::Timestamp::now().as_second().unsigned_abs();
+            Ok((86_400 - now % 86_400 > MARGIN.as_secs()).then_some(()))
+        })?;
+        let value = self.indicators[0].plain.clone();
+        let question = [value.as_str(), "--to=LU", WAIT];
+        self.ask(ESTONIA, &question)?.expect("match", "LU match")?;
+        self.ask(ESTONIA, &question)?.expect("unknown", "LU refused quota")?;
+        self.hubs.network.kill(LUXEMBOURG)?;
+        self.hubs.network.restart(LUXEMBOURG)?;
+        self.ask(ESTONIA, &question)?.expect("unknown", "LU refused quota")?;
+        self.ask(AUSTRIA, &question)?.expect("match", "LU match")?;
+        self.story
+            .say("Luxembourg answers Estonia once, and refuses before and after `kill -9`. It still answers Austria.");
+        Ok(())
+    }
+
+    fn audit(&mut self, query: &Query) -> Result<()> {
+        let bundles = self.hubs.export("bundles")?;
+        let verdict = self.hubs.verify(&bundles, &[])?.verdict;
+        let ask = |question: &[&str]| audit::ask(self.hubs.programs, &bundles, &self.hubs.id, question);
+        let listed = ask(&["matches", "--json"])?;
+        let queries = audit::rows(&listed, &["message", "asker", "holder", "size", "object"])?;
+        for holder in ["LU", "EE"] {
+            ensure!(queries.contains(&format!("query AT {holder} 1024 {}", query.id)), "it lists {queries:?}");
+        }
+        let messages = audit::rows(&listed, &["message", "asker", "holder"])?;
+        let count = |message: &str| messages.iter().filter(|listed| *listed == message).count();
+        let counts = ["query EE LU", "answer EE LU", "refusal EE LU", "refusal AT EE"].map(count);
+        ensure!(counts == [3, 1, 2, 1], "it lists {messages:?}");
+        let mut values = self.indicators.iter().map(|it| it.plain.as_str()).chain([HELD, UNHELD, REASON]);
+        ensure!(!values.any(|value| listed.contains(value)), "the auditor sees a value");
+        self.story.quote(&ask(&["matches", "--daily"])?);
+        self.story.say(&format!("The bundles are {verdict}."));
+        Ok(())
+    }
+}
+
+/// In how many objects and queues a hub finds a value when it looks through all that it can decrypt.
+fn places_of(hub: Hub<'_>, value: &str) -> Result<usize> {
+    let output = hub.run(&["--json", "subject", "find", value], &[0, NOT_FOUND])?;
+    let report: Value = serde_json::from_slice(&output.stdout)?;
+    ["objects", "items"].iter().map(|list| report[list].as_array().map(Vec::len).context("no such list")).sum()
+}

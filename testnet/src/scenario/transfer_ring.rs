@@ -1,0 +1,106 @@
+//! Three consortia, each with a bridge to both others: every object has two ways to each, and could circle for ever.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use crate::consortium::{self, BRIDGE, Consortium, DEADLINE, MEMBER};
+use crate::eventually::eventually;
+use crate::process::Programs;
+use crate::story::Story;
+use crate::{fixture, withdrawal};
+
+const SIDES: [(&str, [&str; 2]); 3] = [("west", ["AT", "LU"]), ("north", ["FI", "SE"]), ("south", ["ES", "PT"])];
+/// A bridge writes a file within five seconds of a change.
+const SILENCE: Duration = Duration::from_secs(6);
+
+/// Runs the scenario in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let lay_out = |(name, countries): &(&str, [&str; 2])| consortium::lay_out(directory, name, countries);
+    let topologies = SIDES.iter().map(lay_out).collect::<Result<Vec<_>>>()?;
+    let story = Story::new();
+    println!("Three consortia in a ring of bridges, with a transfer in each direction.");
+    let mut sides = story.step("Found three consortia", || {
+        let start = |((name, _), topology)| Consortium::start(name, &programs, topology);
+        SIDES.into_iter().zip(&topologies).map(start).collect::<Result<Vec<_>>>()
+    })?;
+    story.step("Each lists the others, and sends to both", || connect(&mut sides))?;
+
+    let uuids = story.step("Each publishes an event", || {
+        let mut uuids = Vec::new();
+        for side in &sides {
+            let (uuid, file) = fixture::write_small(directory, side.name)?;
+            side.hub(MEMBER).publish(&file, &[])?;
+            uuids.push(uuid);
+        }
+        for side in &mut sides {
+            uuids.iter().try_for_each(|uuid| side.arrives(MEMBER, uuid).map(drop))?;
+        }
+        falls_silent(&story, &sides, &uuids, None)?;
+        Ok(uuids)
+    })?;
+    story.step("The west withdraws its event", || {
+        withdrawal::withdraw(sides[0].hub(MEMBER), &uuids[0], "error", "a false positive")?;
+        sides.iter_mut().try_for_each(|side| side.drops(&uuids[0]))?;
+        falls_silent(&story, &sides, &uuids[1..], Some(sides[0].name))
+    })?;
+    sides.iter_mut().try_for_each(|side| side.network.stop_all())
+}
+
+fn connect(sides: &mut [Consortium<'_>]) -> Result<()> {
+    let ids = Vec::from_iter(sides.iter().map(|side| (side.name, side.id.clone())));
+    for side in sides.iter_mut() {
+        let others = ids.iter().filter(|(name, _)| *name != side.name);
+        side.appoint_bridge(&Vec::from_iter(others.map(|(name, id)| (*name, id.as_str()))))?;
+    }
+    links(sides).try_for_each(|(from, to)| consortium::link(from, to))?;
+    sides.iter_mut().try_for_each(|side| side.reconfigure(BRIDGE))
+}
+
+fn links<'s, 'a>(sides: &'s [Consortium<'a>]) -> impl Iterator<Item = (&'s Consortium<'a>, &'s Consortium<'a>)> {
+    sides.iter().flat_map(move |from| sides.iter().filter(move |to| to.name != from.name).map(move |to| (from, to)))
+}
+
+/// Each link has carried its sender's own event and withdrawal and nothing else, then nothing happens, and each hub has one copy.
+fn falls_silent(story: &Story, sides: &[Consortium<'_>], uuids: &[String], withdrew: Option<&str>) -> Result<()> {
+    let last_files = || {
+        let last_file = |(from, to): (&Consortium<'_>, &Consortium<'_>)| {
+            let sent = consortium::outgoing(from.hub(BRIDGE), to.name)?;
+            let arrived = consortium::incoming(to.hub(BRIDGE), from.name)?;
+            let (withdrawals, totals) = (u64::from(withdrew == Some(from.name)), &arrived["totals"]);
+            let counts =
+                json!([sent["sent"], sent["withdrawn"], totals["objects"], totals["withdrawals"], totals["skipped"]]);
+            let is_done =
+                counts == json!([1, withdrawals, 1, withdrawals, 0]) && sent["last_file"] == arrived["last_file"];
+            ensure!(is_done, "{} has sent {sent}, and {} has imported {arrived}", from.name, to.name);
+            Ok(sent["last_file"].clone())
+        };
+        links(sides).map(last_file).collect::<Result<Vec<Value>>>()
+    };
+    let before = eventually("all links to be done", DEADLINE, || last_files().map(Some))?;
+    std::thread::sleep(SILENCE);
+    ensure!(last_files()? == before, "the bridges go on writing files");
+
+    let mut expected = uuids.to_vec();
+    expected.sort();
+    for hub in sides.iter().flat_map(|side| side.network.hubs()) {
+        let mut listed = Vec::from_iter(hub.list()?.into_iter().map(|object| object.uuid));
+        listed.sort();
+        ensure!(listed == expected, "{} lists {listed:?}, and not {expected:?}", hub.site.name);
+        for uuid in uuids {
+            let value = hub.show(uuid)?.map(|shown| shown.native["Event"]["Attribute"][0]["value"].clone());
+            let copies = hub.search(value.as_ref().and_then(Value::as_str).unwrap_or(uuid))?;
+            ensure!(copies == 1, "{} finds {copies} copies of {uuid}", hub.site.name);
+        }
+    }
+    story.say(&format!(
+        "Each of the six links has carried only what its sender's consortium owns, and no file follows in {} s. Every hub has \
+         each of {} events once.",
+        SILENCE.as_secs(),
+        uuids.len()
+    ));
+    Ok(())
+}

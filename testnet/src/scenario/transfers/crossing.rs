@@ -1,0 +1,234 @@
+//! Events with an attribute for each limit: how far each gets, what the auditors see, and what the files hold.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use super::{Scene, carry_until};
+use crate::answers::Found;
+use crate::consortium::{BRIDGE, Consortium, DEADLINE, MEMBER};
+use crate::eventually::eventually;
+use crate::hub::{Hub, NOT_FOUND};
+use crate::process::run;
+use crate::{audit, fixture, withdrawal};
+
+/// The attributes of each event, with the tag that limits each.
+const LAYERS: [(&str, &str); 7] = [
+    ("green", "tlp:green"),
+    ("unadmitted", r#"cresset:purpose="advertising""#),
+    ("unexported", r#"cresset:purpose="west-only""#),
+    ("amber", "tlp:amber"),
+    ("strict", "tlp:amber+strict"),
+    ("red", "tlp:red"),
+    ("victim", "tlp:green"),
+];
+const IN_BRIDGE_FILES: &str = "green unadmitted";
+const IN_THE_NORTH: &str = "green";
+const BEHIND_THE_AIR_GAP: &str = "green unadmitted unexported amber";
+
+const SENDING_BRIDGE_RULE: &str = r#"@id("west-only")
+@words("meant for the west alone")
+forbid (principal, action == Action::"export", resource) when { resource.purposes.contains("west-only") };
+"#;
+const RECEIVING_BRIDGE_RULE: &str = r#"@id("no-advertising")
+@words("the north takes nothing that was collected for advertising")
+forbid (principal, action == Action::"admit", resource) when { resource.purposes.contains("advertising") };
+"#;
+/// Without it, an account with need to know gets victims over an air gap.
+const AUSTRIAN_RULE: &str = r#"@id("no-victims-to-machines")
+@words("identifies a victim: never exported")
+forbid (principal, action == Action::"export", resource) when { resource.role == "victim" };
+"#;
+
+/// One event of Austria, and one of the bridge itself: no other hub would give it a victim.
+pub(super) struct Events {
+    member: Event,
+    bridge: Event,
+}
+
+struct Event {
+    uuid: String,
+    /// Its owner's country.
+    owner: String,
+}
+
+impl Event {
+    fn value(&self, layer: &str) -> String {
+        format!("{layer}-of-{}.canary.example.org", self.owner.to_lowercase())
+    }
+
+    /// The layers whose values are in a text.
+    fn layers_in(&self, text: &str) -> String {
+        let layers = LAYERS.iter().map(|(layer, _)| *layer);
+        Vec::from_iter(layers.filter(|layer| text.contains(&self.value(layer)))).join(" ")
+    }
+
+    /// The layers that a hub shows its operator. Searches must agree.
+    fn layers_at(&self, hub: Hub<'_>) -> Result<String> {
+        let mut answers = Vec::new();
+        for command in [&["show", &self.uuid][..], &["list"], &["held"], &["review", "list"]] {
+            answers.extend(hub.run(&[&["--json"], command].concat(), &[0, NOT_FOUND])?.stdout);
+        }
+        let shown = self.layers_in(&String::from_utf8_lossy(&answers));
+        let values = LAYERS.map(|(layer, _)| self.value(layer));
+        let search = Vec::from_iter(["--json", "search"].into_iter().chain(values.iter().map(String::as_str)));
+        let found: Found = serde_json::from_slice(&hub.run(&search, &[0, NOT_FOUND])?.stdout)?;
+        let hits = LAYERS.iter().zip(&found.values).filter(|(_, value)| !value.objects.is_empty());
+        let found = Vec::from_iter(hits.map(|((layer, _), _)| *layer)).join(" ");
+        ensure!(found == shown, "{} shows `{shown}`, and finds `{found}`", hub.site.name);
+        Ok(shown)
+    }
+}
+
+impl Scene<'_> {
+    pub(super) fn cross(&mut self) -> Result<Events> {
+        let (austria, luxembourg) = (self.west.hub(MEMBER), self.west.hub(BRIDGE));
+        let rules = [
+            (austria, AUSTRIAN_RULE),
+            (luxembourg, SENDING_BRIDGE_RULE),
+            (self.north.hub(BRIDGE), RECEIVING_BRIDGE_RULE),
+        ];
+        for (hub, rule) in rules {
+            let file = hub.site.directory.join("national.cedar");
+            std::fs::write(&file, rule)?;
+            run(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
+        }
+        let events = Events { member: self.publish(austria, luxembourg)?, bridge: self.publish(luxembourg, austria)? };
+
+        let mut rows = vec![["event of", "at", "has"].map(str::to_owned).to_vec()];
+        for (event, owner) in [(&events.member, MEMBER), (&events.bridge, BRIDGE)] {
+            let arrives = |hub: Hub<'_>| hub.show(&event.uuid);
+            carry_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", arrives)?;
+            carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", arrives)?;
+            // The senders have the canaries, or their absence elsewhere would prove nothing.
+            let at = |sender: usize| {
+                let layers = LAYERS.iter().map(|(layer, _)| *layer);
+                Vec::from_iter(layers.filter(|layer| sender == owner || *layer != "victim")).join(" ")
+            };
+            let expected: [(&Consortium<'_>, usize, &str); 5] = [
+                (&self.west, MEMBER, &at(MEMBER)),
+                (&self.west, BRIDGE, &at(BRIDGE)),
+                (&self.north, BRIDGE, IN_THE_NORTH),
+                (&self.north, MEMBER, IN_THE_NORTH),
+                (&self.inside, MEMBER, BEHIND_THE_AIR_GAP),
+            ];
+            for (side, n, expected) in expected {
+                let place = format!("{} in {}", side.hub(n).site.country, side.name);
+                let has = eventually(&format!("the event of {} at {place}", event.owner), DEADLINE, || {
+                    let has = event.layers_at(side.hub(n))?;
+                    ensure!(has == expected, "it has `{has}`, and not `{expected}`");
+                    Ok(Some(has))
+                })?;
+                rows.push(vec![event.owner.clone(), place, has]);
+            }
+        }
+        self.story.table(&rows);
+
+        let origins = [
+            (&events.member, &self.north, "AT in west, through SE; origin verified"),
+            (&events.bridge, &self.north, "LU in west, through SE; origin verified"),
+            (&events.member, &self.inside, "AT in west, through AT; origin verified"),
+            (&events.bridge, &self.inside, "LU in west, through AT; origin verified"),
+        ];
+        for (event, side, origin) in origins {
+            let shown = side.hub(MEMBER).text(&["show", &event.uuid])?;
+            ensure!(shown.contains(origin), "`cresset show` does not say `{origin}`:\n{shown}");
+            self.story.say(&format!("`cresset show` in {}: from {origin}", side.name));
+        }
+        Ok(events)
+    }
+
+    /// Publishes an event with all layers, addressed to the other hub of the west.
+    fn publish(&self, owner: Hub<'_>, to: Hub<'_>) -> Result<Event> {
+        let (uuid, mut document) = fixture::small(&format!("layers of {}", owner.site.country));
+        let event = Event { uuid, owner: owner.site.country.clone() };
+        let attribute = |(layer, tag): (&str, &str)| {
+            let (kind, category) =
+                if layer == "victim" { ("target-machine", "Targeting data") } else { ("domain", "Network activity") };
+            let value = event.value(layer);
+            json!({
+                "uuid": fixture::uuid_of(&value), "type": kind, "category": category, "value": value,
+                "Tag": [{ "name": tag }],
+            })
+        };
+        document["Event"]["Attribute"] = LAYERS.into_iter().map(attribute).collect();
+        let file = self.directory.join(format!("event-{}.json", event.owner));
+        std::fs::write(&file, document.to_string())?;
+        owner.publish(&file, &["--to", &to.site.country])?;
+        Ok(event)
+    }
+
+    pub(super) fn withdraw(&mut self, events: &Events) -> Result<()> {
+        let uuid = &events.member.uuid;
+        withdrawal::withdraw(self.west.hub(MEMBER), uuid, "personal-data", "it names a customer")?;
+        for (spool, side) in [(&self.bridge, &mut self.north), (&self.air_gap, &mut self.inside)] {
+            let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
+            carry_until(spool, (&mut side.network, MEMBER), "the withdrawal", is_gone)?;
+            side.drops(uuid)?;
+            for hub in side.network.hubs() {
+                ensure!(events.member.layers_at(hub)?.is_empty(), "{} still has values of it", hub.site.name);
+                ensure!(hub.show(&events.bridge.uuid)?.is_some(), "{} has lost the other event", hub.site.name);
+            }
+        }
+        self.story.say("Austria withdraws its event. No hub of the north or behind the air gap shows or finds it.");
+        Ok(())
+    }
+
+    pub(super) fn audit(&mut self, events: &Events) -> Result<()> {
+        let (west, north) = (self.west.export("bundles")?, self.north.export("bundles")?);
+        self.west.verify(&west, &[])?;
+        let option = |name: &str, path: &PathBuf| format!("--partner-{name}={}", path.display());
+        let replay = self.north.verify(&north, &[&option("roster", &self.west.roster())])?;
+        let report = &replay.section("transfers")[0];
+        ensure!(report["objects_arrived"] == 2 && report["origins_verified"] == 2, "the report says {report}");
+
+        let both = Vec::from_iter(west.iter().map(|bundle| option("bundle", bundle)));
+        let both = Vec::from_iter(both.iter().map(String::as_str));
+        let report = self.north.verify(&north, &both)?.section("transfers")[0].clone();
+        ensure!(report["records_found"] == 2, "with the west's bundles, the report says {report}");
+        let ask =
+            |question: &[&str]| audit::ask(self.north.programs, &north, &self.north.id, &[question, &both].concat());
+
+        let uuid = events.member.uuid.as_str();
+        let arrived =
+            audit::rows(&ask(&["transfers", "--json"])?, &["direction", "object", "origin", "proof", "class"])?;
+        let expected = format!("arrived {uuid} AT verified personal-data");
+        ensure!(arrived.len() == 2 && arrived.contains(&expected), "`transfers` lists {arrived:?}");
+        let left = audit::ask(self.west.programs, &west, &self.west.id, &["transfers", "--json"])?;
+        let left = audit::rows(&left, &["direction", "hub", "partner", "item", "object"])?;
+        for item in ["object", "withdrawal"] {
+            ensure!(left.contains(&format!("left LU north {item} {uuid}")), "in the west, `transfers` lists {left:?}");
+        }
+        let steps = audit::rows(&ask(&["journey", uuid, "--json"])?, &["hub", "step"])?;
+        let expected = [
+            "west/AT decided",
+            "west/LU transferred",
+            "SE imported",
+            "west/AT withdrew",
+            "west/LU transferred withdrawal",
+            "SE withdrew",
+        ];
+        ensure!(expected.iter().all(|step| steps.iter().any(|shown| shown == step)), "`journey` shows {steps:?}");
+        self.story.quote(&ask(&["transfers"])?);
+        self.story.quote(&ask(&["journey", uuid])?);
+        Ok(())
+    }
+
+    pub(super) fn search_files(&self, events: &Events) -> Result<()> {
+        for (tap, expected) in [(&self.bridge_tap, IN_BRIDGE_FILES), (&self.air_gap_tap, BEHIND_THE_AIR_GAP)] {
+            let plaintexts = tap.plaintexts()?;
+            for event in [&events.member, &events.bridge] {
+                let has = event.layers_in(&plaintexts.concat());
+                ensure!(
+                    has == expected,
+                    "the files of `{}` have `{has}` of {}, not `{expected}`",
+                    tap.name,
+                    event.owner
+                );
+            }
+            self.story.say(&format!("{} decrypted files of `{}` have only: {expected}.", plaintexts.len(), tap.name));
+        }
+        Ok(())
+    }
+}

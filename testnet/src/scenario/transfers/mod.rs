@@ -1,0 +1,121 @@
+//! Two consortia with a bridge, and an isolated hub behind an air gap. The scenario is the program that moves the files.
+
+mod crossing;
+mod faults;
+mod spool;
+mod tap;
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use self::spool::Spool;
+use self::tap::Tap;
+use crate::consortium::{self, BRIDGE, BRIDGE_ACCOUNT, Consortium, DEADLINE, MEMBER};
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::preload::ShiftedClock;
+use crate::process::Programs;
+use crate::story::Story;
+
+/// The account whose view crosses the air gap. It may read TLP:AMBER, and nothing stricter.
+const ISOLATED_ACCOUNT: &str = "isolated";
+
+struct Scene<'a> {
+    story: &'a Story,
+    directory: &'a Path,
+    /// It sends: Austria over the air gap, and Luxembourg over the bridge.
+    west: Consortium<'a>,
+    north: Consortium<'a>,
+    inside: Consortium<'a>,
+    bridge: Spool,
+    air_gap: Spool,
+    bridge_tap: Tap,
+    air_gap_tap: Tap,
+}
+
+/// Runs the scenario in a new directory. The seed chooses the files that go astray.
+pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let west = consortium::lay_out(directory, "west", &["AT", "LU"])?;
+    let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
+    let inside = consortium::lay_out(directory, "inside", &["AT"])?;
+    let mut isolated = programs.clone();
+    isolated.clock = ShiftedClock::create(directory).ok();
+    let story = Story::new();
+    println!("Transfers: from the west (AT, bridge LU) to the north (FI, bridge SE), and from AT over an air gap.");
+
+    let (west, north, inside) = story.step("Found two consortia, and one of a single isolated hub", || {
+        Ok((
+            Consortium::start("west", &programs, &west)?,
+            Consortium::start("north", &programs, &north)?,
+            Consortium::start("inside", &isolated, &inside)?,
+        ))
+    })?;
+    let mut scene = Scene {
+        story: &story,
+        directory,
+        west,
+        north,
+        inside,
+        bridge: Spool::below(directory, "bridge"),
+        air_gap: Spool::below(directory, "air-gap"),
+        bridge_tap: Tap::create(directory, "bridge-tap")?,
+        air_gap_tap: Tap::create(directory, "air-gap-tap")?,
+    };
+    story.step("List the partners, and set up the transfers", || scene.connect())?;
+    let events = story.step("Two events cross, redacted by both policies", || scene.cross())?;
+    story.step("The withdrawal of one crosses", || scene.withdraw(&events))?;
+    story.step("The far auditor verifies the origin", || scene.audit(&events))?;
+    story.step("Files are lost, repeated and late, and both bridges are killed", || scene.go_astray(seed))?;
+    story.step("A damaged, a truncated and a foreign file", || scene.set_aside(isolated.clock.as_ref()))?;
+    story.step("No file has what must not cross", || scene.search_files(&events))?;
+    [scene.west, scene.north, scene.inside].iter_mut().try_for_each(|side| side.network.stop_all())
+}
+
+impl Scene<'_> {
+    fn connect(&mut self) -> Result<()> {
+        let Self { west, north, inside, .. } = self;
+        west.appoint_bridge(&[(north.name, &north.id), (self.bridge_tap.name, &self.bridge_tap.consortium())])?;
+        north.appoint_bridge(&[(west.name, &west.id)])?;
+        inside.change_roster(&inside.partner((west.name, &west.id), MEMBER, "amber+strict")?)?;
+
+        let (sender, key) =
+            (west.hub(BRIDGE), consortium::receive_from(north.hub(BRIDGE), west.name, &self.bridge.to)?);
+        consortium::send_to(sender, north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
+        self.bridge_tap.attach(sender, BRIDGE_ACCOUNT)?;
+
+        let (sender, key) =
+            (west.hub(MEMBER), consortium::receive_from(inside.hub(MEMBER), west.name, &self.air_gap.to)?);
+        consortium::add_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
+        consortium::send_to(sender, inside.name, ISOLATED_ACCOUNT, &key, &self.air_gap.from)?;
+        self.air_gap_tap.attach(sender, ISOLATED_ACCOUNT)?;
+
+        west.reconfigure(MEMBER)?;
+        west.reconfigure(BRIDGE)?;
+        north.reconfigure(BRIDGE)?;
+        inside.reconfigure(MEMBER)?;
+        self.story.say(
+            "The bridge's ceiling is TLP:GREEN; the air gap's account may read TLP:AMBER. Each transfer has a twin with \
+             the same terms, whose files the scenario can decrypt.",
+        );
+        Ok(())
+    }
+}
+
+/// Moves all files of a spool until a hub gives a value.
+fn carry_until<T>(
+    spool: &Spool,
+    (network, n): (&mut Network<'_>, usize),
+    what: &str,
+    mut look: impl FnMut(Hub<'_>) -> Result<Option<T>>,
+) -> Result<T> {
+    const PAUSE: Duration = Duration::from_millis(150);
+    network.wait(n, what, DEADLINE, |hub| {
+        spool.carry()?;
+        // Each look starts programs, which take the processors from the hubs.
+        std::thread::sleep(PAUSE);
+        look(hub)
+    })
+}

@@ -1,0 +1,67 @@
+//! The two directories of a transfer, and the files on their way between them.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use cresset_federation::is_file_name;
+
+pub(super) struct Spool {
+    /// Where the sender writes.
+    pub(super) from: PathBuf,
+    /// Where the receiver reads.
+    pub(super) to: PathBuf,
+}
+
+#[derive(Clone)]
+pub(super) struct Parcel {
+    pub(super) name: String,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl Parcel {
+    pub(super) fn number(&self) -> Result<u64> {
+        let digits = self.name.rsplit(['-', '.']).nth(1);
+        digits.and_then(|digits| digits.parse().ok()).with_context(|| format!("`{}` has no number", self.name))
+    }
+}
+
+impl Spool {
+    pub(super) fn below(directory: &Path, name: &str) -> Self {
+        Self { from: directory.join(format!("{name}-out")), to: directory.join(format!("{name}-in")) }
+    }
+
+    /// Takes the files that the sender has finished.
+    pub(super) fn collect(&self) -> Result<Vec<Parcel>> {
+        let take = |name: String| {
+            let bytes = std::fs::read(self.from.join(&name))?;
+            std::fs::remove_file(self.from.join(&name))?;
+            Ok(Parcel { name, bytes })
+        };
+        finished_in(&self.from)?.into_iter().map(take).collect()
+    }
+
+    pub(super) fn deliver(&self, parcel: &Parcel) -> Result<()> {
+        let partial = self.to.join(".arriving");
+        std::fs::write(&partial, &parcel.bytes)?;
+        Ok(std::fs::rename(partial, self.to.join(&parcel.name))?)
+    }
+
+    pub(super) fn carry(&self) -> Result<()> {
+        self.collect()?.iter().try_for_each(|parcel| self.deliver(parcel))
+    }
+
+    /// Whether the receiver has imported or set aside all that was delivered.
+    pub(super) fn is_drained(&self) -> Result<bool> {
+        Ok(finished_in(&self.to)?.is_empty())
+    }
+}
+
+/// The names of the transfer files in a directory, by number.
+pub(super) fn finished_in(directory: &Path) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        names.extend(entry?.file_name().into_string().ok().filter(|name| is_file_name(name)));
+    }
+    names.sort();
+    Ok(names)
+}

@@ -1,0 +1,52 @@
+//! A receiver whose key the scenario holds. Files are encrypted, and no hub gives its key away, so only such a twin of a transfer shows
+//! what is in them.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use cresset_crypto::{EncryptionKeyPair, random_bytes};
+use cresset_federation::{Decrypted, Receiver, ReceiverKeyPair};
+use cresset_protocol::ids::{ConsortiumId, HubId};
+
+use super::spool::finished_in;
+use crate::consortium;
+use crate::hub::Hub;
+
+pub(super) struct Tap {
+    pub(super) name: &'static str,
+    key: ReceiverKeyPair,
+    directory: PathBuf,
+}
+
+impl Tap {
+    pub(super) fn create(directory: &Path, name: &'static str) -> Result<Self> {
+        let receiver = Receiver { consortium: ConsortiumId(random_bytes()?), hub: HubId(random_bytes()?) };
+        let key = ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate()? };
+        Ok(Self { name, key, directory: directory.join(name) })
+    }
+
+    /// The id by which a roster lists it.
+    pub(super) fn consortium(&self) -> String {
+        self.key.receiver.consortium.to_string()
+    }
+
+    /// Configures a hub to send it what an account may read.
+    pub(super) fn attach(&self, sender: Hub<'_>, account: &str) -> Result<()> {
+        let key = self.directory.with_extension("key");
+        std::fs::write(&key, self.key.public().to_text())?;
+        consortium::send_to(sender, self.name, account, &key, &self.directory)
+    }
+
+    /// The plaintext of every file so far.
+    pub(super) fn plaintexts(&self) -> Result<Vec<String>> {
+        let decrypt = |name: &String| -> Result<String> {
+            let mut plaintext = Vec::new();
+            Decrypted::open(File::open(self.directory.join(name))?, &self.key)?.read_to_end(&mut plaintext)?;
+            Ok(String::from_utf8_lossy(&plaintext).into_owned())
+        };
+        let names = finished_in(&self.directory)?;
+        names.iter().map(|name| decrypt(name).with_context(|| format!("cannot decrypt `{name}`"))).collect()
+    }
+}

@@ -1,0 +1,80 @@
+//! Hubs of earlier releases in a consortium that has a bridge, and in which other hubs match values.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use crate::consortium::{self, BRIDGE, Consortium, MEMBER};
+use crate::hub::Hub;
+use crate::process::Programs;
+use crate::story::Story;
+use crate::topology::COUNTRIES;
+use crate::{fixture, matching, withdrawal};
+
+/// The hubs before this one run the current programs.
+const FIRST_OLD: usize = 2;
+const VALUE: &str = "quiet-relay.example.org";
+
+/// There is a hub for each of `old`, or a single one with the current programs.
+pub(super) fn keep_working(story: &Story, current: &Programs, old: &[Programs], directory: &Path) -> Result<()> {
+    let old = if old.is_empty() { std::slice::from_ref(current) } else { old };
+    let countries = Vec::from_iter(COUNTRIES.iter().take(FIRST_OLD + old.len()).map(|(country, _)| *country));
+    let (ours, theirs) =
+        (consortium::lay_out(directory, "west", &countries)?, consortium::lay_out(directory, "north", &["FI", "SE"])?);
+    let (mut west, mut north) =
+        (Consortium::start("west", &old[0], &ours)?, Consortium::start("north", current, &theirs)?);
+    west.programs = current;
+    for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
+        if programs.directory() != old[0].directory() {
+            west.network.set_programs(n, programs);
+            west.reconfigure(n)?;
+        }
+    }
+    west.appoint_bridge(&[(north.name, &north.id)])?;
+    north.appoint_bridge(&[(west.name, &west.id)])?;
+    west.change_roster(&["--roles=AT=matching".to_owned(), "--roles=LU=bridge,matching".to_owned()])?;
+    consortium::link(&west, &north)?;
+    consortium::link(&north, &west)?;
+    west.hub(BRIDGE).site.append_config("[matching]")?;
+    west.reconfigure(BRIDGE)?;
+    north.reconfigure(BRIDGE)?;
+
+    let (imported, file) = fixture::write_small(directory, "from the north")?;
+    north.hub(MEMBER).publish(&file, &[])?;
+    let olds = FIRST_OLD..countries.len();
+    for n in olds.clone() {
+        west.arrives(n, &imported)?;
+        let (uuid, file) = fixture::write_small(directory, &format!("from {}", countries[n]))?;
+        west.hub(n).publish(&file, &[])?;
+        north.arrives(MEMBER, &uuid)?;
+    }
+
+    west.network.wait_until_equal()?;
+    let before = olds.clone().map(|n| what_it_has(west.hub(n))).collect::<Result<Vec<_>>>()?;
+    matching::hold(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
+    matching::refresh(&mut west.network, BRIDGE, MEMBER)?;
+    matching::query(west.hub(MEMBER), &["ask", VALUE, "--wait=90s"])?.expect("match", "LU match")?;
+    west.network.wait_until_equal()?;
+    for (n, before) in olds.zip(before) {
+        let after = what_it_has(west.hub(n))?;
+        ensure!(after == before, "matching has changed {before:?} to {after:?} at {}", countries[n]);
+    }
+
+    withdrawal::withdraw(north.hub(MEMBER), &imported, "error", "a false positive")?;
+    west.drops(&imported)?;
+    let bundles = west.export("bundles")?;
+    west.verify(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
+    story.say(&format!(
+        "{}: each takes the roster, gets an imported event and its withdrawal, publishes across the bridge, and gets nothing of \
+         a match between two other hubs. All bundles verify.",
+        countries[FIRST_OLD..].join(", ")
+    ));
+    west.network.stop_all()?;
+    north.network.stop_all()
+}
+
+/// How many objects a hub has, and what it holds back; every release answers this.
+fn what_it_has(hub: Hub<'_>) -> Result<(u64, Value)> {
+    Ok((hub.status()?.objects, hub.ask(&["held"])?))
+}
