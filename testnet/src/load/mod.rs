@@ -5,6 +5,7 @@
 mod alerts;
 mod attachments;
 mod blocklist;
+mod bridge;
 mod browser;
 mod console;
 mod constituents;
@@ -15,6 +16,7 @@ mod lake;
 mod large;
 mod latency;
 mod limits;
+mod matching;
 mod mosquitto;
 mod national;
 mod postgres;
@@ -63,7 +65,7 @@ pub(crate) struct Options {
     /// Attributes of each of those events.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     attributes: u16,
-    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many, and `alerts` and `attachments` send as many alerts.
+    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many, and `alerts` and `attachments` send as many alerts. `bridge` takes 20 at most.
     #[arg(long, default_value_t = 200)]
     urgent: usize,
     /// Objects of the parts `transfer`, `bulk`, `words` and `alerts`.
@@ -87,6 +89,12 @@ pub(crate) struct Options {
     /// Size of the attachment in MiB. Its part needs three times as much room.
     #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u64).range(1..65_536))]
     mib: u64,
+    /// Objects that cross the bridge.
+    #[arg(long, default_value_t = 100_000)]
+    bridged: usize,
+    /// Values of the large offer in private matching.
+    #[arg(long, default_value_t = 1_000_000)]
+    offered: usize,
     /// Values of the block list.
     #[arg(long, default_value_t = 1_000_000)]
     listed: usize,
@@ -122,6 +130,10 @@ enum Part {
     Alerts,
     /// An attachment of `--mib` is added, fetched and saved, beside `openssl dgst -sha256`; memory; alerts during a fetch.
     Attachments,
+    /// `--bridged` objects cross to another consortium, beside bulk publishing; memory; publications and withdrawals one by one.
+    Bridge,
+    /// Private matching: an offer of `--offered` values, and 1,024 values against ten hubs.
+    Matching,
     /// Searches and bulk publishing on PostgreSQL, beside the embedded store. Needs --postgres.
     Postgres,
     /// Searches by words, related objects, the report and every page of the console, at `--events`.
@@ -153,6 +165,8 @@ pub(crate) struct Figures {
     withdrawal: Option<withdrawal::Withdrawal>,
     alerts: Option<alerts::Alerts>,
     attachments: Option<attachments::Attachments>,
+    bridge: Option<bridge::Bridge>,
+    matching: Option<matching::Matching>,
     postgres: Option<postgres::Comparison>,
     console: Option<console::Pages>,
     blocklist: Option<blocklist::BlockList>,
@@ -180,6 +194,8 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         withdrawal: None,
         alerts: None,
         attachments: None,
+        bridge: None,
+        matching: None,
         postgres: None,
         console: None,
         blocklist: None,
@@ -264,6 +280,13 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let measure = || attachments::measure(&runtime, &mut network, webhook, directory, load);
             figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
             network.stop_all()?;
+        }
+        if options.wants(Part::Bridge) {
+            let load = (options.bridged, options.urgent);
+            figures.bridge = Some(bridge::measure(&story, &runtime, &programs, directory, load)?);
+        }
+        if options.wants(Part::Matching) {
+            figures.matching = Some(matching::measure(&story, &programs, directory, options.offered)?);
         }
         if options.wants(Part::Postgres) && !options.postgres.is_empty() {
             figures.postgres = Some(postgres::measure(&story, &runtime, &programs, directory, options)?);

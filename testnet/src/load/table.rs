@@ -4,6 +4,7 @@ use super::Figures;
 use super::alerts::{self, Alerts, Phase};
 use super::attachments::Attachments;
 use super::blocklist::BlockList;
+use super::bridge::Bridge;
 use super::console::{PAGE_MS_MAX, Pages};
 use super::constituents::Constituents;
 use super::intelmq::IntelMq;
@@ -11,6 +12,7 @@ use super::lake::Lake;
 use super::large::Large;
 use super::latency::Latency;
 use super::limits::Limits;
+use super::matching::{self, Matching};
 use super::national::National;
 use super::postgres::Comparison;
 use super::reads::Reads;
@@ -26,6 +28,13 @@ const ALERT_MS_MAX: f64 = 500.0;
 const ATTACHMENT_MIB_MAX: f64 = 64.0;
 /// What matching 100,000 events against 50,000 constituents may take.
 const MATCH_S_MAX: f64 = 5.0;
+/// What a publication or withdrawal may take across a bridge, and the memory of each bridge.
+const CROSSING_MS_MAX: f64 = 15_000.0;
+const BRIDGE_MIB_MAX: f64 = 256.0;
+/// What an offer of a million values may take, and a full query against ten hubs.
+const OFFER_CPU_S_MAX: f64 = 120.0;
+const OFFER_MIB_MAX: f64 = 128.0;
+const QUERY_MS_MAX: f64 = 5_000.0;
 
 pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
@@ -48,6 +57,8 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.withdrawal.iter().flat_map(withdrawals));
     rows.extend(figures.alerts.iter().flat_map(alert_phases));
     rows.extend(figures.attachments.iter().flat_map(attachment));
+    rows.extend(figures.bridge.iter().flat_map(bridge));
+    rows.extend(figures.matching.iter().flat_map(private_matching));
     rows.extend(figures.postgres.iter().flat_map(postgres));
     rows
 }
@@ -87,6 +98,33 @@ fn attachment(measured: &Attachments) -> [Row; 7] {
         memory("  extra memory of the receiver", measured.extra_mib[1]),
         alert("  an alert during a fetch, median", 0),
         alert("  an alert during a fetch, p99", 1),
+    ]
+}
+
+/// The maximum of some times beside its limit.
+fn slowest(what: &str, [median, most]: [f64; 2], limit: f64) -> Row {
+    beside(what, most, " ms", limit, &format!("at most; median {}", amount(median, " ms")))
+}
+
+fn bridge(measured: &Bridge) -> [Row; 5] {
+    let (what, samples) = (format!("{} objects across a bridge", measured.objects), measured.samples);
+    let memory = |what, mib: u64| beside(what, mib as f64, " MiB", BRIDGE_MIB_MAX, "at most");
+    [
+        beside(&what, measured.crossed_per_s, "/s", measured.published_per_s, "bulk publish; half is wanted"),
+        memory("  peak memory, sender", measured.peak_mib[0]),
+        memory("  peak memory, receiver", measured.peak_mib[1]),
+        slowest(&format!("  a publication, slowest of {samples}"), measured.publication_ms, CROSSING_MS_MAX),
+        slowest(&format!("  a withdrawal, slowest of {samples}"), measured.withdrawal_ms, CROSSING_MS_MAX),
+    ]
+}
+
+fn private_matching(measured: &Matching) -> [Row; 3] {
+    let offer = format!("an offer of {} values, processor time", measured.offered);
+    let query = format!("{} values against {} hubs, slowest", matching::ASKED, matching::HOLDERS);
+    [
+        beside(&offer, measured.offer_cpu_s, " s", OFFER_CPU_S_MAX, "at most, for a million"),
+        beside("  more memory, at the peak", measured.offer_more_mib as f64, " MiB", OFFER_MIB_MAX, "at most"),
+        slowest(&query, measured.answered_ms, QUERY_MS_MAX),
     ]
 }
 

@@ -55,7 +55,7 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
     })
 }
 
-async fn until_served(hub: &mut Control, target: &str, expected: bool) -> Result<()> {
+pub(super) async fn until_served(hub: &mut Control, target: &str, expected: bool) -> Result<()> {
     let began = Instant::now();
     loop {
         let is_served = match hub.get::<Value>(target).await {

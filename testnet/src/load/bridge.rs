@@ -1,0 +1,103 @@
+//! From a member of one consortium, over two bridges, to a member of another.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use super::withdrawal::until_served;
+use super::{percentile, throughput};
+use crate::consortium::{self, BRIDGE, Consortium, MEMBER};
+use crate::control::Control;
+use crate::hub::Hub;
+use crate::process::Programs;
+use crate::story::Story;
+use crate::{figures, fixture};
+
+/// Each takes seconds, because both bridges poll.
+const SAMPLES_MAX: usize = 20;
+const DEADLINE: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Bridge {
+    pub(super) objects: usize,
+    /// Bulk publishing of the same objects at their owner.
+    pub(super) published_per_s: f64,
+    /// From the start of the sending bridge until the far member has stored all.
+    pub(super) crossed_per_s: f64,
+    /// Of the sending and the receiving bridge, from their start.
+    pub(super) peak_mib: [u64; 2],
+    pub(super) samples: usize,
+    /// Median and maximum of the time until the far member serves an object.
+    pub(super) publication_ms: [f64; 2],
+    /// The same until it has stopped.
+    pub(super) withdrawal_ms: [f64; 2],
+}
+
+pub(super) fn measure(
+    story: &Story,
+    runtime: &Runtime,
+    programs: &Programs,
+    directory: &Path,
+    (objects, samples): (usize, usize),
+) -> Result<Bridge> {
+    let west = consortium::lay_out(directory, "west", &["AT", "LU"])?;
+    let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
+    let (mut west, mut north) = story.step("Found two consortia with a bridge each", || {
+        let mut west = Consortium::start("west", programs, &west)?;
+        let mut north = Consortium::start("north", programs, &north)?;
+        west.appoint_bridge(&[(north.name, &north.id)])?;
+        north.appoint_bridge(&[(west.name, &west.id)])?;
+        Ok((west, north))
+    })?;
+    let has = |count: usize| {
+        move |hub: Hub<'_>| Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
+    };
+    // One after the other, because all hubs share the processors.
+    let published = story.step(&format!("Publish {objects} objects in bulk"), || {
+        let published = throughput::publish(runtime, &west.network, MEMBER, objects)?;
+        west.network.wait(BRIDGE, "every object", DEADLINE, has(objects))?;
+        Ok(published)
+    })?;
+    let crossed = story.step("Send them over the bridge", || {
+        consortium::link(&west, &north)?;
+        north.reconfigure(BRIDGE)?;
+        west.network.stop(BRIDGE)?;
+        let began = Instant::now();
+        west.network.restart(BRIDGE)?;
+        // The west's rosters are an object too.
+        north.network.wait(MEMBER, "every object", DEADLINE, has(objects + 1))?;
+        Ok(began.elapsed())
+    })?;
+    let peak = |side: &Consortium<'_>| side.network.pid(BRIDGE).and_then(figures::peak_mib).context("no memory figure");
+    let (peak_mib, samples) = ([peak(&west)?, peak(&north)?], samples.min(SAMPLES_MAX));
+    let [publication_ms, withdrawal_ms] = story.step("Publish and withdraw objects one by one", || {
+        runtime.block_on(one_by_one(west.hub(MEMBER), north.hub(MEMBER), samples))
+    })?;
+    west.network.stop_all()?;
+    north.network.stop_all()?;
+    let [published_per_s, crossed_per_s] = [published, crossed].map(|time| objects as f64 / time.as_secs_f64());
+    Ok(Bridge { objects, published_per_s, crossed_per_s, peak_mib, samples, publication_ms, withdrawal_ms })
+}
+
+async fn one_by_one(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f64; 2]; 2]> {
+    let (mut owner, mut far) = (Control::connect(owner.site).await?, Control::connect(far.site).await?);
+    let (mut served, mut hidden) = (Vec::new(), Vec::new());
+    for n in 0..samples {
+        let (uuid, event) = fixture::small(&format!("bridged {n}"));
+        let order = json!({ "object": uuid, "class": "error", "reason": "a benchmark" });
+        for (route, body, is_served, times) in
+            [("/v1/publish", event, true, &mut served), ("/v1/withdraw", order, false, &mut hidden)]
+        {
+            let began = Instant::now();
+            owner.post::<Value>(route, serde_json::to_vec(&body)?).await?;
+            until_served(&mut far, &format!("/v1/objects/{uuid}"), is_served).await?;
+            times.push(began.elapsed());
+        }
+    }
+    let figures = |times: &mut [Duration]| -> Result<_> { Ok([percentile(times, 50)?, percentile(times, 100)?]) };
+    Ok([figures(&mut served)?, figures(&mut hidden)?])
+}

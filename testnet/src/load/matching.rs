@@ -1,0 +1,108 @@
+//! Private matching: the cost of a large offer, and a full query against ten holders.
+
+use std::ops::Range;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::percentile;
+use crate::consortium::{self, Consortium};
+use crate::process::Programs;
+use crate::story::Story;
+use crate::topology::COUNTRIES;
+use crate::{figures, matching};
+
+pub(super) const HOLDERS: usize = 10;
+pub(super) const ASKED: usize = 1_024;
+const ASKER: usize = 0;
+/// The holder of the large offer.
+const LARGE: usize = 1;
+/// Values of one object, which is all that the other holders have.
+const PER_OBJECT: usize = 2_000;
+/// Asked values that each holder has.
+const MATCHES: usize = 50;
+const ROUNDS: usize = 5;
+const DEADLINE: Duration = Duration::from_secs(1_800);
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Matching {
+    pub(super) offered: usize,
+    /// Processor time of a start with the offer, less that of a start without.
+    pub(super) offer_cpu_s: f64,
+    /// The same for the peak of resident memory.
+    pub(super) offer_more_mib: u64,
+    /// Median and maximum of the time that `cresset match ask` takes.
+    pub(super) answered_ms: [f64; 2],
+}
+
+/// `offered` is rounded up to whole objects.
+pub(super) fn measure(story: &Story, programs: &Programs, directory: &Path, offered: usize) -> Result<Matching> {
+    let countries = Vec::from_iter(COUNTRIES.iter().take(HOLDERS + 1).map(|(country, _)| *country));
+    let topology = consortium::lay_out(directory, "matching", &countries)?;
+    let (file, offered) = (topology.root.join("values.txt"), offered.max(1).next_multiple_of(PER_OBJECT));
+    let mut hubs =
+        story.step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
+            let mut hubs = Consortium::start("matching", programs, &topology)?;
+            matching::give_roles(&mut hubs, countries.len())?;
+            for holder in 1..=HOLDERS {
+                for first in (0..if holder == LARGE { offered } else { PER_OBJECT }).step_by(PER_OBJECT) {
+                    matching::hold(hubs.hub(holder), &file, &values(holder, first..first + PER_OBJECT))?;
+                }
+            }
+            Ok(hubs)
+        })?;
+    let consent = format!("[matching]\nper_day = {}", ASKED * ROUNDS);
+    let (offer_cpu_s, offer_more_mib) = story.step("Restart a holder without and with an offer", || {
+        hubs.reconfigure(LARGE)?;
+        let (cpu_before, mib_before) = cost(&hubs)?;
+        hubs.hub(LARGE).site.append_config(&consent)?;
+        hubs.reconfigure(LARGE)?;
+        wait_for_offers(&mut hubs, 1)?;
+        let (cpu, mib) = cost(&hubs)?;
+        let list: Value = hubs.hub(LARGE).ask(&["match", "list"])?;
+        ensure!(list["offer"]["values"] == offered, "the offer of {offered} values is {}", list["offer"]);
+        Ok((cpu - cpu_before, mib.saturating_sub(mib_before)))
+    })?;
+    let answered_ms = story.step(&format!("Ask all for {ASKED} values"), || {
+        for holder in LARGE + 1..=HOLDERS {
+            hubs.hub(holder).site.append_config(&consent)?;
+            hubs.reconfigure(holder)?;
+        }
+        wait_for_offers(&mut hubs, HOLDERS)?;
+        let held = (1..=HOLDERS).flat_map(|holder| values(holder, 0..MATCHES));
+        std::fs::write(&file, Vec::from_iter(held.chain(values(ASKER, 0..ASKED)).take(ASKED)).join("\n"))?;
+        let mut times = Vec::new();
+        for _ in 0..ROUNDS {
+            let began = Instant::now();
+            let query = matching::query(hubs.hub(ASKER), &["ask", "--wait=2m", "--file", &file.to_string_lossy()])?;
+            times.push(began.elapsed());
+            let is_right = query.hubs.len() == HOLDERS && query.hubs.iter().all(|holder| holder.matches == MATCHES);
+            ensure!(is_right, "the answers are {:?}", query.hubs);
+        }
+        Ok([percentile(&mut times, 50)?, percentile(&mut times, 100)?])
+    })?;
+    hubs.network.stop_all()?;
+    Ok(Matching { offered, offer_cpu_s, offer_more_mib, answered_ms })
+}
+
+fn values(holder: usize, numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|n| format!("host-{n}.holder-{holder}.example.org")).collect()
+}
+
+/// Processor seconds and peak MiB of the large holder since its start.
+fn cost(hubs: &Consortium<'_>) -> Result<(f64, u64)> {
+    let of = |pid| figures::cpu_seconds(pid).zip(figures::peak_mib(pid));
+    hubs.network.pid(LARGE).and_then(of).context("cannot read the hub's processor time and memory")
+}
+
+/// Looks at the asker, so that looking costs the holders nothing.
+fn wait_for_offers(hubs: &mut Consortium<'_>, count: usize) -> Result<()> {
+    hubs.network.wait(ASKER, "the offers", DEADLINE, |hub| {
+        let list: Value = hub.ask(&["match", "list"])?;
+        let offers = list["hubs"].as_array().into_iter().flatten().filter(|peer| peer["offer"].is_object());
+        Ok((offers.count() == count).then_some(()))
+    })
+}
