@@ -21,7 +21,7 @@ enum Reply {
     Answer(ObjectUuid, Vec<Element>),
     Refuse(Cause),
     AskPerson,
-    /// An offer for the asker is being made.
+    /// An offer for the asker is being made or checked.
     Wait,
 }
 
@@ -137,6 +137,9 @@ impl Matching {
                 _ => Ok(Reply::Refuse(Cause::NoOffer)),
             };
         };
+        if !self.is_tended(&offered) {
+            return Ok(Reply::Wait);
+        }
         let needs_person = query.decision == Decision::Open && self.needs_approval();
         // Nobody is asked about more than the quota would allow.
         let wanted = query.size as u64 + if needs_person { self.waiting_elements(&query.hub)? } else { 0 };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use cresset_crypto::random_bytes;
 use cresset_hub::error::ServiceError;
@@ -21,6 +22,8 @@ use crate::views::OwnOffer;
 const SURVEY_EVERY_S: u64 = 300;
 /// The least age at which a large offer is replaced because a value may have left it. With a survey and the work, that is within an hour.
 const CHANGE_PAUSE_S: u64 = 1_800;
+/// How long a key answers without a look at its offer. The three periods together are less than an hour.
+const UNTENDED_S_MAX: u64 = 900;
 
 impl Matching {
     /// Replaces key and offer now.
@@ -42,9 +45,9 @@ impl Matching {
     pub(crate) fn tend_offer(&self, is_wanted: bool) -> Result<Option<Offered>, ServiceError> {
         let mut candidates = self.offering.lock();
         let offered = self.config.as_ref().map(|config| self.replace_if_due(config, &mut candidates, is_wanted));
-        if !matches!(offered, Some(Ok(_)))
-            && let Some(old) = self.records.get::<Offered>("")?
-        {
+        if matches!(offered, Some(Ok(_))) {
+            self.tended.store(self.now(), Ordering::Relaxed);
+        } else if let Some(old) = self.records.get::<Offered>("")? {
             self.secrets.destroy(&[old.key])?;
             self.records.apply(vec![removed(&old)])?;
         }
@@ -56,6 +59,11 @@ impl Matching {
         let is_live = |offered: &Offered| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
         let Some(offered) = self.records.get::<Offered>("")?.filter(is_live) else { return Ok(None) };
         Ok(self.secrets.seed(offered.key)?.map(|seed| (offered, Key::of_seed(&seed))))
+    }
+
+    /// Whether an offer was made or looked at lately. After downtime it may have values that were withdrawn long ago.
+    pub(crate) fn is_tended(&self, offered: &Offered) -> bool {
+        self.now().saturating_sub(self.tended.load(Ordering::Relaxed).max(offered.at)) <= UNTENDED_S_MAX
     }
 
     /// The hubs that would get an offer now. Policy decides on the marking alone, so the smallest one tells.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use cresset_alerts::{Alerts, Author, HubName};
 use cresset_gateway::accounts::Accounts;
@@ -48,6 +49,8 @@ pub struct Matching {
     pub(crate) pins: KeyValues,
     /// Held while the offer is checked or made.
     pub(crate) offering: Mutex<Candidates>,
+    /// When this process last found the offer fit to stay.
+    pub(crate) tended: AtomicU64,
     /// Held from reading a quota to sending the reply.
     pub(crate) answering: Mutex<()>,
     /// Held while the record of an own query changes.
@@ -85,6 +88,7 @@ impl Matching {
             secrets: Secrets::new(storage),
             pins: storage.key_values("matching/account/"),
             offering: Mutex::default(),
+            tended: AtomicU64::new(0),
             answering: Mutex::default(),
             asking: Mutex::default(),
             results: watch::Sender::new(()),

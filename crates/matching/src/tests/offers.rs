@@ -84,3 +84,17 @@ async fn the_key_is_destroyed_when_no_offer_can_be_made() {
     assert!(net.at.refresh().await.unwrap_err().message.contains("`nobody`"));
     assert_eq!(net.at.secrets.count(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_downtime_a_query_waits_until_the_offer_is_checked() {
+    let net = Net::start(MatchingConfig::default()).await;
+    let object = net.hold(&["gone.example"]).await;
+    let order = Order { uuid: object, class: Class::Error, reason: "wrong".into(), by: "anna".into() };
+    block_in_place(|| net.gateway.context.withdrawals.withdraw(&order)).unwrap();
+    let net = net.restart_holder().await;
+    net.gateway.hub.pass(3_600);
+    let id = net.send(&["gone.example"]).await;
+    assert_eq!(net.result(id).await.hubs[0].state, HolderState::Waiting);
+    tended(&net, 0);
+    assert_eq!(net.result(id).await.verdict, Verdict::NoMatch);
+}

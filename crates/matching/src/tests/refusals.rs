@@ -26,6 +26,7 @@ async fn a_restart_neither_resets_nor_doubles_the_quota() {
     }
     assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
     net.gateway.hub.pass(DAY_S);
+    net.at.refresh().await.unwrap();
     assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
 }
 
