@@ -12,7 +12,7 @@ use cresset_interop::observable::of_unit_in;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_protocol::object::cti::ObjectKind;
+use cresset_protocol::object::cti::{ObjectKind, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::UnitRole;
 
@@ -63,7 +63,10 @@ impl Matching {
     /// The objects to offer, the most recently stored first.
     pub(crate) fn sources(&self, reader: &Reader<'_>, known: &mut Candidates) -> Result<Vec<Source>, ServiceError> {
         let (me, now) = (self.hub.id(), self.now());
-        let is_matchable = |handle: &ObjectHandle| handle.origin == me && handle.has_purpose(MATCHABLE_PURPOSE);
+        // Sightings and messages repeat the marking of their object, which may be another hub's.
+        let is_matchable = |handle: &ObjectHandle| {
+            handle.origin == me && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_reference()
+        };
         // All are looked through once a day, in case the clock went back or a publish took very long.
         let today = known.scanned.filter(|scanned| scanned / DAY_S == now / DAY_S);
         let since = today.map_or(0, |scanned| scanned.min(now).saturating_sub(SCAN_OVERLAP_S));
@@ -104,6 +107,7 @@ impl Matching {
         limit: usize,
     ) -> Result<Tagged, ServiceError> {
         let (snapshot, now) = (self.hub.membership(), self.now());
+        let is_free = |marking: &Marking| may_offer(marking, now) && !excludes_any(marking, &snapshot, recipients);
         let (mut tagged, mut seen) = (Tagged::default(), HashSet::<[u8; 12]>::new());
         for source in sources {
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
@@ -113,12 +117,15 @@ impl Matching {
                 continue;
             }
             let schema = self.access.formats().schema(&view.share().media_type);
+            // Nothing is weaker than its container, whatever the parser said.
+            let container = view.units().iter().find(|unit| unit.kind == UnitKind::Container);
+            let is_container_free = container.is_some_and(|unit| is_free(&unit.marking));
             for unit in view.units().iter() {
                 let is_listed = schema.unit_role(&unit) == UnitRole::Indicator && !schema.is_deleted(&unit);
                 if !is_listed || !unit.marking.purposes.contains(MATCHABLE_PURPOSE) {
                     continue;
                 }
-                if !may_offer(&unit.marking, now) || excludes_any(&unit.marking, &snapshot, recipients) {
+                if !is_container_free || !is_free(&unit.marking) {
                     tagged.held_back += 1;
                     continue;
                 }

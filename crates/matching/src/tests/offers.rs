@@ -1,5 +1,6 @@
 //! What an offer holds, and when it is replaced.
 
+use cresset_alerts::{MessageForm, MessageKind};
 use cresset_hub::withdrawal::{Class, Order};
 
 use super::*;
@@ -97,4 +98,35 @@ async fn after_downtime_a_query_waits_until_the_offer_is_checked() {
     assert_eq!(net.result(id).await.hubs[0].state, HolderState::Waiting);
     tended(&net, 0);
     assert_eq!(net.result(id).await.verdict, Verdict::NoMatch);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_marking_of_an_event_holds_for_its_values() {
+    let net = Net::holding(&["held.example"]).await;
+    for tag in ["PAP:RED", "exercise:cresset", "cresset:not-releasable-to=\"EE\""] {
+        let event = json!({ "Event": {
+            "uuid": new_id().hyphenated(), "timestamp": "1790000000", "info": "Seen here", "distribution": "0",
+            "Tag": [{ "name": "tlp:amber+strict" }, { "name": tag }],
+            "Attribute": [attribute("domain", "kept.example", &[])],
+        }});
+        let query = PublishQuery { matchable: true, ..PublishQuery::default() };
+        net.gateway.publish_with(event.to_string(), query).await.unwrap();
+        assert_eq!(net.at.refresh().await.unwrap().values, 1, "{tag}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_about_a_matchable_object_is_no_source() {
+    let (net, id) = (Net::start(MatchingConfig::default()).await, new_id());
+    let event = json!({ "Event": {
+        "uuid": id.hyphenated(), "timestamp": "1790000000", "info": "Shared", "distribution": "2",
+        "Tag": [{ "name": "tlp:amber+strict" }], "Attribute": [attribute("domain", "shared.example", &[])],
+    }});
+    let query = PublishQuery { to: Some("EE".into()), matchable: true, ..PublishQuery::default() };
+    net.gateway.publish_with(event.to_string(), query).await.unwrap();
+    let (kind, about, text) = (MessageKind::Request.name().to_owned(), id.hyphenated(), "Seen it?".to_owned());
+    let form = MessageForm { kind, about, text, ..MessageForm::default() };
+    net.at.alerts.send_message(&Author::operator(), form).await.unwrap();
+    let sources = net.at.sources(&net.at.offer_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();
+    assert_eq!(Vec::from_iter(sources.iter().map(|source| source.handle.object.uuid)), [id]);
 }
