@@ -84,6 +84,9 @@ pub enum CommandError {
     /// New encryption keys without a copy for the recovery file.
     #[error("new encryption keys need --recovery-out FILE; without that copy they cannot be recovered")]
     RecoveryOutMissing,
+    /// Something is missing, in a command whose exit code for "not found" is a result.
+    #[error(transparent)]
+    NoResult(Box<CommandError>),
     /// The daemon's answer does not hold what it should.
     #[error("unexpected response from the hub; is it the same version as this command?")]
     BadAnswer,
@@ -122,6 +125,7 @@ impl CommandError {
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Client(error) => return error.hint(),
+            Self::NoResult(error) => return error.hint(),
             Self::Input { hint, .. } => return hint.clone(),
             Self::Document(_) => "it reads MISP, STIX 2, CSAF, IntelMQ and IEP 2.0 as JSON",
             Self::WrongFile { .. } => {

@@ -80,6 +80,15 @@ pub struct AskArguments {
 }
 
 pub fn run(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
+    let tells_verdict = matches!(command, MatchCommand::Ask(_) | MatchCommand::Show { .. });
+    execute(client, command, output).map_err(|error| match error.exit_code() {
+        // A script would take a missing file or query for "no match".
+        ExitCode::NotFound if tells_verdict => CommandError::NoResult(Box::new(error)),
+        _ => error,
+    })
+}
+
+fn execute(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
     let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
     let waiting = |seconds: u64| Query::default().with("wait_s", Some(seconds));
     match command {
@@ -116,5 +125,20 @@ fn results(query: &QueryView, output: Output) -> ExitCode {
         Verdict::Match => ExitCode::Ok,
         Verdict::NoMatch => ExitCode::NotFound,
         Verdict::Unknown => ExitCode::Pending,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_list_does_not_exit_like_no_match() {
+        let directory = tempfile::tempdir().unwrap();
+        let (client, file) = (Client::new(&directory.path().join("socket")), Some(directory.path().join("typo.txt")));
+        let ask = MatchCommand::Ask(AskArguments { values: Vec::new(), file, reason: None, to: Vec::new(), wait: 0 });
+        let error = run(&client, &ask, Output { json: false }).unwrap_err();
+        assert_eq!(error.exit_code(), ExitCode::Failure);
+        assert!(error.to_string().contains("typo.txt"), "{error}");
     }
 }
