@@ -47,7 +47,10 @@ impl Alerts {
             return Ok(entry);
         }
         let release = self.plan_reply(&row, MessageKind::Acknowledgement)?;
-        self.check_reaches(&release)?;
+        // Nothing flows back over a transfer, so for an alert that this hub imported it is only recorded here.
+        if !self.is_published_here(&row.handle) {
+            self.check_reaches(&release)?;
+        }
         self.release(by, release)?;
         self.entry(&reader, id)?.ok_or_else(no_alert)
     }
@@ -73,7 +76,8 @@ impl Alerts {
             unit: None,
             text: String::new(),
         };
-        let order = || urgent(MESSAGE_MEDIA_TYPE, only([row.handle.origin]));
+        let sender = Some(row.handle.origin).filter(|_| !self.is_published_here(&row.handle));
+        let order = || urgent(MESSAGE_MEDIA_TYPE, only(sender));
         // Every member sees the urgent flag of a leaf, and could tell from it who got an alert. A single object is signed at once
         // anyway, so the flag is needed only where a contribution tier would withhold the reply.
         let quiet = self.plan(&message, None, PublishOrder { urgent: false, ..order() })?;

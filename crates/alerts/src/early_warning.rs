@@ -117,7 +117,7 @@ impl Alerts {
             Some(format!("`{field}` may identify a victim or a person; word it differently"))
         } else if is_limited(&floor) {
             Some("the alert is limited to certain countries, hubs or groups, so it cannot be passed on".to_owned())
-        } else if let Some(obstacle) = self.obstacle(id, &source, self.is_own(opened.handle()))? {
+        } else if let Some(obstacle) = self.obstacle(id, &source, self.is_own(&opened))? {
             Some(obstacle)
         } else if self.needs_second_person(&warning, Some(&floor))? {
             Some(NEEDS_SECOND_PERSON.to_owned())
@@ -135,7 +135,7 @@ impl Alerts {
     }
 
     fn obstacle(&self, id: &ObjectUuid, source: &Alert, is_own: bool) -> Result<Option<String>, ServiceError> {
-        let sent = self.refreshed()?.warnings_of(id).find(|row| self.is_own(&row.handle) && !row.cleared).cloned();
+        let sent = self.refreshed()?.warnings_of(id).find(|row| row.own && !row.cleared).cloned();
         Ok(if source.warns_of.is_some() {
             Some("this is an early warning already".to_owned())
         } else if source.cleared {
@@ -163,7 +163,7 @@ impl Alerts {
     /// Withdraws each own early warning whose alert was withdrawn, because it repeats that alert's text.
     pub(crate) fn follow_withdrawals(&self) -> Result<(), ServiceError> {
         let index = self.refreshed()?;
-        let own = index.alerts.values().filter(|row| self.is_own(&row.handle));
+        let own = index.alerts.values().filter(|row| row.own);
         let orphans =
             own.filter_map(|row| Some((row.id(), row.warns_of.filter(|alert| !index.alerts.contains_key(alert))?)));
         let orphans: Vec<_> = orphans.collect();

@@ -11,6 +11,8 @@ use cresset_protocol::object::marking::Tlp;
 /// The current version of an alert.
 pub(crate) struct AlertRow {
     pub(crate) handle: ObjectHandle,
+    /// Whether this hub is its author.
+    pub(crate) own: bool,
     /// The strictest of its units.
     pub(crate) tlp: Tlp,
     pub(crate) exercise: bool,
@@ -29,6 +31,8 @@ pub(crate) struct AlertRow {
 /// A message.
 pub(crate) struct MessageRow {
     pub(crate) handle: ObjectHandle,
+    /// Whether this hub is its author.
+    pub(crate) own: bool,
     pub(crate) tlp: Tlp,
     pub(crate) kind: MessageKind,
     pub(crate) about: Option<ObjectUuid>,

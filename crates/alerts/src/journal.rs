@@ -25,7 +25,7 @@ const TOPIC: &str = "alert step";
 impl Alerts {
     /// Logs that a configured address has accepted an own early warning. Doing it again changes nothing. It blocks.
     pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
-        let row = self.row(warning)?.filter(|row| self.is_own(&row.handle)).ok_or_else(no_alert)?;
+        let row = self.row(warning)?.filter(|row| row.own).ok_or_else(no_alert)?;
         let name = format!("{warning}/{channel}");
         if self.deliveries.get(&name)?.is_none() {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
@@ -62,7 +62,7 @@ impl Alerts {
     fn steps(&self, index: &Index, row: &AlertRow) -> Vec<AlertShare> {
         let (log, version) = (self.publisher.log.id, row.handle.object.version);
         // An earlier generation of the log has the steps of its time; logging them now would give them today's.
-        let is_of_earlier_log = |object: &ObjectHandle| self.is_own(object) && object.object.log != log;
+        let is_of_earlier_log = |object: &ObjectHandle| self.is_published_here(object) && object.object.log != log;
         if is_of_earlier_log(&row.handle) {
             return Vec::new();
         }
@@ -71,7 +71,7 @@ impl Alerts {
             1 => AlertStep::Sent,
             _ => AlertStep::Updated,
         };
-        let mut steps = Vec::from_iter(self.is_own(&row.handle).then(|| share(row, step)));
+        let mut steps = Vec::from_iter(row.own.then(|| share(row, step)));
         for hub in self.acknowledgers(row) {
             if let Some(message) = index.acknowledgement(row, &hub).filter(|it| !is_of_earlier_log(&it.handle)) {
                 let version = message.about_version.map_or(version, |stated| version.min(ObjectVersion(stated)));

@@ -39,9 +39,9 @@ impl Alerts {
     pub fn messages(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Vec<MessageEntry>, ServiceError> {
         let index = self.refreshed()?;
         let is_open = |row: &MessageRow| {
-            let is_own_answer = |row: &Arc<MessageRow>| row.kind == MessageKind::Answer && self.is_own(&row.handle);
+            let is_own_answer = |row: &Arc<MessageRow>| row.kind == MessageKind::Answer && row.own;
             row.kind == MessageKind::Request
-                && !self.is_own(&row.handle)
+                && !self.is_published_here(&row.handle)
                 && !index.messages_about(&row.handle.object.uuid).any(is_own_answer)
         };
         let fits = |row: &&Arc<MessageRow>| {
@@ -91,7 +91,7 @@ impl Alerts {
                 id: row.handle.object.uuid.hyphenated(),
                 kind: row.kind,
                 from: self.sender(&row.handle, &grant),
-                own: self.is_own(&row.handle),
+                own: row.own,
                 tlp: row.tlp,
                 stored: row.handle.stored.0,
                 about: row.about.map(|about| about.hyphenated()),
@@ -183,7 +183,7 @@ impl Alerts {
             let found = units.iter().find(|known| known.uuid.as_ref() == unit);
             marking = marking.merge(&found.ok_or_else(|| Invalid::of("unit", "is not in this object"))?.marking);
         }
-        let mut holders = if self.is_own(handle) {
+        let mut holders = if self.is_published_here(handle) {
             self.publisher.holders(id, unit)?
         } else {
             [(handle.origin, units.markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max))].into()

@@ -97,7 +97,7 @@ impl Alerts {
             Tlp::Red => None,
             _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(Content))?,
         };
-        let (index, own) = (self.index.lock(), self.is_own(&row.handle));
+        let (index, own) = (self.index.lock(), row.own);
         let acknowledgement = index.acknowledgement(row, &self.hub.id()).filter(|_| is_staff(reader));
         Ok(Some(AlertEntry {
             id: row.id().hyphenated(),
@@ -122,7 +122,7 @@ impl Alerts {
 
     /// The hubs whose acknowledgements this hub learns of.
     pub(crate) fn acknowledgers(&self, row: &AlertRow) -> Vec<HubId> {
-        if self.is_own(&row.handle) { row.recipients.iter().copied().collect() } else { vec![self.hub.id()] }
+        if row.own { row.recipients.iter().copied().collect() } else { vec![self.hub.id()] }
     }
 
     fn is_overdue(&self, index: &Index, row: &AlertRow) -> bool {

@@ -70,7 +70,7 @@ impl Alerts {
 
     fn sent_before(&self, by: &Author, id: &ObjectUuid) -> Result<Sent, AlertError> {
         let taken = || Invalid::of("id", "belongs to another object");
-        let row = self.row(id)?.filter(|row| self.is_own(&row.handle)).ok_or_else(taken)?;
+        let row = self.row(id)?.filter(|row| row.own).ok_or_else(taken)?;
         let entry = self.entry_of(&self.reader(by), &row)?.ok_or_else(taken)?;
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
         Ok(Sent { id: entry.id, version: entry.version, recipients: self.names_of(&row.recipients), warnings })

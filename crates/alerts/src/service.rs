@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, ObjectHandle, Query, Reader};
+use cresset_hub::access::{Access, AuthorisedView, ObjectHandle, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::Sightings;
@@ -97,8 +97,14 @@ impl Alerts {
         self.hub.now().0
     }
 
-    pub(crate) fn is_own(&self, handle: &ObjectHandle) -> bool {
+    /// Whether this hub has published it, as its author or because it came by transfer.
+    pub(crate) fn is_published_here(&self, handle: &ObjectHandle) -> bool {
         handle.origin == self.hub.id()
+    }
+
+    /// Whether this hub is its author.
+    pub(crate) fn is_own(&self, opened: &AuthorisedView) -> bool {
+        self.is_published_here(opened.handle()) && !came_by_transfer(opened)
     }
 
     pub(crate) fn name_of(&self, hub: &HubId) -> HubName {
@@ -157,15 +163,16 @@ impl Alerts {
         let opened = reader.get(id)?;
         index.remove(id);
         let Some(opened) = opened else { return Ok(()) };
-        let handle = opened.handle().clone();
+        let (handle, own) = (opened.handle().clone(), self.is_own(&opened));
         let uuid = |text: Option<String>| ObjectUuid::parse_hyphenated(&text?).ok();
         if let Some(alert) = Alert::from_view(opened.view()) {
             let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();
             index.add_alert(AlertRow {
-                wants_receipt: !self.is_own(&handle) && !alert.cleared && !is_routine,
+                wants_receipt: !self.is_published_here(&handle) && !alert.cleared && !is_routine,
                 is_routine,
-                recipients: self.recipients(&handle)?,
+                recipients: if own { self.recipients(&handle)? } else { BTreeSet::new() },
                 handle,
+                own,
                 tlp: alert.tlp,
                 exercise: alert.exercise,
                 cleared: alert.cleared,
@@ -177,19 +184,24 @@ impl Alerts {
             Message::from_view(opened.view())
         {
             let at = at.min(handle.stored.0);
-            index.add_message(MessageRow { handle, tlp, kind, about: uuid(about), about_version, deadline, at });
+            let row = MessageRow { handle, own, tlp, kind, about: uuid(about), about_version, deadline, at };
+            // That of a hub in another consortium would count as the importing hub's.
+            if !(row.is_receipt() && came_by_transfer(&opened)) {
+                index.add_message(row);
+            }
         }
         Ok(())
     }
 
     fn recipients(&self, handle: &ObjectHandle) -> Result<BTreeSet<HubId>, ServiceError> {
-        if !self.is_own(handle) {
-            return Ok(BTreeSet::new());
-        }
         match self.publisher.holders(&handle.object.uuid, None) {
             // A recovered hub may have only a part of its own object.
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => Ok(BTreeSet::new()),
             holders => Ok(holders?.into_keys().collect()),
         }
     }
+}
+
+fn came_by_transfer(opened: &AuthorisedView) -> bool {
+    opened.view().share().origin_proof.is_some()
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_alerts::{AlertForm, Alerts, Author, EarlyWarningForm};
 use cresset_federation::{Head, Heads, Link, Partner, Partners, is_file_name};
 use cresset_gateway::Gateway;
 use cresset_gateway::accounts::AccountKind;
@@ -348,4 +349,27 @@ async fn a_uuid_that_has_an_owner_is_skipped_and_reported() {
     let status = receiver.deliver(&[&first, &sender.publish(1).await, &sender.withdraw(1).await]);
     assert_eq!((status.skipped[0].uuid.clone(), status.skipped[0].file), (uuid(1).hyphenated(), 2));
     assert_eq!((receiver.serves(), status.totals.withdrawals), (vec![1], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_imported_alert_is_another_hubs() {
+    let (sender, receiver, first) = start().await;
+    let (by, id) = (Author::operator(), uuid(1));
+    let form = AlertForm {
+        id: id.hyphenated(),
+        title: "Wiper in energy grids".into(),
+        severity: "high".into(),
+        label: "amber".into(),
+        to: vec!["EE".into()],
+        ..AlertForm::default()
+    };
+    Arc::new(Alerts::new(&sender.hub.context)).send(&by, form).await.unwrap();
+    receiver.deliver(&[&first, &sender.take(|status| status.sent == 1).await]);
+
+    let alerts = Arc::new(Alerts::new(&receiver.hub.context));
+    let entry = alerts.entry(&alerts.reader(&by), &id).unwrap().unwrap();
+    assert_eq!((entry.own, entry.acknowledged), (false, None));
+    let draft = alerts.prepare_early_warning(&by, id, EarlyWarningForm::default()).await.unwrap();
+    assert!(draft.obstacle.unwrap().contains("must not be passed on"));
+    assert!(alerts.acknowledge(&by, id).await.unwrap().acknowledged.is_some());
 }

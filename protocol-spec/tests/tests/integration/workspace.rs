@@ -31,7 +31,10 @@ const DIRECTION: [(&str, &[&str]); 40] = [
     ("crates/constituents", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "analysis"]),
     ("crates/report", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"]),
     ("crates/federation", &["protocol", "crypto"]),
-    ("crates/transfer", &["protocol", "crypto", "federation", "policy", "interop", "provenance", "hub", "gateway"]),
+    (
+        "crates/transfer",
+        &["protocol", "crypto", "federation", "policy", "interop", "provenance", "hub", "gateway", "alerts"],
+    ),
     ("crates/matching", &["protocol", "crypto", "policy", "interop", "hub", "gateway", "alerts", "provenance"]),
     ("crates/attachments", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub", "gateway"]),
     ("crates/mcp", &["protocol", "policy", "interop", "hub", "gateway", "analysis"]),
