@@ -17,8 +17,8 @@ impl Reader<'_> {
         let (stored, records): (Vec<_>, Vec<_>) = stored.unzip();
         let opened = self.access.catalog.open_small(&records, |number, summary, is_small| {
             let (at, handle) = *stored.get(number)?;
-            let profile = self.access.new_profile(handle, summary);
             // An error comes again with the call of `open`.
+            let profile = self.access.new_profile(handle, summary).ok()?;
             let grant = is_small.then(|| self.decide(handle, profile.clone(), None).ok()?.grant()).flatten();
             let grant = grant.filter(|grant| grant.strictest_tlp() != Tlp::Red);
             if grant.is_none() && self.access.cache.get(handle).is_none() {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_policy::Obligation;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::Pap;
 use cresset_provenance::objects::ObjectRef;
@@ -46,6 +46,8 @@ pub(super) struct Profile {
     pub(super) kind: ObjectKind,
     /// The operator's replacement for an assumed PAP:AMBER.
     pub(super) default_pap: Option<Pap>,
+    /// The country of its origin, if it came by transfer.
+    pub(super) imported_from: Option<Country>,
     memos: parking_lot::Mutex<Vec<(Shown, Arc<dyn Memo>)>>,
 }
 
@@ -83,9 +85,24 @@ impl ProfileCache {
 }
 
 impl Profile {
-    pub(super) fn new(handle: &ObjectHandle, summary: Summary, kind: ObjectKind, default_pap: Option<Pap>) -> Self {
+    pub(super) fn new(
+        handle: &ObjectHandle,
+        summary: Summary,
+        kind: ObjectKind,
+        default_pap: Option<Pap>,
+        imported_from: Option<Country>,
+    ) -> Self {
         let (object, is_draft, redaction) = (handle.object, handle.is_draft(), handle.redaction());
-        Self { object, is_draft, redaction, summary, kind, default_pap, memos: parking_lot::Mutex::default() }
+        Self {
+            object,
+            is_draft,
+            redaction,
+            summary,
+            kind,
+            default_pap,
+            imported_from,
+            memos: parking_lot::Mutex::default(),
+        }
     }
 
     pub(super) fn memo<T: Memo>(&self, verdict: &Verdict, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {

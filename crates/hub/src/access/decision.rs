@@ -248,6 +248,10 @@ impl Decider<'_> {
     /// `None` if the principal may not see the container, and so nothing.
     pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<Profile>) -> Option<Grant> {
         let mut situation = self.situation(&handle.origin, handle.stored)?;
+        if let Some(country) = profile.imported_from {
+            // Policy knows no hub of a partner, so the importer stands in for it.
+            situation.object.origin = Some(OriginHub { hub: handle.origin, country });
+        }
         situation.object.kind = profile.kind;
         situation.object.anchoring = self.anchoring(handle);
         let decide = |class| {

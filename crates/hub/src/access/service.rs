@@ -176,7 +176,7 @@ impl Access {
     /// The same for any version. It bypasses the cache, which holds one version of each object.
     pub(super) fn uncached_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<Profile>>, StoreError> {
         let summary = handle.record.as_ref().map_or(Ok(None), |record| self.catalog.summary(record))?;
-        Ok(summary.map(|summary| self.new_profile(handle, summary)))
+        summary.map(|summary| self.new_profile(handle, summary)).transpose()
     }
 
     /// The profile of a draft, whose whole view the caller supplies.
@@ -184,16 +184,21 @@ impl Access {
         let summary = Summary::of(whole.units(), self.schema_of(whole))?;
         // The detectors' settings can change what the same document is marked as.
         let cached = self.cache.get(handle).filter(|cached| cached.summary == summary);
-        cached.or_else(|| Some(self.new_profile(handle, summary)).inspect(|profile| self.cache.insert(profile)))
+        cached.or_else(|| self.new_profile(handle, summary).ok().inspect(|profile| self.cache.insert(profile)))
     }
 
-    pub(super) fn new_profile(&self, handle: &ObjectHandle, summary: Summary) -> Arc<Profile> {
+    pub(super) fn new_profile(&self, handle: &ObjectHandle, summary: Summary) -> Result<Arc<Profile>, StoreError> {
+        let snapshot = self.log.membership.snapshot();
+        let imported_from = handle
+            .record
+            .as_deref()
+            .map_or(Ok(None), |record| self.catalog.origin_country(&snapshot.roster, record))?;
         let country = || {
-            let snapshot = self.log.membership.snapshot();
-            snapshot.roster.hub(&handle.origin).map(|hub| hub.country.to_string()).unwrap_or_default()
+            let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
+            country.map(|country| country.to_string()).unwrap_or_default()
         };
         let default_pap = if handle.is_draft() { None } else { self.default_pap.of_object(&summary, country) };
         let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));
-        Arc::new(Profile::new(handle, summary, kind, default_pap))
+        Ok(Arc::new(Profile::new(handle, summary, kind, default_pap, imported_from)))
     }
 }

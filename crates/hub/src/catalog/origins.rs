@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use cresset_crypto::Verifier;
 use cresset_federation::{Barred, Link, Origin, OriginError, OriginProof, Partner, Partners, RememberingVerifier};
-use cresset_protocol::ids::{ConsortiumId, HubId, RosterDigest, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, UnixSeconds};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -19,6 +19,9 @@ use super::{Catalog, partner_rosters};
 
 /// The importer has compared the rosters with its clock. Whether they verify must not depend on this hub's.
 const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX);
+
+/// Stands for the country of an origin that is not verified. ISO 3166 assigns it to none.
+const UNKNOWN_COUNTRY: &str = "ZZ";
 
 /// What is the same for all objects of a partner.
 #[derive(Default)]
@@ -107,6 +110,34 @@ impl Catalog {
         }))
     }
 
+    /// The country of the partner's hub that stands behind a copy; `None` unless it came by transfer. It reads the store only for the
+    /// copies of a hub that the roster names for a partner.
+    pub(crate) fn origin_country(
+        &self,
+        roster: &VerifiedRoster,
+        record: &ObjectRecord,
+    ) -> Result<Option<Country>, StoreError> {
+        if !self.with_partners(roster, |partners| partners.all().iter().any(|partner| partner.hub == record.origin)) {
+            return Ok(None);
+        }
+        let country = if record.origin == self.me {
+            // An own copy may have no PUBLISH, and was verified with its file.
+            let Some(import) = self.import(&record.object.uuid)? else { return Ok(None) };
+            let chain = self.partner(roster, &import.partner).map_or(Ok(None), |it| self.partner_chain(&it))?;
+            chain.zip(import.origin).and_then(|(chain, hub)| chain.effective().hub(&hub).map(|hub| hub.country))
+        } else {
+            let opening = self.store.logs.opening(&record.object.log, record.object.index)?;
+            let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+            match share.map_or(Ok(None), |share| self.verify_origin(roster, &record.origin, &share)) {
+                Ok(None) => return Ok(None),
+                Ok(Some((_, origin))) => Some(origin.country),
+                Err(OriginFault::Store(error)) => return Err(error),
+                Err(_) => None,
+            }
+        };
+        Ok(country.or(Country::parse(UNKNOWN_COUNTRY).ok()))
+    }
+
     /// The partner and the origin that a share proves; `None` if it claims none.
     pub(crate) fn verify_origin(
         &self,
@@ -140,10 +171,14 @@ impl Catalog {
     }
 
     fn partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {
+        self.with_partners(roster, |partners| partners.of_consortium(consortium).cloned())
+    }
+
+    fn with_partners<T>(&self, roster: &VerifiedRoster, look: impl FnOnce(&Partners) -> T) -> T {
         let mut cached = self.origins.partners.lock();
         cached.take_if(|(digest, _)| *digest != roster.digest());
         let read = || (roster.digest(), Partners::of_roster(roster).unwrap_or_default());
-        cached.get_or_insert_with(read).1.of_consortium(consortium).cloned()
+        look(&cached.get_or_insert_with(read).1)
     }
 
     /// The newest chain that the partner's hub here has published. It verifies itself, so a copy that is held for review will do.

@@ -434,6 +434,41 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
+    let world = World::unannounced(Link::Bridge).await;
+    let hub = world.hub();
+    world.import(green(1, 100));
+    publish(hub, &event(2, 100, GREEN, &[GREEN])).await.unwrap();
+    world.adopt(
+        r#"@id("domestic") @words("only domestic objects") forbid (principal, action == Action::"serve", resource)
+        when { resource.originCountry != context.ownCountry };"#,
+    );
+    let is_shown = |number: u8| {
+        let (sources, request) = (NationalSources::default(), Arc::new(()));
+        let access =
+            Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
+        let account = AccountId::generate().unwrap();
+        let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
+        let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+        reader.get(&id(number)).unwrap().is_some()
+    };
+    // Without the partner's roster, nothing says that the origin is Austrian too.
+    assert_eq!([is_shown(1), is_shown(2)], [false, true]);
+    hub.imports.announce(&world.chain).unwrap();
+    assert!(is_shown(1));
+
+    world.import(green(3, 100));
+    world.replicate();
+    until(|| served(&world.peer, 3).is_some()).await;
+    let country = |number: u8| {
+        let (catalog, snapshot) = (&world.peer.catalog, world.peer.log.membership.snapshot());
+        let record = catalog.current(&id(number)).unwrap().live().unwrap();
+        catalog.origin_country(&snapshot.roster, &record).unwrap().map(|country| country.to_string())
+    };
+    assert_eq!([country(2), country(3)], [None, Some("AT".to_owned())]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_object_with_the_proof_of_another_is_held() {
     let world = World::new(Link::Bridge).await;
     let mut objects = world.send(vec![green(1, 100)]);
