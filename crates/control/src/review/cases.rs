@@ -6,6 +6,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{contradiction, format_error, refusal};
 use cresset_hub::review::{self, Case, OwnCase, ReceivedCase, by_source};
 use cresset_hub::{publish, sightings};
+use cresset_interop::attachment::without_key;
 use cresset_interop::intake::StatedLabel;
 use cresset_interop::{Format, Parsed, Warning};
 use cresset_protocol::codec;
@@ -14,6 +15,7 @@ use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::{Queue, QueueNumber, Ruling};
 
@@ -181,19 +183,13 @@ impl Reviews {
         Ok(())
     }
 
-    fn stored(&self, case: &ReceivedCase) -> Result<cresset_protocol::object::view::VerifiedView, ServiceError> {
+    fn stored(&self, case: &ReceivedCase) -> Result<VerifiedView, ServiceError> {
         stored_view::open(&self.catalog, &case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
     }
 
     fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<Details, ServiceError> {
         let view = self.stored(case)?;
-        let (rule, schema) = (case.reason.code(), self.catalog.formats.schema(&view.share().media_type));
-        let units = view.units().iter().enumerate();
-        let units = units.map(|(at, unit)| CaseUnit {
-            unit: label(at, &unit),
-            value: value(schema, &unit),
-            rule: rule.to_owned(),
-        });
+        let schema = self.catalog.formats.schema(&view.share().media_type);
         let mut advice = match case.reason.remedy() {
             Some(remedy) => vec![remedy.to_owned()],
             None => vec![format!("`cresset review release {id} --reason ...` takes it as it is")],
@@ -201,7 +197,7 @@ impl Reviews {
         advice.push(format!("`cresset review drop {id} --reason ...` destroys it and tells its owner"));
         // Where this version cannot give it back there is nothing to show but its units.
         let native = self.catalog.formats.rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
-        Ok(Details { native, units: units.collect(), advice })
+        Ok(Details { native, units: received_units(schema, view, case.reason.code()), advice })
     }
 
     fn case_summary(&self, number: QueueNumber, case: &Case) -> CaseSummary {
@@ -307,4 +303,47 @@ pub fn value(schema: &dyn Schema, unit: &Unit) -> String {
     let shown = unit.attributes.iter().filter(|attribute| is_alone || is_shown(attribute));
     let texts = shown.filter_map(|attribute| serde_json::from_str::<String>(&attribute.value).ok());
     texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" | ")
+}
+
+/// [`value`] shows fields without a role, and the key of an attachment is one.
+fn received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<CaseUnit> {
+    let view = without_key(view);
+    let units = view.units().iter().enumerate();
+    units
+        .map(|(at, unit)| CaseUnit { unit: label(at, &unit), value: value(schema, &unit), rule: rule.to_owned() })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_interop::attachment::{AttachmentFormat, ContentKey, Description, Manifest};
+    use cresset_protocol::ids::ObjectUuid;
+    use cresset_protocol::object::attribute_tree::AttributeSeed;
+    use cresset_protocol::object::marking::Tlp;
+    use cresset_protocol::suite::Suite;
+
+    use super::*;
+
+    #[test]
+    fn a_held_manifest_is_shown_without_its_key() {
+        let description = Description {
+            title: "Cable 2 from above".into(),
+            name: "cable2.tif".into(),
+            media_type: "image/tiff".into(),
+            ..Description::default()
+        };
+        let manifest = Manifest {
+            id: ObjectUuid([1; 16]),
+            tlp: Tlp::Red,
+            description,
+            size: 5,
+            sha256: "ab".repeat(32),
+            root: [3; 32],
+        };
+        let object = AttachmentFormat.parse(manifest.document(&ContentKey([0xcd; 32])).to_string().as_bytes()).unwrap();
+        let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([7; 32])).unwrap();
+        let units = received_units(AttachmentFormat.schema(), view, "a rule");
+        let shown: String = units.into_iter().map(|unit| unit.value).collect();
+        assert!(shown.contains("Cable 2") && !shown.contains("cdcd"), "{shown}");
+    }
 }
