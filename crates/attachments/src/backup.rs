@@ -9,6 +9,7 @@ use std::path::Path;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
+use parking_lot::Mutex;
 
 use crate::directory::{Kind, files};
 use crate::file;
@@ -16,8 +17,10 @@ use crate::standing::{Standing, standing};
 
 /// The folder in a backup directory.
 const FOLDER: &str = "attachments";
-/// Prefix of the cursors that name the backup directories with content.
+/// Prefix of the cursors that name the backup directories.
 const DIRECTORIES: &str = "attachments/backups/";
+/// Backups use the same temporary names. A copy onto the link that another one has just made would empty the original.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// The content in a backup directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,13 +33,21 @@ pub struct Copied {
     pub new_bytes: u64,
 }
 
+/// Records a backup directory as one that destroyed content is deleted from. Call it before the store is backed up too, so that a hub
+/// which is restored from that backup knows the directory.
+pub fn remember(store: &Store, backups: &Path) -> Result<(), StoreError> {
+    let name = format!("{DIRECTORIES}{}", backups.display());
+    if store.cursors.cursor(&name)?.is_some() { Ok(()) } else { store.cursors.change_cursors([(name, Some(vec![1]))]) }
+}
+
 /// Adds the own content in `directory` to a backup directory, and deletes there what was destroyed. Call it after the store was backed up,
 /// so that no manifest in that backup lacks its content.
 pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Copied, StoreError> {
+    let _turn = ONE_AT_A_TIME.lock();
     let (folder, mut copied) = (backups.join(FOLDER), Copied::default());
     let own = own_files(directory)?;
     if !own.is_empty() {
-        store.cursors.change_cursors([(format!("{DIRECTORIES}{}", backups.display()), Some(vec![1]))])?;
+        remember(store, backups)?;
     }
     for id in &own {
         copied.new_bytes += copy(directory, &folder, id)?;

@@ -152,7 +152,10 @@ impl Upkeep {
                 Kind::Own => {
                     let (name, now) = (format!("{ORPHANS}{}", item.id), log.now().0);
                     match log.store.cursors.number(&name)? {
-                        Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => drop(directory.remove(&item.id)?),
+                        Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => {
+                            backup::erase(&log.store, &item.id)?;
+                            directory.remove(&item.id)?;
+                        }
                         Some(_) => {}
                         None => log.store.cursors.set_cursor(&name, &now.to_be_bytes())?,
                     }

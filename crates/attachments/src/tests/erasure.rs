@@ -65,3 +65,34 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
     assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(Kind::Own, &kept)]);
     assert_eq!(side.missing(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
+    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
+    let side = Side::of(&hub);
+    backup::remember(&hub.services.log.store, backups.path()).unwrap();
+    // As after a restore: a later backup has added the file, which this store does not know.
+    let (id, folder) = (side.add(new_upload(5)).await, backups.path().join("attachments"));
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::copy(side.path(Kind::Own, &id), Kind::Own.path(&folder, &id)).unwrap();
+    withdraw(&hub.services, id);
+    destroy(&hub.services, &id);
+    side.upkeep.tidy(true).unwrap();
+    assert!(cresset_test_support::files_under(backups.path()).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
+    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
+    let (side, mut new, publisher) = (Side::of(&hub), new_upload(5), &hub.services.publisher);
+    new.query.hold_s = Some(3_600);
+    let id = side.add(new).await;
+    assert_eq!(backup::back_up(&hub.services.log.store, side.directory(), backups.path()).unwrap().files, 1);
+    cresset_hub::publish::hold::undo(publisher, publisher.held().unwrap()[0].0).unwrap();
+    let files = [side.path(Kind::Own, &id), Kind::Own.path(&backups.path().join("attachments"), &id)];
+    side.upkeep.tidy(true).unwrap();
+    assert!(files.iter().all(|file| file.exists()));
+    hub.pass(7 * 86_400);
+    side.upkeep.tidy(true).unwrap();
+    assert!(!files.iter().any(|file| file.exists()));
+}

@@ -45,6 +45,8 @@ pub fn back_up(
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
     folders.extend(software_keys.folders());
+    // A store that takes no writes must still be backed up. If it matters, the copying of attachments fails with the same cause.
+    let _ = cresset_attachments::backup::remember(store, directory);
     let Backup { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let copied = cresset_attachments::backup::back_up(store, attachments, directory);
     let mut warnings = Vec::new();
