@@ -1,10 +1,11 @@
 //! `cresset backup` and `cresset restore`.
 
 use std::fs::DirEntry;
+use std::io::Cursor;
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError};
+use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::disk::{BackupAnswer, BackupRequest};
 use cresset_commands::CommandError;
 use cresset_commands::files::absolute;
@@ -53,7 +54,9 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     let directory = absolute(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
     let client = Client::new(&config.api.socket);
-    let made: BackupAnswer = match client.post("/v1/backup", &request) {
+    let request = Cursor::new(serde_json::to_vec(&request).map_err(ClientError::Json)?);
+    // Without a deadline: copying attachments may take hours.
+    let made: BackupAnswer = match client.send("/v1/backup", Query::default(), request) {
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_root(config)?;
             let store = open(&config.hub)?;
