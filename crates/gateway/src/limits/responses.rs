@@ -24,32 +24,35 @@ const UNREAD_BYTES_PER_ORGANISATION: usize = 192 << 20;
 const STREAMING_BYTES: usize = 64 << 20;
 /// A slower client is cut off.
 const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(30), bytes_per_s: 256 << 10 };
+/// So is one that stops reading. Gigabytes at a good rate would otherwise earn it hours.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// Permits for unread bytes.
 pub(crate) struct ResponseLimit {
     all: Arc<Semaphore>,
     of_organisations: KeyedSemaphore<ObjectUuid>,
     throughput: MinThroughput,
+    pause_max: Duration,
 }
 
 impl ResponseLimit {
     pub(crate) fn new() -> Self {
         let (all, of_organisations) =
             (Semaphore::new(UNREAD_BYTES_MAX), KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION));
-        Self { all: Arc::new(all), of_organisations, throughput: MIN_THROUGHPUT }
+        Self { all: Arc::new(all), of_organisations, throughput: MIN_THROUGHPUT, pause_max: PAUSE_MAX }
     }
 
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
     pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
-        let (throughput, (connection, chunks)) = (self.throughput, mpsc::channel(1));
+        let (throughput, pause_max, (connection, chunks)) = (self.throughput, self.pause_max, mpsc::channel(1));
         let on_demand = parts.extensions.get::<RenderedOnDemand>().map(|memory| memory.0);
         let streamed = on_demand.or(parts.extensions.get::<Streaming>().map(|_| STREAMING_BYTES));
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
         if let Some(bytes) = streamed.filter(|_| !content.is_end_stream()) {
             let kept = (self.reserve(bytes, &caller)?, caller);
             tokio::spawn(async move {
-                forward(content.into_data_stream(), connection, |sent| throughput.time_for(sent)).await;
+                forward(content.into_data_stream(), connection, pause_max, |sent| throughput.time_for(sent)).await;
                 drop(kept);
             });
             return Some(Response::from_parts(parts, chunked(chunks, ())));
@@ -65,7 +68,7 @@ impl ResponseLimit {
         tokio::spawn(async move {
             // Copied, because a slice would keep the whole body in memory.
             let chunks = content.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
-            forward(stream::iter(chunks), connection, |_| throughput.time_for(length)).await;
+            forward(stream::iter(chunks), connection, pause_max, |_| throughput.time_for(length)).await;
             drop(kept);
         });
         Some(Response::from_parts(parts, chunked(chunks, ())))
@@ -83,6 +86,7 @@ impl ResponseLimit {
 async fn forward(
     chunks: impl Stream<Item = Result<Bytes, axum::Error>>,
     connection: mpsc::Sender<Chunk>,
+    pause_max: Duration,
     time_for: impl Fn(usize) -> Duration,
 ) {
     let (mut chunks, mut sent, mut waited) = (pin!(chunks), 0, Duration::ZERO);
@@ -90,13 +94,13 @@ async fn forward(
         let Ok(chunk) = chunk else { return };
         sent += chunk.len();
         let began = Instant::now();
-        match timeout(time_for(sent).saturating_sub(waited), connection.send(Some(chunk))).await {
+        match timeout(time_for(sent).saturating_sub(waited).min(pause_max), connection.send(Some(chunk))).await {
             Ok(Ok(())) => waited += began.elapsed(),
             _ => return,
         }
     }
     // A client that is too slow or gone does not get the end marker either.
-    let _ = timeout(time_for(sent).saturating_sub(waited), connection.send(None)).await;
+    let _ = timeout(time_for(sent).saturating_sub(waited).min(pause_max), connection.send(None)).await;
 }
 
 #[cfg(test)]
@@ -173,6 +177,14 @@ mod tests {
         assert!(permits.of(0).try_acquire().is_err());
         assert!(timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire()).await.is_ok(), "the place is taken for ever");
         assert!(to_bytes(response.into_body(), usize::MAX).await.is_err(), "a part looks like the whole");
+    }
+
+    #[tokio::test]
+    async fn a_long_pause_is_cut_off_whatever_time_the_client_has_earned() {
+        let limit = ResponseLimit { pause_max: Duration::from_millis(100), ..ResponseLimit::new() };
+        let permits = KeyedSemaphore::new(1);
+        let _unread = long_response(&limit, &permits).await.unwrap();
+        assert!(timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire()).await.is_ok(), "the place is still taken");
     }
 
     /// A streaming response and its writer.
