@@ -102,6 +102,27 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn slow_uploads_of_accounts_do_not_keep_an_operator_waiting() {
+    let hub = TestHub::start(|_| ()).await;
+    let side = Side::of(&hub);
+    let by = Uploader::Account { account: AccountId::of_connector("a sensor"), organisation: ObjectUuid([1; 16]) };
+    for _ in 0..crate::upload::RECEIVING_MAX {
+        let (uploads, (asked, is_asked)) = (side.uploads().clone(), tokio::sync::oneshot::channel());
+        let id = uploads.begin(by, new_upload(5)).await.unwrap().id;
+        let stalls = futures::stream::once(async move {
+            asked.send(()).unwrap();
+            std::future::pending::<Result<Bytes, Infallible>>().await
+        });
+        tokio::spawn(async move { uploads.append(by, &id, 0, stalls).await });
+        is_asked.await.unwrap();
+    }
+    // Less than the time after which those are given up.
+    let id = tokio::time::timeout(Duration::from_secs(45), side.add(new_upload(5))).await.unwrap();
+    assert_eq!(side.state(&id), Some(Availability::Here));
+    side.uploads().stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_released_is_refused_before_any_byte() {
     let hub = TestHub::start(|_| ()).await;
     let side = Side::of(&hub);

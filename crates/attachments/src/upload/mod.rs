@@ -32,8 +32,8 @@ use crate::directory::Kind;
 /// Unfinished uploads of one uploader, and of all.
 const PER_UPLOADER_MAX: usize = 32;
 const UPLOADS_MAX: usize = 256;
-/// Appends that receive at a time. Each holds about 5 MiB.
-const RECEIVING_MAX: usize = 8;
+/// Appends of accounts that receive at a time. Each holds about 5 MiB. Operators do not wait behind them: a slow link may take days.
+pub(crate) const RECEIVING_MAX: usize = 8;
 const FINGERPRINT_BYTES_MAX: usize = 256;
 
 /// The one request that works on an upload.
@@ -97,7 +97,7 @@ impl Uploads {
         let body: Body = body.map(|piece| piece.ok()).boxed();
         let turn = self.take_turn(by, id).await?;
         // In a task, so that the upload stays locked until its last write has ended.
-        tokio::spawn(self.clone().receive(turn, offset, body)).await.map_err(ServiceError::internal)?
+        tokio::spawn(self.clone().receive(by, turn, offset, body)).await.map_err(ServiceError::internal)?
     }
 
     /// The plan of a complete upload, with its file in `plan`, for a second person to approve.
@@ -270,7 +270,13 @@ impl Uploads {
         Ok(Upload { id: turn.slot.id, size: entry.size, offset, expires: UnixSeconds(entry.expires), is_finished })
     }
 
-    async fn receive(self: Arc<Self>, mut turn: Turn, offset: u64, mut body: Body) -> Result<Upload, AppendError> {
+    async fn receive(
+        self: Arc<Self>,
+        by: Uploader,
+        mut turn: Turn,
+        offset: u64,
+        mut body: Body,
+    ) -> Result<Upload, AppendError> {
         let (before, interrupt) = (block_in_place(|| self.state(&mut turn))?, turn.interrupt.clone());
         if before.offset != offset {
             return Err(AppendError::Offset(before.offset));
@@ -282,7 +288,8 @@ impl Uploads {
         }
         let extend = |slot: &Slot| block_in_place(|| self.register.extend(slot, self.context.log.now()));
         extend(&turn.slot)?;
-        let Some(_receiving) = interrupt.run_until_cancelled(self.receiving.acquire()).await else {
+        let places = u32::from(matches!(by, Uploader::Account { .. }));
+        let Some(_receiving) = interrupt.run_until_cancelled(self.receiving.acquire_many(places)).await else {
             return Err(AppendError::Interrupted(offset));
         };
         let appended = self.session(&mut turn)?.append(body, &interrupt).await;
