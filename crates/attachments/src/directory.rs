@@ -309,7 +309,10 @@ impl Directory {
 
     fn no_room(&self, room: u64, is_over_limit: bool) -> ServiceError {
         let (cause, hint) = if is_over_limit {
-            (format!("attachments may take {} MiB", self.bytes_max >> 20), "raise `bytes_max` in `[attachments]`")
+            (
+                format!("attachments may take {} MiB", self.bytes_max >> 20),
+                "raise `bytes_max` in `[attachments]`, or end waiting fetches with `cresset attachment drop`",
+            )
         } else {
             let cause = format!("{} MiB of the disk must stay free", self.free_bytes_min >> 20);
             (cause, "make room on the disk, or set another `directory` in `[attachments]`")
