@@ -13,6 +13,7 @@ mod answer;
 mod ask;
 mod background;
 mod config;
+mod entry;
 mod offer;
 pub mod oprf;
 mod overview;

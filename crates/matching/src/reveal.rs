@@ -12,10 +12,10 @@ use cresset_interop::observable::Observable;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use serde_json::json;
 
+use crate::entry::untyped;
 use crate::records::Reveal;
 use crate::results::{matches_of, no_query};
 use crate::service::{Matching, new_id};
-use crate::values::untyped;
 use crate::views::{Holding, OwnObject, RevealForm, Revealed};
 
 /// The purpose of an object that reveals a value.

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use cresset_hub::error::ServiceError;
 use cresset_interop::matching::{Element, QUERY_SIZES};
-use cresset_interop::observable::{KeyRange, Observable, Sought, readings};
+use cresset_interop::observable::Observable;
 use cresset_protocol::domain::MATCH;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::entry::{Inexact, untyped, values_of};
 use crate::oprf::{Blind, Input, Key, Output};
 
 /// Distinct values in one query.
@@ -29,7 +30,7 @@ pub enum ValueError {
     #[error("entry {0} is longer than {VALUE_BYTES_MAX} bytes")]
     TooLong(usize),
     /// The first one that does not fit.
-    #[error("entry {0} is one more than the {VALUES_MAX} different values that a query holds")]
+    #[error("entry {0} goes beyond the {VALUES_MAX} different values that a query holds")]
     TooMany(usize),
 }
 
@@ -75,27 +76,21 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<Value>, ValueError> 
         if entry.len() > VALUE_BYTES_MAX {
             return Err(ValueError::TooLong(position));
         }
-        let observable = untyped(entry);
-        let is_range = || Sought::read(entry).keys().iter().any(|range| matches!(range, KeyRange::Prefix(_)));
-        match &observable {
-            Observable::Network(_) => return Err(ValueError::Network(position)),
-            Observable::Text(text) if text.contains('*') || is_range() => return Err(ValueError::Wildcard(position)),
-            _ => {}
-        }
-        let key = observable.key();
-        if keys.insert(key.clone()) {
-            values.push(Value { text: observable.to_string(), kind: observable.kind().to_owned(), key });
+        let found = values_of(entry).map_err(|inexact| match inexact {
+            Inexact::Network => ValueError::Network(position),
+            Inexact::Wildcard => ValueError::Wildcard(position),
+        })?;
+        for observable in found {
+            let key = observable.key();
+            if keys.insert(key.clone()) {
+                values.push(Value { text: observable.to_string(), kind: observable.kind().to_owned(), key });
+            }
         }
         if values.len() > VALUES_MAX {
             return Err(ValueError::TooMany(position));
         }
     }
     Ok(values)
-}
-
-/// What a text is without a type, which an asker does not state.
-pub(crate) fn untyped(text: &str) -> Observable {
-    readings(text).next().unwrap_or_else(|| Observable::read(text))
 }
 
 /// The key under which an asker would look for a held value; `None` if nobody can ask for it.

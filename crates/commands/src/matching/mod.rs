@@ -8,6 +8,8 @@ use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::matching::ROUTE;
 use cresset_hub::duration;
+use cresset_interop::intake::{IntakeError, decode};
+use cresset_interop::read_rows;
 use cresset_matching::{AskForm, QueryView, RevealForm, Verdict, check_values};
 
 use crate::{CommandError, ExitCode, Outcome, Output, files};
@@ -65,7 +67,7 @@ pub struct AskArguments {
     /// Addresses, domains, URLs, hashes or other values, defanged or not. No networks and no wildcards.
     #[arg(value_name = "VALUE", required_unless_present = "file")]
     values: Vec<String>,
-    /// Read more values from this file, one per line; `-` for standard input. 1,024 values at most.
+    /// Read more values from this file, one per line or as CSV; `-` for standard input. 1,024 values at most.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Why you ask. It stays at this hub.
@@ -114,7 +116,14 @@ fn execute(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
 
 /// The lines of a file. They are checked here, so that an error counts them from the file's first.
 fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
-    let lines = Vec::from_iter(files::read_list(file, LIST_BYTES_MAX)?.lines().map(str::to_owned));
+    let unreadable = |error: IntakeError| CommandError::input(file, error.to_string(), "save the list as text or CSV");
+    // This refuses a workbook, of which only the first sheet would be asked.
+    let text = decode(files::read(file, LIST_BYTES_MAX)?, LIST_BYTES_MAX).map_err(unreadable)?;
+    let mut lines = Vec::new();
+    for row in read_rows(text, LIST_BYTES_MAX, |_| false).map_err(unreadable)?.rows {
+        lines.resize(row.line - 1, String::new());
+        lines.extend(row.cells);
+    }
     check_values(&lines).map_err(|error| CommandError::input(file, error.to_string(), error.hint()))?;
     Ok(lines)
 }
@@ -131,6 +140,13 @@ fn results(query: &QueryView, output: Output) -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_is_read_as_a_spreadsheet_saves_it_and_keeps_its_line_numbers() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), b"# case 4711\r\n\r\nb\xfccher.example;Dom\xe4ne\r\n").unwrap();
+        assert_eq!(read_values(file.path()).unwrap(), ["", "", "bücher.example;Domäne"]);
+    }
 
     #[test]
     fn a_missing_list_does_not_exit_like_no_match() {

@@ -1,0 +1,110 @@
+//! What one line of a list asks for. People paste rows of spreadsheets, and a row that was asked as one text would read as "no match".
+
+use cresset_interop::observable::{KeyRange, Observable, Sought, in_text, readings};
+
+/// What stands between the cells of a row.
+const SEPARATORS: [char; 3] = [',', ';', '\t'];
+
+/// Why a line names no exact values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Inexact {
+    Network,
+    Wildcard,
+}
+
+/// What a text is without a type, which an asker does not state.
+pub(crate) fn untyped(text: &str) -> Observable {
+    readings(text).next().unwrap_or_else(|| Observable::read(text))
+}
+
+/// The indicators of a line, and what else it could mean. In doubt both are asked: a value too many costs only quota.
+pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, Inexact> {
+    let line = line.split_once(" # ").map_or(line, |(before, _)| before);
+    let cells = cells(line);
+    let (mut indicators, mut texts) = (Vec::new(), Vec::new());
+    for cell in &cells {
+        match untyped(cell) {
+            Observable::Text(_) if is_address_range(cell) => return Err(Inexact::Network),
+            Observable::Text(_) if is_wildcard(cell, cells.len() == 1) => return Err(Inexact::Wildcard),
+            text @ Observable::Text(_) => {
+                indicators.extend(in_text(cell));
+                texts.push(text);
+            }
+            indicator => indicators.push(indicator),
+        }
+    }
+    if indicators.iter().any(|found| matches!(found, Observable::Network(_))) {
+        return Err(Inexact::Network);
+    }
+    // Beside an indicator, the other cells are its type, date or comment.
+    let is_row = cells.len() > 1 && !indicators.is_empty();
+    // A URL or a text may have separators of its own.
+    let whole = (cells.len() > 1).then(|| untyped(line)).filter(|it| !is_row || matches!(it, Observable::Url(_)));
+    Ok(indicators.into_iter().chain(whole).chain(texts.into_iter().filter(|_| !is_row)).collect())
+}
+
+/// The cells that are not empty, without the quotation marks around them.
+fn cells(line: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let cells = line.split(|c: char| {
+        is_quoted ^= c == '"';
+        !is_quoted && SEPARATORS.contains(&c)
+    });
+    let unquoted = |cell: &str| match cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(inside) => inside.replace("\"\"", "\""),
+        None => cell.to_owned(),
+    };
+    cells.map(|cell| unquoted(cell.trim())).filter(|cell| !cell.trim().is_empty()).collect()
+}
+
+fn is_address_range(text: &str) -> bool {
+    let is_address = |end: &str| matches!(Observable::read(end.trim()), Observable::Address(_));
+    text.split_once('-').is_some_and(|(first, last)| is_address(first) && is_address(last))
+}
+
+/// A comment in a row may have an asterisk.
+fn is_wildcard(text: &str, is_alone: bool) -> bool {
+    let is_pattern = is_alone || text.contains('.') && !text.contains(' ');
+    is_pattern && text.contains('*') || Sought::read(text).keys().iter().any(|it| matches!(it, KeyRange::Prefix(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(line: &str) -> Vec<String> {
+        values_of(line).unwrap().iter().map(Observable::to_string).collect()
+    }
+
+    #[test]
+    fn a_row_of_a_spreadsheet_asks_for_its_indicators() {
+        for row in [
+            "203.0.113.7,ip,\"relay, second stage *\",2026-11-02",
+            "ip;203.0.113[.]7;02.11.2026",
+            "\"203.0.113.7\"",
+            "203.0.113.7;;",
+            "203.0.113.7\tc2 server",
+            "203.0.113.7 # seen at evil.example",
+        ] {
+            assert_eq!(asked(row), ["203.0.113.7"], "{row}");
+        }
+        assert_eq!(asked("203.0.113.7, evil.example"), ["203.0.113.7", "evil.example"]);
+        assert_eq!(asked("\"https://evil.example/a,b\",url"), ["https://evil.example/a,b"]);
+        assert!(asked(";;").is_empty());
+    }
+
+    #[test]
+    fn an_ambiguous_line_asks_for_each_reading() {
+        assert_eq!(asked("https://evil.example/a,b"), ["https://evil.example/a", "https://evil.example/a,b"]);
+        assert_eq!(asked("My Mutex,mutex"), ["my mutex,mutex", "my mutex", "mutex"]);
+        assert_eq!(asked("c2 at 203.0.113.7"), ["203.0.113.7", "c2 at 203.0.113.7"]);
+    }
+
+    #[test]
+    fn a_cell_that_is_not_exact_refuses_its_row() {
+        for row in ["198.51.100.0/24,c2", "198.51.100.1 - 198.51.100.9", "scans from 198.51.100.0/24"] {
+            assert_eq!(values_of(row), Err(Inexact::Network), "{row}");
+        }
+        assert_eq!(values_of("domain;*.evil.example;203.0.113.7"), Err(Inexact::Wildcard));
+    }
+}
