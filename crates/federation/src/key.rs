@@ -1,6 +1,7 @@
 //! The key to which files are encrypted, and the file in which it goes to the sender (18.4).
 
 use std::fmt;
+use std::str::SplitWhitespace;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_protocol::domain;
@@ -45,7 +46,7 @@ impl ReceiverKey {
         format!("{FIRST_LINE}\nconsortium {consortium}\nhub {hub}\nkey {}\n", BASE64.encode(self.key.as_bytes()))
     }
 
-    /// Reads a key file, with either kind of line end.
+    /// Reads a key file, also after a mail program or an editor has changed its white space or added a byte order mark.
     ///
     /// # Errors
     /// The first line that is not as it must be.
@@ -53,24 +54,26 @@ impl ReceiverKey {
         if text.len() > KEY_FILE_BYTES_MAX {
             return Err(KeyFileError::TooLarge);
         }
-        let mut lines = text.trim().lines().map(str::trim_end);
-        if lines.next() != Some(FIRST_LINE) {
+        let mut words = text.trim_start_matches('\u{feff}').split_whitespace();
+        if words.next() != Some(FIRST_LINE) {
             return Err(KeyFileError::Line(FIRST_LINE));
         }
-        let consortium = value(lines.next(), "consortium", |text| text.parse().ok())?;
-        let hub = value(lines.next(), "hub", |text| text.parse().ok())?;
-        let key = value(lines.next(), "key", |text| {
-            EncryptionPublicKey::try_from(BASE64.decode(text.as_bytes()).ok()?.as_slice()).ok()
+        let consortium = value(&mut words, "consortium", |words| words.next()?.parse().ok())?;
+        let hub = value(&mut words, "hub", |words| words.next()?.parse().ok())?;
+        let key = value(&mut words, "key", |words| {
+            let encoded: String = words.collect();
+            EncryptionPublicKey::try_from(BASE64.decode(encoded.as_bytes()).ok()?.as_slice()).ok()
         })?;
-        match lines.next() {
-            None => Ok(Self { receiver: Receiver { consortium, hub }, key }),
-            Some(_) => Err(KeyFileError::Surplus),
-        }
+        Ok(Self { receiver: Receiver { consortium, hub }, key })
     }
 }
 
-fn value<T>(line: Option<&str>, name: &'static str, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, KeyFileError> {
-    line.and_then(|line| line.strip_prefix(name)?.strip_prefix(' ')).and_then(parse).ok_or(KeyFileError::Line(name))
+fn value<'t, T>(
+    words: &mut SplitWhitespace<'t>,
+    name: &'static str,
+    parse: impl FnOnce(&mut SplitWhitespace<'t>) -> Option<T>,
+) -> Result<T, KeyFileError> {
+    words.next().filter(|word| *word == name).and_then(|_| parse(words)).ok_or(KeyFileError::Line(name))
 }
 
 /// A receiver with its private key. The caller makes and stores the pair.
@@ -98,7 +101,4 @@ pub enum KeyFileError {
     /// A line is missing or malformed.
     #[error("not a key file of `cresset transfer key`: the line `{0}` is missing or malformed")]
     Line(&'static str),
-    /// Something follows the key.
-    #[error("not a key file of `cresset transfer key`: text follows the key")]
-    Surplus,
 }

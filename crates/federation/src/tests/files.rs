@@ -237,6 +237,8 @@ fn a_key_file_survives_another_system_and_its_fingerprint_covers_the_receiver() 
     let key = South::of(&North::new(Link::AirGap)).key.public();
     let text = key.to_text();
     assert_eq!(ReceiverKey::parse(&text.replace('\n', "\r\n")), Ok(key.clone()));
+    let (head, tail) = text.split_at(998);
+    assert_eq!(ReceiverKey::parse(&format!("\u{feff}{head}\r\n{tail}\r\n")), Ok(key.clone()));
     for wrong in [&text[..text.len() - 5], &text.replace("hub ", "hub 0"), &text.repeat(2), ""] {
         assert!(ReceiverKey::parse(wrong).is_err());
     }
