@@ -47,7 +47,10 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
     settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
     settings.extend(
-        config.matching.iter().map(|it| ("matching", format!("answers {} elements a day for each hub", it.per_day))),
+        config
+            .matching
+            .iter()
+            .map(|it| ("matching", format!("answers up to {} values a day for each hub", it.per_day))),
     );
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
     let mut warnings = sources(&config, &mut settings);
@@ -135,17 +138,20 @@ fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<S
 /// Adds the transfers to `settings`, each receiver with the fingerprint of its key, and says which directories are missing.
 fn transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Result<Vec<String>, ConfigError> {
     cresset_transfer::export::check_config(&config.transfer_out)?;
+    let mut warnings = Vec::new();
+    let mut add = |section: &'static str, name: &str, directory: &Path, remark: &str| {
+        let shown = directory.display();
+        settings.push((section, format!("{name}: {shown}{remark}")));
+        if !directory.is_dir() {
+            warnings.push(format!("[[{section}]] `{name}` cannot be used: there is no directory `{shown}`"));
+        }
+    };
     for out in &config.transfer_out {
         let key = out.key().map(|key| format!(", fingerprint {}", key.fingerprint())).unwrap_or_default();
-        settings.push(("transfer_out", format!("{}: {}{key}", out.name, out.directory.display())));
+        add("transfer_out", &out.name, &out.directory, &key);
     }
-    let mut warnings = Vec::new();
     for import in &config.transfer_in {
-        let (partner, directory) = (&import.partner, import.directory.display());
-        settings.push(("transfer_in", format!("{partner}: {directory}")));
-        if !import.directory.is_dir() {
-            warnings.push(format!("[[transfer_in]] `{partner}` cannot be used: there is no directory `{directory}`"));
-        }
+        add("transfer_in", &import.partner, &import.directory, "");
     }
     Ok(warnings)
 }
