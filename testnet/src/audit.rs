@@ -90,6 +90,11 @@ pub(crate) fn ask(programs: &Programs, bundles: &[PathBuf], consortium: &str, qu
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// An answer for people, without the account of the evidence that ends it.
+pub(crate) fn without_evidence(answer: &str) -> &str {
+    answer.split_once("\nEvidence:").map_or(answer, |(answer, _)| answer)
+}
+
 /// Some columns of each row of an answer in JSON, joined by spaces.
 pub(crate) fn rows(answer: &str, columns: &[&str]) -> Result<Vec<String>> {
     let answer: Value = serde_json::from_str(answer).context("the auditor's answer is no JSON")?;

@@ -246,7 +246,7 @@ impl Scene<'_> {
         ensure!(counts == [3, 1, 2, 1], "it lists {messages:?}");
         let mut values = self.indicators.iter().map(|it| it.plain.as_str()).chain([HELD, UNHELD, REASON]);
         ensure!(!values.any(|value| listed.contains(value)), "the auditor sees a value");
-        self.story.quote(&ask(&["matches", "--daily"])?);
+        self.story.quote(audit::without_evidence(&ask(&["matches", "--daily"])?));
         self.story.say(&format!("The bundles are {verdict}."));
         Ok(())
     }

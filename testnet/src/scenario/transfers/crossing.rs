@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{Scene, carry_until};
+use super::{GROUP, Scene, carry_until};
 use crate::answers::Found;
 use crate::consortium::{BRIDGE, Consortium, DEADLINE, MEMBER};
 use crate::eventually::eventually;
@@ -41,7 +41,7 @@ const AUSTRIAN_RULE: &str = r#"@id("no-victims-to-machines")
 forbid (principal, action == Action::"export", resource) when { resource.role == "victim" };
 "#;
 
-/// One event of Austria, and one of the bridge itself: no other hub would give it a victim.
+/// One event of Austria, and one of the bridge itself, so that each sender has a victim and TLP:RED.
 pub(super) struct Events {
     member: Event,
     bridge: Event,
@@ -94,7 +94,7 @@ impl Scene<'_> {
             std::fs::write(&file, rule)?;
             run(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
         }
-        let events = Events { member: self.publish(austria, luxembourg)?, bridge: self.publish(luxembourg, austria)? };
+        let events = Events { member: self.publish(austria)?, bridge: self.publish(luxembourg)? };
 
         let mut rows = vec![["event of", "at", "has"].map(str::to_owned).to_vec()];
         for (event, owner) in [(&events.member, MEMBER), (&events.bridge, BRIDGE)] {
@@ -104,7 +104,7 @@ impl Scene<'_> {
             // The senders have the canaries, or their absence elsewhere would prove nothing.
             let at = |sender: usize| {
                 let layers = LAYERS.iter().map(|(layer, _)| *layer);
-                Vec::from_iter(layers.filter(|layer| sender == owner || *layer != "victim")).join(" ")
+                Vec::from_iter(layers.filter(|layer| sender == owner || !["red", "victim"].contains(layer))).join(" ")
             };
             let expected: [(&Consortium<'_>, usize, &str); 5] = [
                 (&self.west, MEMBER, &at(MEMBER)),
@@ -139,8 +139,8 @@ impl Scene<'_> {
         Ok(events)
     }
 
-    /// Publishes an event with all layers, addressed to the other hub of the west.
-    fn publish(&self, owner: Hub<'_>, to: Hub<'_>) -> Result<Event> {
+    /// Publishes an event with all layers, addressed to the west's group. `--to` would also deliver TLP:RED, and then nothing of it crosses.
+    fn publish(&self, owner: Hub<'_>) -> Result<Event> {
         let (uuid, mut document) = fixture::small(&format!("layers of {}", owner.site.country));
         let event = Event { uuid, owner: owner.site.country.clone() };
         let attribute = |(layer, tag): (&str, &str)| {
@@ -155,7 +155,7 @@ impl Scene<'_> {
         document["Event"]["Attribute"] = LAYERS.into_iter().map(attribute).collect();
         let file = self.directory.join(format!("event-{}.json", event.owner));
         std::fs::write(&file, document.to_string())?;
-        owner.publish(&file, &["--to", &to.site.country])?;
+        owner.publish(&file, &["--group", GROUP])?;
         Ok(event)
     }
 
@@ -185,10 +185,14 @@ impl Scene<'_> {
 
         let both = Vec::from_iter(west.iter().map(|bundle| option("bundle", bundle)));
         let both = Vec::from_iter(both.iter().map(String::as_str));
-        let report = self.north.verify(&north, &both)?.section("transfers")[0].clone();
-        ensure!(report["records_found"] == 2, "with the west's bundles, the report says {report}");
         let ask =
             |question: &[&str]| audit::ask(self.north.programs, &north, &self.north.id, &[question, &both].concat());
+
+        let report: Value = serde_json::from_str(&ask(&["replay", "--json"])?)?;
+        let (verdict, report) = (&report["verdict"], &report["transfers"][0]);
+        let is_sound =
+            ["WITNESSED", "SIGNED-ONLY"].iter().any(|sound| verdict == *sound) && report["records_found"] == 2;
+        ensure!(is_sound, "with the west's bundles, the verdict is {verdict}: {report}");
 
         let uuid = events.member.uuid.as_str();
         let arrived =
@@ -210,8 +214,8 @@ impl Scene<'_> {
             "SE withdrew",
         ];
         ensure!(expected.iter().all(|step| steps.iter().any(|shown| shown == step)), "`journey` shows {steps:?}");
-        self.story.quote(&ask(&["transfers"])?);
-        self.story.quote(&ask(&["journey", uuid])?);
+        self.story.quote(audit::without_evidence(&ask(&["transfers"])?));
+        self.story.quote(audit::without_evidence(&ask(&["journey", uuid])?));
         Ok(())
     }
 

@@ -21,6 +21,8 @@ use crate::story::Story;
 
 /// The account whose view crosses the air gap. It may read TLP:AMBER, and nothing stricter.
 const ISOLATED_ACCOUNT: &str = "isolated";
+/// Both hubs of the west.
+const GROUP: &str = "pair";
 
 struct Scene<'a> {
     story: &'a Story,
@@ -77,6 +79,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 impl Scene<'_> {
     fn connect(&mut self) -> Result<()> {
         let Self { west, north, inside, .. } = self;
+        west.change_roster(&[format!("--group={GROUP}=AT,LU")])?;
         west.appoint_bridge(&[(north.name, &north.id), (self.bridge_tap.name, &self.bridge_tap.consortium())])?;
         north.appoint_bridge(&[(west.name, &west.id)])?;
         inside.change_roster(&inside.partner((west.name, &west.id), MEMBER, "amber+strict")?)?;
