@@ -12,6 +12,7 @@ tests:
       - {series: 'cresset_disk_trouble{reason="full"}', values: 0+0x3000}
       - {series: 'cresset_unreadable_objects', values: 0+0x3000}
       - {series: 'cresset_unreadable_documents', values: 0+0x3000}
+      - {series: 'cresset_attachments_missing', values: 0+0x3000}
       - {series: 'cresset_peer_log_frozen{peer="ee"}', values: 0+0x3000}
       - {series: 'cresset_peers_connected', values: 1+0x3000}
       - {series: 'cresset_peers_known', values: 1+0x3000}
@@ -50,6 +51,7 @@ tests:
       - {series: 'cresset_disk_trouble{reason="full"}', values: 1+0x3000}
       - {series: 'cresset_unreadable_objects', values: 2+0x3000}
       - {series: 'cresset_unreadable_documents', values: 0+0x3000}
+      - {series: 'cresset_attachments_missing', values: 1+0x3000}
       - {series: 'cresset_peer_log_frozen{peer="ee"}', values: 1+0x3000}
       - {series: 'cresset_peers_connected', values: 0+0x3000}
       - {series: 'cresset_peers_known', values: 1+0x3000}
@@ -84,6 +86,7 @@ tests:
           - {labels: '{alertname="CressetNotSigning"}', value: 1}
           - {labels: '{alertname="CressetDiskTrouble"}', value: 1}
           - {labels: '{alertname="CressetObjectsUnreadable"}', value: 1}
+          - {labels: '{alertname="CressetAttachmentsMissing"}', value: 1}
           - {labels: '{alertname="CressetPeerForked"}', value: 1}
           - {labels: '{alertname="CressetIsolated"}', value: 1}
           - {labels: '{alertname="CressetPeerDisconnected"}', value: 1}

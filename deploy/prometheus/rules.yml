@@ -44,6 +44,13 @@ groups:
         annotations:
           summary: "Stored objects cannot be decrypted."
           description: "Run `cresset log fsck` and keep all backups."
+      - alert: CressetAttachmentsMissing
+        expr: cresset_attachments_missing > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The content of own attachments is missing, and other hubs cannot fetch it."
+          description: "`cresset log fsck` names them. Mount their directory, copy them back from a backup, or withdraw them."
       - alert: CressetPeerForked
         expr: cresset_peer_log_frozen == 1
         labels: {severity: critical}
