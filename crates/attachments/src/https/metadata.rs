@@ -57,7 +57,7 @@ pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
         let key: String = key.chars().take(QUOTED_CHARS_MAX).collect();
         return Err(format!("Upload-Metadata has the unknown key `{key}`. It takes {KEYS}."));
     }
-    Ok(NewUpload { description, size, query, fingerprint: None })
+    Ok(NewUpload { description, size, query, fingerprint: None, tus_metadata: Some(header.to_owned()) })
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {

@@ -97,6 +97,21 @@ async fn an_upload_is_resumed_by_its_account_alone_and_published_by_its_last_byt
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn metadata_is_repeated_as_it_was_sent_until_the_manifest_has_it() {
+    let (bench, sent) = (Bench::start().await, "label Z3JlZW4, kind b3RoZXI=,filename w7w=,relativePath");
+    let key = bench.key.as_str();
+    let created =
+        bench.call(key, "POST", UPLOADS, &[TUS, ("upload-length", "2"), ("upload-metadata", sent)], b"").await;
+    assert_eq!(created.status, 201, "{created:?}");
+    let location = created.header("location");
+    bench.patch(location, 0, b"a").await;
+    assert_eq!(bench.call(key, "HEAD", location, &[TUS], b"").await.header("upload-metadata"), sent);
+    bench.patch(location, 1, b"b").await;
+    let finished = bench.call(key, "HEAD", location, &[TUS], b"").await;
+    assert_eq!((finished.header("upload-offset"), finished.headers.get("upload-metadata")), ("2", None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_upload_is_refused_before_its_first_byte_or_terminated() {
     let (bench, amber) = (Bench::start().await, ("label", "amber"));
     let key = bench.key.as_str();

@@ -33,6 +33,7 @@ const RESUMABLE: &str = "tus-resumable";
 const VERSIONS: &str = "tus-version";
 const OFFSET: &str = "upload-offset";
 const LENGTH: &str = "upload-length";
+const METADATA: &str = "upload-metadata";
 const PART_MEDIA_TYPE: &str = "application/offset+octet-stream";
 
 type Service = State<Arc<AttachmentRoutes>>;
@@ -68,7 +69,7 @@ async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> R
 
 /// How far an upload is, and who got its attachment.
 ///
-/// tus clients ask with `HEAD`. Asking ends a `PATCH` that is under way, and publishes an upload that has all its bytes.
+/// tus clients ask with `HEAD`. `Upload-Metadata` is repeated until the upload is finished. Asking ends a `PATCH` that is under way, and publishes an upload that has all its bytes.
 #[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
     responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients` and `warnings`.", body = Object))
 )]
@@ -118,7 +119,7 @@ impl AttachmentRoutes {
             let message = format!("An attachment has at most {} GiB.", ATTACHMENT_BYTES_MAX >> 30);
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
-        let new = new_upload(text(headers, "upload-metadata"), size).map_err(HttpError::bad_request)?;
+        let new = new_upload(text(headers, METADATA), size).map_err(HttpError::bad_request)?;
         let upload = self.attachments.uploads().begin(by, new).await.map_err(refusal)?;
         let location = [(LOCATION, format!("/attachments/uploads/{}", upload.id.hyphenated()))];
         Ok((StatusCode::CREATED, position(&upload), location).into_response())
@@ -128,8 +129,12 @@ impl AttachmentRoutes {
         let (by, id, (head, body)) = (uploader(&caller)?, uuid(&id)?, request.into_parts());
         if method == Method::GET || method == Method::HEAD {
             let upload = self.attachments.uploads().resume(by, &id).await.map_err(refusal)?;
-            let (upload, answer) = self.finish_if_complete(caller, upload).await?;
-            return Ok((position(&upload), Json(outcome(&upload, answer))).into_response());
+            let (upload, answer) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
+            let (mut headers, metadata) = (position(&upload), self.attachments.uploads().tus_metadata(by, &id));
+            if let Some(metadata) = metadata.map_err(refusal)?.and_then(|text| HeaderValue::from_str(&text).ok()) {
+                headers.insert(METADATA, metadata);
+            }
+            return Ok((headers, Json(outcome(&upload, answer))).into_response());
         }
         require_version(&head.headers)?;
         if method == Method::PATCH {

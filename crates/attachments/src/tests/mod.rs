@@ -61,7 +61,7 @@ fn new_upload(bytes: usize) -> NewUpload {
         ..Description::default()
     };
     let query = PublishQuery { label: Some("amber".into()), to: Some("EE".into()), ..PublishQuery::default() };
-    NewUpload { description, size: bytes as u64, query, fingerprint: None }
+    NewUpload { description, size: bytes as u64, query, ..NewUpload::default() }
 }
 
 fn body(bytes: &[u8]) -> impl Stream<Item = Result<Bytes, Infallible>> + use<> {

@@ -84,6 +84,14 @@ impl Uploads {
         block_in_place(|| self.state(&mut turn))
     }
 
+    /// [`NewUpload::tus_metadata`] of an unfinished upload. It may name a person, so it ends with the upload's key: a withdrawal finds only the manifest.
+    pub(crate) fn tus_metadata(&self, by: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
+        block_in_place(|| {
+            let slot = self.slot(by, id)?;
+            Ok(self.register.secret(&slot)?.and_then(|secret| secret.upload.tus_metadata))
+        })
+    }
+
     /// Adds the bytes of a body at the offset where the upload ends. All that it reports is durable.
     ///
     /// Pieces and bodies may have any size. It interrupts an earlier append, and keeps what has arrived if the caller is dropped.
@@ -227,11 +235,13 @@ impl Uploads {
         Ok(id)
     }
 
+    fn slot(&self, by: Uploader, id: &ObjectUuid) -> Result<Arc<Slot>, ServiceError> {
+        self.context.require_writer()?;
+        self.register.get(id)?.filter(|slot| slot.entry().uploader == by.name()).ok_or_else(gone)
+    }
+
     async fn take_turn(&self, by: Uploader, id: &ObjectUuid) -> Result<Turn, ServiceError> {
-        let find = || {
-            self.context.require_writer()?;
-            self.register.get(id)?.filter(|slot| slot.entry().uploader == by.name()).ok_or_else(gone)
-        };
+        let find = || self.slot(by, id);
         let (slot, interrupt) = (block_in_place(find)?, self.stop.child_token());
         std::mem::replace(&mut *slot.interrupt.lock(), interrupt.clone()).cancel();
         let session = slot.session.clone().lock_owned().await;

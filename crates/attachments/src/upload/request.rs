@@ -53,6 +53,9 @@ pub struct NewUpload {
     /// Whatever tells the client's file from others, such as a digest of its path and time. Beginning the same upload again with the same
     /// fingerprint returns the unfinished one.
     pub fingerprint: Option<String>,
+    /// The `Upload-Metadata` of a tus client as it was sent, which the protocol repeats to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tus_metadata: Option<String>,
 }
 
 /// The state of an upload.

@@ -195,7 +195,13 @@ fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload
         plan_out: arguments.plan_out.is_some() || arguments.plan.is_some(),
         ..PublishQuery::default()
     };
-    Ok(NewUpload { description, size: metadata.len(), query, fingerprint: Some(fingerprint(metadata)) })
+    Ok(NewUpload {
+        description,
+        size: metadata.len(),
+        query,
+        fingerprint: Some(fingerprint(metadata)),
+        tus_metadata: None,
+    })
 }
 
 /// Differs for another file, and after any write to this one. Hashing the file here too would halve the speed.
