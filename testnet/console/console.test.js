@@ -15,6 +15,7 @@ import * as report from "./report.js";
 import * as sharing from "./sharing.js";
 import * as signin from "./signin.js";
 import { populate } from "./traffic.js";
+import * as transfers from "./transfers.js";
 
 // In this order: later ones change what earlier ones look at.
 const TESTS = [
@@ -42,6 +43,7 @@ const TESTS = [
   duty.anEarlyWarningGoesToTheCsirtsNetwork,
   matching.aValueIsMatchedApprovedAndRevealed,
   attachments.aRecordingIsFetchedFromTheMapAndNeverRendered,
+  transfers.anImportNamesItsOriginAndARefusedFileItsCause,
   admin.aConstituentIsAddedWithItsAssets,
   admin.constituentsAreImportedAfterADryRun,
   admin.aSubscriptionIsChanged,

@@ -67,3 +67,10 @@ export async function upWith(...options) {
   const changeRoster = (...changes) => testnet("roster", "--dir", directory, "--", ...changes);
   return { at, lu, ee, changeRoster, down: () => testnet("down", "--dir", directory) };
 }
+
+/** Starts another consortium, with one hub of this country. */
+export async function upPartner(country) {
+  const directory = join(tmpdir(), `cresset-console-${process.pid}-${country}`);
+  const { hubs } = JSON.parse(await testnet("up", "--json", "--dir", directory, "--countries", country));
+  return { hub: new Hub(directory, hubs[0]), down: () => testnet("down", "--dir", directory) };
+}
