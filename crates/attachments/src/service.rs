@@ -158,7 +158,7 @@ impl Attachments {
 
     fn find(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
         self.context.require_writer()?;
-        let not_found = || ServiceError::not_found("the attachment");
+        let not_found = || ServiceError::not_found_text("this hub has no such attachment");
         let handle = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE).current(id)?.ok_or_else(not_found)?;
         let shown = reader.manifest(&handle)?.ok_or_else(not_found)?;
         Ok((handle, shown))

@@ -171,7 +171,9 @@ impl Service {
             work(&self.attachments, &self.access.reader(Author::operator().principal(), Surface::Misp, waiting))
         });
         reading.await.map_err(|error| match error.kind {
-            ErrorKind::NotFound => error.hint(format!("it may have been withdrawn; {LISTS}")),
+            ErrorKind::NotFound => {
+                error.hint(format!("it may not have arrived yet, or may have been withdrawn; {LISTS}"))
+            }
             _ => error,
         })
     }

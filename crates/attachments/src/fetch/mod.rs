@@ -235,13 +235,25 @@ impl Fetches {
                 let hint = "it may have been withdrawn, or this hub may be suspended or blocked there";
                 Err(Problem::hinted(format!("{origin} does not serve the attachment to this hub"), hint))
             }
-            Interruption::Peer(error) => Ok(Problem::new(format!("waiting for {origin}: {error}"))),
+            Interruption::Peer(error) => Ok(Problem::new(format!("{origin} {}", obstacle(&error)))),
             Interruption::Disk(error) if file::is_damage(&error) || error.kind() == std::io::ErrorKind::NotFound => {
                 let hint = "`cresset attachment drop` deletes it; then fetch it again";
                 Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))
             }
             Interruption::Disk(error) => Ok(self.context.directory.error(error).problem()),
         }
+    }
+}
+
+/// What keeps an origin from serving, to follow its name.
+fn obstacle(error: &RequestError) -> String {
+    match error {
+        RequestError::NotConnected => "is not connected".to_owned(),
+        // A hub accepts connections a moment before it serves attachments.
+        RequestError::Unsupported => "is starting, or runs a release without attachments".to_owned(),
+        RequestError::Refused(Refusal::Busy) => "is busy or starting, or has stopped its releases".to_owned(),
+        RequestError::Refused(Refusal::Failed) => "cannot read the file; tell its operators".to_owned(),
+        error => format!("did not send the content: {error}"),
     }
 }
 
