@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cresset_api::attachments::{Dropped, UploadAnswer};
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{Client, ClientError, Query, percent_encode};
+use cresset_api::error::{ErrorAnswer, ErrorCode};
 use cresset_attachments::{AttachmentKind, Description, NewUpload};
 use cresset_cli::period;
 use cresset_hub::duration;
@@ -18,6 +19,7 @@ use cresset_interop::alert::Geometry;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::BASE64;
+use serde::de::IgnoredAny;
 
 use super::progress::{bar, note, note_resuming};
 use crate::documents::LaneArgument;
@@ -110,6 +112,7 @@ pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> 
     }
     let file = File::open(path).map_err(at)?;
     let new = new_upload(arguments, &file.metadata().map_err(at)?)?;
+    new.description.about.iter().try_for_each(|about| require_object(client, about))?;
     if arguments.dry_run {
         return Ok(report(&client.post(&format!("{UPLOADS}/dry-run"), &new)?, output));
     }
@@ -135,12 +138,28 @@ pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> 
     }
     let Some(plan_out) = &arguments.plan_out else {
         let plan = Cursor::new(plan.unwrap_or_default());
-        return Ok(report(&client.send(&format!("{target}/finish"), Query::default(), plan)?, output));
+        let answer = client.send(&format!("{target}/finish"), Query::default(), plan).inspect_err(|_| {
+            let id = &upload.id;
+            note(output, &format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it."));
+        })?;
+        return Ok(report(&answer, output));
     };
     let answer: PublishAnswer = client.send(&format!("{target}/plan"), Query::default(), io::empty())?;
     let plan = answer.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
     files::write(plan_out, &plan.ok_or(CommandError::BadAnswer)?)?;
     Ok(report(&answer, output))
+}
+
+/// A manifest has no second version that could correct a mistyped UUID. Other faults are left to the upload, which names them.
+fn require_object(client: &Client, about: &str) -> Result<(), ClientError> {
+    match client.get::<IgnoredAny>(&format!("/v1/objects/{}", percent_encode(about))) {
+        Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => Err(ClientError::Refused(ErrorAnswer {
+            error: format!("--about names {about}, and this hub has no such object"),
+            hint: Some("check the UUID with `cresset alert list` or `cresset list`, or publish it first".to_owned()),
+            ..no
+        })),
+        _ => Ok(()),
+    }
 }
 
 fn report(answer: &PublishAnswer, output: Output) -> ExitCode {
