@@ -182,10 +182,12 @@ impl Run<'_> {
             return skip("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
         };
         let (origin, receiver) = (self.network.hub(ORIGIN), self.network.hub(RECEIVER));
-        let (client, path) = (Client::of(&origin)?, self.recording.path.clone());
+        // Of another length, because the hub refuses the content that it has withdrawn.
+        let recording = Recording::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
+        let (client, path) = (Client::of(&origin)?, &recording.path);
         let upload = |earlier: &[&str]| {
             let mut command = Command::new(&python);
-            command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(&path);
+            command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(path);
             command.arg(&receiver.site.country).args(earlier).env("CRESSET_KEY", &client.key);
             command.env("REQUESTS_CA_BUNDLE", origin.site.certificate()).env("no_proxy", "*");
             anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
@@ -202,7 +204,7 @@ impl Run<'_> {
         let id = url.rsplit('/').next().unwrap_or_default();
         wait_for_manifest(&mut self.network, RECEIVER, id)?;
         run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.out()), &[0])?;
-        self.recording.check_copy(&self.out())
+        recording.check_copy(&self.out())
     }
 
     /// No other hub runs, so none can tell it of the withdrawal.
