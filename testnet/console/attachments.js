@@ -17,14 +17,17 @@ export async function aRecordingIsFetchedFromTheMapAndNeverRendered({ browser, a
   const [id, red] = [await add("Anchor <b>noise</b>", "amber"), await add("Vessel close up", "red")];
 
   const page = await signIn(browser, at, "analyst");
+  const findings = await inspect(page, "map-with-attachment");
   await press(page, /^Attachments about Anchor dragged/, "link");
   assert.match(await text(page), /Anchor <b>noise<\/b>\s+Estonia[^]*At its origin/);
-  const findings = await inspect(page, "attachments-of-an-alert");
+  findings.push(...(await inspect(page, "attachments-of-an-alert")));
   await page.goto(`/alerts/${ids.sensor}`);
+  findings.push(...(await inspect(page, "alert-with-attachment")));
   await press(page, "Anchor <b>noise</b>", "link");
   findings.push(...(await inspect(page, "attachment")));
   await press(page, "Fetch from Estonia");
   await shows(page, /At this hub[^]*2\.7 MiB/);
+  findings.push(...(await inspect(page, "attachment-here")));
   const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download" }).click()]);
   assert.equal(download.suggestedFilename(), "TLP-AMBER_anchor_noise.html");
   assert.ok((await readFile(await download.path(), "utf8")) === CONTENT, "the file differs");

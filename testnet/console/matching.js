@@ -22,7 +22,7 @@ export async function aValueIsMatchedApprovedAndRevealed({ browser, at, ee, chan
   await press(holder, "Matching", "link");
   await shows(holder, /Austria\s+Up to 16 values\s+Waits for approval/);
   assert.doesNotMatch(await text(holder), /relay|unseen/);
-  assert.deepEqual(await inspect(holder, "matching"), []);
+  assert.deepEqual(await inspect(holder, "matching-approval"), []);
   await press(holder, "Approve the query of Austria");
 
   await shows(asker, /quiet-relay\[\.\]example\s+Match\s+Estonia[^]*unseen\[\.\]example\s+No match/);
@@ -32,5 +32,6 @@ export async function aValueIsMatchedApprovedAndRevealed({ browser, at, ee, chan
   await shows(holder, /Revealed to you/);
   await press(holder, "Your objects with it, and the request", "link");
   assert.match(await text(holder), /What do you know about this value\?[^]*Seen at a port/);
+  assert.deepEqual(await inspect(holder, "matching-revealed"), []);
   await close(asker, holder);
 }
