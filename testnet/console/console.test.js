@@ -38,10 +38,11 @@ const TESTS = [
   search.aCampaignIsFoundByItsNameInFourClicks,
   search.aPastedListIsFiltered,
   pivot.anAddressTellsWhoSawItAndWithWhat,
+  matching.aValueIsMatchedApprovedAndRevealed,
+  // From here on Austria's policy demands a second person, which rules private matching out.
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
   objects.aValueIsSightedDownloadedAndItsCopyDestroyed,
   duty.anEarlyWarningGoesToTheCsirtsNetwork,
-  matching.aValueIsMatchedApprovedAndRevealed,
   attachments.aRecordingIsFetchedFromTheMapAndNeverRendered,
   transfers.anImportNamesItsOriginAndARefusedFileItsCause,
   admin.aConstituentIsAddedWithItsAssets,

@@ -68,9 +68,9 @@ export async function upWith(...options) {
   return { at, lu, ee, changeRoster, down: () => testnet("down", "--dir", directory) };
 }
 
-/** Starts another consortium, with one hub of this country. */
-export async function upPartner(country) {
-  const directory = join(tmpdir(), `cresset-console-${process.pid}-${country}`);
-  const { hubs } = JSON.parse(await testnet("up", "--json", "--dir", directory, "--countries", country));
-  return { hub: new Hub(directory, hubs[0]), down: () => testnet("down", "--dir", directory) };
+/** Starts another consortium, with hubs in Sweden and Finland. */
+export async function upPartner() {
+  const directory = join(tmpdir(), `cresset-console-${process.pid}-partner`);
+  const { hubs } = JSON.parse(await testnet("up", "--json", "--dir", directory, "--countries", "SE,FI"));
+  return { se: new Hub(directory, hubs[0]), down: () => testnet("down", "--dir", directory) };
 }

@@ -8,7 +8,7 @@ import { inspect } from "./pages.js";
 import { event, publish } from "./traffic.js";
 
 export async function anImportNamesItsOriginAndARefusedFileItsCause({ browser, at, changeRoster }, context) {
-  const { hub: sender, down } = await upPartner("SE");
+  const { se: sender, down } = await upPartner();
   context.after(down);
   const [directory, key] = [join(at.network, "diode"), join(at.network, "transfer.key")];
   await mkdir(directory);
