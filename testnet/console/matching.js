@@ -26,6 +26,7 @@ export async function aValueIsMatchedApprovedAndRevealed({ browser, at, ee, chan
   await press(holder, "Approve the query of Austria");
 
   await shows(asker, /quiet-relay\[\.\]example\s+Match\s+Estonia[^]*unseen\[\.\]example\s+No match/);
+  assert.doesNotMatch(await text(asker), /Unknown/);
   assert.deepEqual(await inspect(asker, "matching-query"), []);
   await asker.getByLabel("Value and hub").selectOption({ index: 1 });
   await press(asker, "Reveal and ask");

@@ -166,7 +166,8 @@ impl Status for Verdict {
     fn status(&self) -> (&'static str, &'static str) {
         match self {
             Self::Match => ("warn", "Match"),
-            Self::NoMatch => ("ok", "No match"),
+            // Not green: it does not say that a value is harmless.
+            Self::NoMatch => ("info", "No match"),
             Self::Unknown => ("idle", "Unknown"),
         }
     }
@@ -177,7 +178,7 @@ impl Status for HolderView {
         match self.state {
             HolderState::Match => Verdict::Match.status(),
             HolderState::NoMatch => Verdict::NoMatch.status(),
-            HolderState::Waiting => ("info", "Waiting"),
+            HolderState::Waiting => ("idle", "Waiting"),
             HolderState::Refused => ("bad", "Refused"),
             HolderState::Unknown => Verdict::Unknown.status(),
         }
@@ -193,6 +194,12 @@ impl Status for ReceivedQuery {
             ReceivedState::Refused => ("bad", "Refused"),
             ReceivedState::Unanswered => ("idle", "Not answered"),
         }
+    }
+}
+
+impl QueryPage {
+    fn has_unknown(&self) -> bool {
+        self.query.values.iter().any(|value| value.verdict == Verdict::Unknown)
     }
 }
 

@@ -177,7 +177,11 @@ impl Map {
     }
 
     fn has_links(&self) -> bool {
-        !self.links.is_empty() || !self.badges.is_empty() || self.points.iter().any(|(_, link)| link.is_some())
+        !self.links.is_empty() || !self.badges.is_empty() || self.has_linked_point()
+    }
+
+    fn has_linked_point(&self) -> bool {
+        self.points.iter().any(|(_, link)| link.is_some())
     }
 
     fn view_box(&self) -> String {
