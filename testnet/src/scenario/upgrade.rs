@@ -71,6 +71,8 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     story.step("The others fetch the attachment whose manifest they got before their upgrade", || {
         (1..HUBS).try_for_each(|n| {
             let out = directory.join("saved.h5");
+            network.wait_until_equal()?;
+            release_if_held(network.hub(n), &attachment)?;
             wait_for_manifest(&mut network, n, &attachment)?;
             run_program(network.hub(n).command(&["attachment", "get", &attachment, "--out"]).arg(&out), &[0])?;
             recording.check_copy(&out)
@@ -106,6 +108,16 @@ fn frozen_releases(named: Option<&Path>) -> Result<Vec<PathBuf>> {
         return Ok(Vec::new());
     }
     release::frozen_in(named.unwrap_or(Path::new(RELEASES)))
+}
+
+/// An earlier release has held it for its unknown format. The manual says to release it after the upgrade.
+fn release_if_held(hub: Hub<'_>, uuid: &str) -> Result<()> {
+    let queue: Value = hub.ask(&["review", "list"])?;
+    let cases = queue["cases"].as_array().into_iter().flatten();
+    for case in cases.filter(|case| case["uuid"] == uuid && case["reason"] == "format") {
+        hub.run(&["review", "release", &case["id"].to_string(), "--reason", "upgraded"], &[0])?;
+    }
+    Ok(())
 }
 
 fn replace_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Programs) -> Result<()> {
