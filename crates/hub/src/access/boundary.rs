@@ -31,6 +31,15 @@ impl Boundary {
         }
     }
 
+    /// The boundary for this hub's own objects. Another owner consents to TLP:AMBER by addressing the bridge; the bridge cannot address
+    /// itself, so nobody has named the partner.
+    pub(super) fn for_own_objects(self) -> Self {
+        match self {
+            Self::Bridge(ceiling) => Self::Bridge(ceiling.min(Tlp::Green)),
+            other => other,
+        }
+    }
+
     /// Whether it leads to an isolated network.
     pub fn is_air_gap(self) -> bool {
         matches!(self, Self::AirGap(_))

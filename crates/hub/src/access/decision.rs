@@ -254,9 +254,10 @@ impl Decider<'_> {
         }
         situation.object.kind = profile.kind;
         situation.object.anchoring = self.anchoring(handle);
+        let boundary = self.boundary.map(|it| if handle.origin == self.log.me { it.for_own_objects() } else { it });
         let decide = |class| {
             let obligations = self.decide_with_pap(class, profile.default_pap, &situation)?;
-            let passes = self.boundary.is_none_or(|it| it.passes(class, &obligations, &self.client, &situation));
+            let passes = boundary.is_none_or(|it| it.passes(class, &obligations, &self.client, &situation));
             passes.then_some(obligations)
         };
         let verdict: Verdict = profile.summary.classes.iter().map(decide).collect();

@@ -86,6 +86,14 @@ async fn a_bridge_keeps_back_each_class_that_never_crosses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_bridges_own_amber_stays_under_any_ceiling() {
+    let mut fixture = Fixture::bridge(Tlp::Amber).await;
+    fixture.publish(1, &[GREEN], &[domain("open.example", &[]), domain("canary.example", &[AMBER])]).await;
+    let files = fixture.run(&fixture.job());
+    assert!(shows(&files, "open.example") && !fixture.far.has_seen("canary"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_unit_crosses_a_bridge_when_its_embargo_ends() {
     let mut fixture = Fixture::bridge(Tlp::Green).await;
     let embargo = format!("cresset:not-before=\"{}\"", time(fixture.log().now().0 + 100));
