@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid};
 use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::Outcome;
 
@@ -45,6 +45,8 @@ struct Step {
     leaf: u64,
     version: u64,
     detail: String,
+    /// The other side of a transfer.
+    abroad: Option<ConsortiumId>,
 }
 
 /// What the records of one consortium say of the object.
@@ -125,11 +127,13 @@ impl<'h> Side<'h> {
 
     fn summary(&self) -> String {
         let names = &self.history.names;
+        // The latest for each hub and partner: an object can leave by several transfers.
         let latest = |kind: Kind, verb: &str| {
-            let step = self.steps.iter().rfind(|step| step.kind == kind)?;
-            Some(format!("{} {verb} {}.", names.short(&step.hub), step.detail))
+            let of_kind = self.steps.iter().filter(|step| step.kind == kind);
+            let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short(&step.hub), step.abroad), step)));
+            Vec::from_iter(last.into_iter().map(|((hub, _), step)| format!("{hub} {verb} {}.", step.detail)))
         };
-        let mut lines = Vec::from_iter(latest(Kind::Imported, "imported it"));
+        let mut lines = latest(Kind::Imported, "imported it");
         if !self.releases.is_empty() {
             lines.push(summary(names, &self.releases, &self.steps, &self.states));
         }
@@ -157,6 +161,7 @@ fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
                 leaf: export.leaf,
                 version: export.version.0,
                 detail,
+                abroad: Some(export.receiver.consortium),
             });
         }
         for ((_, version, _), import) in records.imports.iter().filter(|((uuid, ..), _)| uuid == object) {
@@ -166,8 +171,8 @@ fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
                 let sender = ledger.hub_abroad(&import.partner, &sender).unwrap_or("the sender");
                 detail += &format!("; in file {file} of {sender}");
             }
-            let (time, leaf) = (import.time, import.leaf);
-            steps.push(Step { time, kind: Kind::Imported, hub: *hub, leaf, version: version.0, detail });
+            let (time, leaf, abroad) = (import.time, import.leaf, Some(import.partner));
+            steps.push(Step { time, kind: Kind::Imported, hub: *hub, leaf, version: version.0, detail, abroad });
         }
     }
     steps
@@ -233,6 +238,7 @@ fn decision(names: &Names, log: &LogHistory, release: &Release, holdings: &[Hold
         leaf: release.leaf,
         version: release.version.0,
         detail,
+        abroad: None,
     };
     let Some(reasons) = &release.reasons else { return Vec::new() };
     let mut steps = Vec::new();
@@ -291,7 +297,15 @@ impl Step {
             EventKind::Kept(ground) => (Kind::Kept, ground.to_string()),
             EventKind::Destroyed(cause) => (Kind::Destroyed, cause_in_words(*cause).to_owned()),
         };
-        Self { time: event.time, kind, hub: event.by, leaf: event.leaf, version: release.version.0, detail }
+        Self {
+            time: event.time,
+            kind,
+            hub: event.by,
+            leaf: event.leaf,
+            version: release.version.0,
+            detail,
+            abroad: None,
+        }
     }
 }
 

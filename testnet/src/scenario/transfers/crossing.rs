@@ -215,7 +215,11 @@ impl Scene<'_> {
         ];
         ensure!(expected.iter().all(|step| steps.iter().any(|shown| shown == step)), "`journey` shows {steps:?}");
         self.story.quote(audit::without_evidence(&ask(&["transfers"])?));
-        self.story.quote(audit::without_evidence(&ask(&["journey", uuid])?));
+        let journey = ask(&["journey", uuid])?;
+        for partner in [self.north.name, self.bridge_tap.name] {
+            ensure!(journey.contains(&format!("LU transferred it to `{partner}`")), "it omits {partner}:\n{journey}");
+        }
+        self.story.quote(audit::without_evidence(&journey));
         Ok(())
     }
 
