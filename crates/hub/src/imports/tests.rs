@@ -229,7 +229,10 @@ fn both(hosts: &[u8]) -> [Option<Vec<u8>>; 2] {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root() {
     let world = World::new(Link::Bridge).await;
-    let view = only(whole(&event(1, 100, GREEN, &[GREEN, AMBER, "tlp:red"])), |unit| unit.marking.tlp != Tlp::Red);
+    let mut event = event(1, 100, GREEN, &[GREEN, AMBER, "tlp:red"]);
+    // The largest region of a tree comes last.
+    event["Event"]["Tag"].as_array_mut().unwrap().extend((0..20).map(|n| json!({ "name": format!("topic-{n}") })));
+    let view = only(whole(&event), |unit| unit.marking.tlp != Tlp::Red);
     let root = view.0.object_root;
     let first = verify(&view.1, &view.0).unwrap().units().first().unwrap().kind;
     assert_ne!(first, UnitKind::Container, "the plan must number the units anew");
@@ -440,7 +443,7 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
     world.import(green(1, 100));
     publish(hub, &event(2, 100, GREEN, &[GREEN])).await.unwrap();
     world.adopt(
-        r#"@id("domestic") @words("only domestic objects") forbid (principal, action == Action::"serve", resource)
+        r#"@id("domestic") @words("only domestic objects") forbid (principal, action == Action::"export", resource)
         when { resource.originCountry != context.ownCountry };"#,
     );
     let is_shown = |number: u8| {
