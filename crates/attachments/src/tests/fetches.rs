@@ -71,6 +71,12 @@ async fn red_content_is_prefetched_and_read_only_by_the_cleared() {
     let sample = origin.add(sample).await;
     receiver.until_known(&sample).await;
     let red = origin.add(red).await;
+    // A delivery that overtakes its leaf is repeated by the clock.
+    until("the manifest is delivered", || {
+        pair.at.pass(1);
+        receiver.state(&red).is_some()
+    })
+    .await;
     until("the content arrives", || receiver.state(&red) == Some(Availability::Here)).await;
     assert_eq!(receiver.state(&sample), Some(Availability::Absent));
 
