@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
@@ -123,7 +123,7 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
     let (mut dated, mut all) = (Vec::new(), Vec::new());
     for unit in units.iter() {
         let (mut hasher, mut is_dated) = (Sha256::new().chain_update(unit.marking.tlp.label()), false);
-        for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
+        for field in stated(&unit) {
             let roles = schema.roles(&unit, field);
             let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);
             if !is_version && !roles.has(FieldRoles::REFERENCE) {
@@ -142,11 +142,14 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
 }
 
 fn fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {
+    stated(unit).filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
+}
+
+/// The fields that the author of a unit stated.
+fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
     // The same file gets another key each time that it is attached.
     let is_manifest = unit.kind == UnitKind::Container && unit.type_name == "attachment";
-    let exact = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
-    let exact = exact.filter(move |field| !(is_manifest && is_key(field)));
-    exact.filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
+    unit.attributes.iter().filter(move |field| field.coarser_of().is_none() && !(is_manifest && is_key(field)))
 }
 
 /// A text itself if nobody else would write it, and the mailboxes in it.

@@ -29,6 +29,26 @@ async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_file_returns_only_as_a_correction() {
+    let hub = TestHub::start(|_| ()).await;
+    let side = Side::of(&hub);
+    let uuid = side.add(new_upload(5)).await;
+    let order = Order { uuid, class: Class::SourceProtection, reason: "shows a site".into(), by: "a test".into() };
+    hub.services.withdrawals.withdraw(&order).unwrap();
+
+    let uploads = side.uploads();
+    let id = uploads.begin(OPERATOR, new_upload(5)).await.unwrap().id;
+    uploads.append(OPERATOR, &id, 0, body(&content(5))).await.unwrap();
+    let refusal = uploads.finish(OPERATOR, &id, Finish::default()).await.err().unwrap();
+    assert!(refusal.message.contains("withdrawn"), "{}", refusal.message);
+
+    let mut corrected = new_upload(5);
+    corrected.description.title = "A cable from above".into();
+    let id = side.add(corrected).await;
+    assert_eq!(side.state(&id), Some(Availability::Here));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_ends_a_fetch() {
     let pair = Pair::start().await;
     let (id, receiver) = (Side::of(&pair.at).add(new_upload(5)).await, pair.receiver(&config()));

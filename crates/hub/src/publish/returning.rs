@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use cresset_interop::Category;
+use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
@@ -22,7 +23,10 @@ pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u3
         if service.catalog.formats.category(&object.media_type) == Category::Internal {
             continue;
         }
-        let has_stated_version = || Ok(!intake::is_numbered_here(service, &object.uuid, object.version)?);
+        // Every manifest has the same version, which so says nothing about its file.
+        let is_manifest = object.media_type == ATTACHMENT_MEDIA_TYPE;
+        let has_stated_version =
+            || Ok(!is_manifest && !intake::is_numbered_here(service, &object.uuid, object.version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| match is_imported {
             true => service.catalog.may_return(uuid, version),
