@@ -4,8 +4,12 @@
 
 use std::fs::{DirBuilder, File};
 use std::io;
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
+
+use rustix::fs::{Advice, fadvise};
 
 use crate::chunks::{DIGEST_BYTES, Layout};
 
@@ -79,6 +83,17 @@ impl ContentFile {
     pub(crate) fn sync(&self, chunks: u32) -> io::Result<()> {
         self.file.sync_data()?;
         self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)
+    }
+
+    /// Drops synced chunks from the page cache. Gigabytes would push the database out of it, and pages that are used again cost less
+    /// than new ones.
+    pub(crate) fn uncache(&self, chunks: Range<u32>) {
+        // The kernel keeps a page that the range covers in part, so it reaches back into the chunk before.
+        let (start, end) = (length(self.layout, chunks.start.saturating_sub(1)), length(self.layout, chunks.end));
+        if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
+            // It is only advice.
+            let _ = fadvise(&self.file, start, Some(bytes), Advice::DontNeed);
+        }
     }
 
     /// Durably drops all but the first chunks.

@@ -69,9 +69,13 @@ impl ChunkWriter {
         }
         if self.written >= self.synced + CHUNKS_PER_SYNC {
             self.await_sync().await?;
-            let (directory, file, chunks) = (self.directory.clone(), self.file.clone(), self.written);
-            self.syncing = Some(spawn_blocking(move || file.sync(chunks).and_then(|()| directory.check_margin())));
-            self.synced = chunks;
+            let (directory, file, chunks) = (self.directory.clone(), self.file.clone(), self.synced..self.written);
+            self.synced = chunks.end;
+            self.syncing = Some(spawn_blocking(move || {
+                file.sync(chunks.end)?;
+                file.uncache(chunks);
+                directory.check_margin()
+            }));
         }
         Ok(())
     }
