@@ -108,6 +108,7 @@ impl Server {
     }
 
     async fn answer(self: Arc<Self>, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Vec<u8>, Refusal> {
+        self.context.log.urgency.stand_aside().await;
         let server = self.clone();
         let bytes = spawn_blocking(move || server.read(hub, id, piece)).await.map_err(failed)??;
         let wait = self.take_turn(bytes.len())?;

@@ -80,6 +80,7 @@ pub(super) async fn take(
             if number == asked {
                 break;
             }
+            context.log.urgency.stand_aside().await;
             let (chunk, digests) = (stream.piece(layout.sealed_bytes(number)).await?, digests.clone());
             context.fetched_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             if number == first {

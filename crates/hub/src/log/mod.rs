@@ -12,6 +12,7 @@ pub mod records;
 pub mod relay;
 pub mod status;
 pub mod two_person;
+pub mod urgency;
 
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ use self::audiences::Audiences;
 use self::departure::Leaving;
 use self::records::LeafMaker;
 use self::status::LogState;
+use self::urgency::Urgency;
 use crate::membership::Membership;
 use crate::state::data_dir::DataDir;
 
@@ -56,6 +58,8 @@ pub struct LocalLog {
     pub leaving: Leaving,
     /// Notified when a direct delivery is queued.
     pub outbox: Notify,
+    /// Tells bulk transfers of urgent work.
+    pub urgency: Urgency,
 }
 
 impl LocalLog {

@@ -340,6 +340,9 @@ impl<'a> Planner<'a> {
         order: &PublishOrder,
     ) -> Result<Self, PublishError> {
         let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
+        if order.urgent {
+            service.log.urgency.note();
+        }
         let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
         let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
         Ok(Self {

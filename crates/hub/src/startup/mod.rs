@@ -36,6 +36,7 @@ use crate::lifecycle::{Lifecycle, current_log, leaving, own_envelopes, pull, ren
 use crate::log::audiences::{self, Audiences};
 use crate::log::departure::Leaving;
 use crate::log::status::LogState;
+use crate::log::urgency::Urgency;
 use crate::log::{LocalLog, erasures};
 use crate::membership::MembershipError;
 use crate::membership::first_contact::FirstContact;
@@ -270,6 +271,7 @@ impl Services {
             leaving: Leaving::resume(data_dir.leaving()?),
             data_dir,
             outbox: Notify::new(),
+            urgency: Urgency::default(),
         });
         let first_contact = FirstContact::new(membership.clone(), peers.clone());
         let policy = Arc::new(Policy::open(log.clone(), config.policy.second_person)?);

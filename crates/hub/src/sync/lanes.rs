@@ -58,6 +58,9 @@ impl Lanes {
     /// Takes what came inline with committed leaves, and has the rest fetched.
     pub(super) async fn committed(&self, commit: &Commit) {
         let (sync, log) = (&self.sync, commit.log);
+        if commit.entries.iter().any(|entry| entry.leaf().flags.urgent) {
+            sync.log.urgency.note();
+        }
         let (mut inline, mut urgent, mut bulk) = (Vec::new(), Vec::new(), Vec::new());
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             let Some(header) = entry.header().filter(|header| may_fetch(&sync.log, header.terms().relay)) else {

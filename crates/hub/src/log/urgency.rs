@@ -1,0 +1,46 @@
+//! Lets transfers of gigabytes stand aside for an alert. They share processor, disk and connection with it, so a priority is not enough.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// About what an alert needs from its sender to another hub's webhook.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// When this hub last handled urgent work.
+#[derive(Default)]
+pub struct Urgency(Mutex<Option<Instant>>);
+
+impl Urgency {
+    /// Notes that an urgent object is being published or received.
+    pub(crate) fn note(&self) {
+        *self.0.lock() = Some(Instant::now());
+    }
+
+    /// Waits for the urgent work that is under way. Later work does not prolong the wait, so the caller cannot starve.
+    pub async fn stand_aside(&self) {
+        let end = self.0.lock().map(|noted| noted + PAUSE).filter(|end| *end > Instant::now());
+        if let Some(end) = end {
+            tokio::time::sleep_until(end).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_recent_urgent_work_is_waited_for() {
+        let urgency = Urgency::default();
+        assert!(urgency.stand_aside().now_or_never().is_some());
+        let began = Instant::now();
+        urgency.note();
+        urgency.stand_aside().await;
+        assert!(began.elapsed() >= PAUSE);
+        assert!(urgency.stand_aside().now_or_never().is_some());
+    }
+}
