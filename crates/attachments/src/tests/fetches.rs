@@ -64,6 +64,8 @@ async fn digests_that_do_not_match_the_root_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn red_content_is_prefetched_and_read_only_by_the_cleared() {
     let pair = Pair::start().await;
+    // Nothing is delivered directly until a third hub has confirmed who is a member.
+    let _third = pair.at.start_peer("LU", Formats::default()).await;
     let (origin, receiver) =
         (pair.origin(), pair.receiver(&AttachmentsConfig { prefetch: vec![AttachmentKind::Imagery], ..config() }));
     let (mut sample, mut red) = (new_upload(6), new_upload(5));
