@@ -38,6 +38,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Kinds of viewer whose tally is kept.
 const VIEWERS_MAX: usize = 8;
+/// Between two looks for room among them, while all are being counted.
+const ROOM_PAUSE: Duration = Duration::from_millis(20);
 /// A tally that nobody asks for is dropped after this time, which a weekly report does not reach.
 const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
 
@@ -76,14 +78,21 @@ impl Activity {
         self.counted_within(principal, UPDATE_WAIT).await
     }
 
-    /// The same, after waiting this long for the changes since the last count.
+    /// The same, after waiting this long for room and for the changes since the last count.
     pub async fn counted_within(
         &self,
         principal: Principal,
         wait: Duration,
     ) -> Result<Option<Arc<Counted>>, ServiceError> {
-        let Some(viewer) = self.viewer(principal) else { return Ok(None) };
-        if let Ok(updated) = tokio::time::timeout(wait, self.update(viewer.clone())).await {
+        let deadline = tokio::time::Instant::now() + wait;
+        let viewer = loop {
+            match self.viewer(principal.clone()) {
+                Some(viewer) => break viewer,
+                None if tokio::time::Instant::now() >= deadline => return Ok(None),
+                None => tokio::time::sleep(ROOM_PAUSE).await,
+            }
+        };
+        if let Ok(updated) = tokio::time::timeout_at(deadline, self.update(viewer.clone())).await {
             updated?;
         }
         let latest = viewer.latest.lock().clone();
