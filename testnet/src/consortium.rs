@@ -105,10 +105,13 @@ impl<'a> Consortium<'a> {
 
     /// Waits until no hub serves an object.
     pub(crate) fn drops(&mut self, uuid: &str) -> Result<()> {
-        self.network.running().into_iter().try_for_each(|n| {
-            let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
-            self.network.wait(n, &format!("the withdrawal of {uuid}"), DEADLINE, is_gone)
-        })
+        self.network.running().into_iter().try_for_each(|n| self.drops_at(n, uuid))
+    }
+
+    /// The same for one hub.
+    pub(crate) fn drops_at(&mut self, n: usize, uuid: &str) -> Result<()> {
+        let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
+        self.network.wait(n, &format!("the withdrawal of {uuid}"), DEADLINE, is_gone)
     }
 
     /// Exports the bundles of all hubs into a new folder.

@@ -62,12 +62,17 @@ pub(super) fn keep_working(story: &Story, current: &Programs, old: &[Programs], 
     }
 
     withdrawal::withdraw(north.hub(MEMBER), &imported, "error", "a false positive")?;
-    west.drops(&imported)?;
+    for n in 0..countries.len() {
+        // Release 0.1.0 has no such command, and ignores every withdrawal.
+        if west.hub(n).run(&["withdraw", "--help"], &[0, 2])?.status.success() {
+            west.drops_at(n, &imported)?;
+        }
+    }
     let bundles = west.export("bundles")?;
     west.verify(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
     story.say(&format!(
-        "{}: each takes the roster, gets an imported event and its withdrawal, publishes across the bridge, and gets nothing of \
-         a match between two other hubs. All bundles verify.",
+        "{}: each takes the roster, gets an imported event, publishes across the bridge, and gets nothing of a match between \
+         two other hubs. Each that knows withdrawals obeys the partner's. All bundles verify.",
         countries[FIRST_OLD..].join(", ")
     ));
     west.network.stop_all()?;
