@@ -89,7 +89,7 @@ pub fn chain_of_bundle(source: &dyn Source, consortium: &ConsortiumId) -> Result
 /// The roster chain of a roster file.
 ///
 /// # Errors
-/// In words: why it is refused.
+/// Why it is refused, as a message.
 pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
     RosterChain::verify_file(consortium, &file, ANY_TIME, &Verifier).map_err(|error| words(&error))
@@ -98,7 +98,7 @@ pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterCh
 /// The roster chain of a roster file, of whichever consortium it founds. Only a comparison of that id makes it anybody's.
 ///
 /// # Errors
-/// In words: why it is refused.
+/// Why it is refused, as a message.
 pub fn chain_of_any_file(bytes: &[u8]) -> Result<RosterChain, String> {
     let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
     let founding = file.rosters.first().ok_or("the roster file is empty")?;

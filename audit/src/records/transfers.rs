@@ -99,7 +99,7 @@ impl Records<'_, '_> {
         self.import(at, &share, gathered)
     }
 
-    /// Checks a view that has an origin proof, and says in words where it is from.
+    /// Checks a view that has an origin proof, and describes where it is from.
     pub(super) fn import(&mut self, at: &Place<'_>, share: &PublishShare, gathered: &mut Gathered) -> Option<String> {
         let proof = match OriginProof::of_share(share) {
             Ok(proof) => proof?,

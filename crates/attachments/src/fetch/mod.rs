@@ -179,7 +179,7 @@ impl Fetches {
         Ok(())
     }
 
-    /// Takes turns until all chunks are stored, or there is no hope.
+    /// Takes turns until all chunks are stored or the fetch fails permanently.
     async fn persist(&self, item: &Item) -> Result<(), Problem> {
         let stored = block_in_place(|| self.context.stored(&item.id));
         let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
