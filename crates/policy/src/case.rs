@@ -154,8 +154,11 @@ fn situation(mut context: Fields<'_>) -> Result<Situation, CaseError> {
         exercise: context.flag("exercise")?,
         direct: context.flag("direct")?,
         owner: context.flag("owner")?,
-        surface: context.word("surface")?,
         ..Situation::new(now, own_country)
+    };
+    let situation = match context.word("surface")? {
+        Some(destination) => situation.towards(destination),
+        None => situation,
     };
     context.end()?;
     Ok(situation)

@@ -228,7 +228,7 @@ impl Vocabulary {
                 }
             }
             Question::Withdraw => drop(put("owner", Expr::new_bool(situation.owner))),
-            Question::Export => drop(put("surface", situation.surface.map_or_else(|| text(""), word))),
+            Question::Export => drop(put("surface", situation.destination().map_or_else(|| text(""), word))),
             Question::Serve | Question::Train | Question::Read => {}
         }
         Vec::from_iter(context)

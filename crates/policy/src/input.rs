@@ -15,6 +15,7 @@ pub use principal::{
     CONTRIBUTION_TIER_MAX, CarrierScope, Client, ClientKind, HubPrincipal, Principal, contribution_tier,
 };
 pub use sector::Sector;
+pub(crate) use situation::Destination;
 pub use situation::{Anchoring, Lane, ObjectFacts, OriginHub, Situation, Surface};
 
 /// What is asked.
@@ -115,7 +116,13 @@ impl DecisionInput {
     /// learns what it is asked about, so that [`Surface::Enrichment`] is for anyone, whoever asks.
     pub fn export(marking: MarkingClass, client: Client, surface: Surface, situation: Situation) -> Self {
         let client = if surface == Surface::Enrichment { Client::new(ClientKind::Anyone) } else { client };
-        let situation = Situation { surface: Some(surface), ..situation };
+        let situation = situation.towards(Destination::Surface(surface));
+        Self { question: Question::Export, marking, principal: Principal::Client(client), situation }
+    }
+
+    /// Handing to a client's assistant, which passes it to a language model. Rules see the surface `assistant`.
+    pub fn export_to_assistant(marking: MarkingClass, client: Client, situation: Situation) -> Self {
+        let situation = situation.towards(Destination::Assistant);
         Self { question: Question::Export, marking, principal: Principal::Client(client), situation }
     }
 
@@ -150,9 +157,9 @@ impl DecisionInput {
             (Question::Release | Question::Admit | Question::Withdraw, Principal::Hub(_))
             | (Question::Relay, Principal::Carrier(_))
             | (Question::Serve | Question::Train | Question::Read, Principal::Client(_)) => true,
-            (Question::Export, Principal::Client(client)) => match self.situation.surface {
-                Some(Surface::Enrichment) => client.kind == ClientKind::Anyone,
-                surface => surface.is_some(),
+            (Question::Export, Principal::Client(client)) => match self.situation.destination() {
+                Some(Destination::Surface(Surface::Enrichment)) => client.kind == ClientKind::Anyone,
+                destination => destination.is_some(),
             },
             _ => false,
         }

@@ -62,7 +62,7 @@ pub(crate) struct Decider<'a> {
     pub(super) hides_embargoed: bool,
     /// Whether `train` has to permit, too.
     pub(super) is_training: bool,
-    /// Whether an export to [`Surface::Assistant`] has to be permitted, too.
+    /// Whether an export to an assistant has to be permitted, too.
     pub(super) is_assistant: bool,
     /// What the units also have to cross, in a transfer.
     pub(super) boundary: Option<Boundary>,
@@ -341,7 +341,7 @@ impl Decider<'_> {
         }
         let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
         let training = self.is_training.then(|| DecisionInput::train(class.clone(), client.clone(), situation.clone()));
-        let assistant = || DecisionInput::export(class.clone(), client.clone(), Surface::Assistant, situation.clone());
+        let assistant = || DecisionInput::export_to_assistant(class.clone(), client.clone(), situation.clone());
         let assistant = self.is_assistant.then(assistant);
         let input = match (self.client.kind, surface) {
             // A person only reads; a system acts on what it fetches and passes it on.

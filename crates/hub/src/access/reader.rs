@@ -87,7 +87,7 @@ impl Access {
             ignores_pap: false,
             hides_embargoed: false,
             is_training: false,
-            is_assistant: surface == Surface::Assistant,
+            is_assistant: false,
             boundary: None,
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),

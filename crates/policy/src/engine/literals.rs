@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::unlabelled::normal_source;
 use crate::cedar::{CLASS, CONTENT};
 use crate::input::words::Word;
-use crate::input::{Anchoring, CarrierScope, ClientKind, Lane, PersonalData, Sector, Surface};
+use crate::input::{Anchoring, CarrierScope, ClientKind, Destination, Lane, PersonalData, Sector};
 
 /// A comparison that never holds.
 #[derive(Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ impl Values {
             ("resource", "personalData") => Self::Words(PersonalData::WORDS),
             ("resource", "held") => Self::WordsOrNone(HeldReason::WORDS),
             ("context", "lane") => Self::Words(Lane::WORDS),
-            ("context", "surface") => Self::Words(Surface::WORDS),
+            ("context", "surface") => Self::Words(Destination::WORDS),
             ("principal", "country" | "jurisdiction")
             | ("resource", "originCountry" | "releasableTo" | "notReleasableTo" | "victimCountries")
             | ("context", "ownCountry") => Self::Countries,

@@ -31,7 +31,7 @@ pub struct Situation {
     /// The container is exercise data.
     #[n(6)]
     pub exercise: bool,
-    /// It came by direct delivery (admit only).
+    /// It came by direct delivery (admit), or goes directly to a language model (an export without a surface).
     #[n(7)]
     pub direct: bool,
     /// The requester owns the object (withdraw only).
@@ -66,6 +66,27 @@ impl Situation {
             own_hub: None,
         }
     }
+
+    /// Where an export would go.
+    pub(crate) fn destination(&self) -> Option<Destination> {
+        self.surface.map(Destination::Surface).or(self.direct.then_some(Destination::Assistant))
+    }
+
+    /// The same situation for an export to there.
+    pub(crate) fn towards(self, destination: Destination) -> Self {
+        match destination {
+            Destination::Surface(surface) => Self { surface: Some(surface), ..self },
+            Destination::Assistant => Self { surface: None, direct: true, ..self },
+        }
+    }
+}
+
+/// The values of `context.surface`. [`Surface`] cannot take another variant, because programs match on it exhaustively.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Destination {
+    Surface(Surface),
+    /// An assistant, which passes what it reads to a language model.
+    Assistant,
 }
 
 /// How urgent it is.
@@ -173,14 +194,11 @@ pub enum Surface {
     /// An IntelMQ pipeline.
     #[n(8)]
     Intelmq,
-    /// An assistant, which passes what it reads to a language model.
-    #[n(9)]
-    Assistant,
 }
 
 impl Surface {
     /// Every surface.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 9] = [
         Self::BlockList,
         Self::IdsRules,
         Self::Enrichment,
@@ -190,6 +208,5 @@ impl Surface {
         Self::Taxii,
         Self::Csaf,
         Self::Intelmq,
-        Self::Assistant,
     ];
 }

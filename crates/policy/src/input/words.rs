@@ -5,7 +5,7 @@ use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 
-use crate::input::{Anchoring, CarrierScope, ClientKind, Lane, PersonalData, Sector, Surface};
+use crate::input::{Anchoring, CarrierScope, ClientKind, Destination, Lane, PersonalData, Sector, Surface};
 
 /// An enumeration that policies compare with text.
 pub(crate) trait Word: Copy + 'static {
@@ -40,6 +40,27 @@ macro_rules! words {
     )*};
 }
 
+const ASSISTANT: &str = "assistant";
+
+impl Word for Destination {
+    const WORDS: &'static [&'static str] = &{
+        let mut words = [ASSISTANT; Surface::WORDS.len() + 1];
+        words.split_at_mut(Surface::WORDS.len()).0.copy_from_slice(Surface::WORDS);
+        words
+    };
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Surface(surface) => surface.word(),
+            Self::Assistant => ASSISTANT,
+        }
+    }
+
+    fn of_word(word: &str) -> Option<Self> {
+        Surface::of_word(word).map(Self::Surface).or((word == ASSISTANT).then_some(Self::Assistant))
+    }
+}
+
 words! {
     Tlp { Clear "CLEAR" Green "GREEN" Amber "AMBER" AmberStrict "AMBER+STRICT" Red "RED" }
     Pap { Clear "CLEAR" Green "GREEN" Amber "AMBER" Red "RED" }
@@ -58,7 +79,7 @@ words! {
     Anchoring { Pending "pending" Signed "signed" Any "any" Majority "majority" Full "full" }
     Surface {
         BlockList "block-list" IdsRules "ids-rules" Enrichment "enrichment" Csv "csv" Feed "feed"
-        Misp "misp" Taxii "taxii" Csaf "csaf" Intelmq "intelmq" Assistant "assistant"
+        Misp "misp" Taxii "taxii" Csaf "csaf" Intelmq "intelmq"
     }
     PersonalData {
         EmailAddress "email-address" IpAddress "ip-address" Telephone "telephone" Name "name" Account "account"

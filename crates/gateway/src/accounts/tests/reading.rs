@@ -135,9 +135,7 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     };
     assert_eq!(addresses(&reader(Surface::Misp)), [ATTACKER, GRID, BANK]);
     let assistant = reader(Surface::Misp).for_assistant();
-    for variant in
-        [assistant.refreshed(), assistant.as_author(true), assistant.without_pap(), reader(Surface::Assistant)]
-    {
+    for variant in [assistant.refreshed(), assistant.as_author(true), assistant.without_pap()] {
         assert_eq!(addresses(&variant), [ATTACKER]);
     }
 

@@ -96,7 +96,8 @@ fn a_national_rule_excludes_assistants_and_no_other_surface() {
     let ask = |engine: &Engine, surface| {
         engine.decide(&DecisionInput::export(class.clone(), Client::ORGANISATION, surface, situation()))
     };
-    assert!(ask(&baseline, Surface::Assistant).is_permit());
-    assert_eq!(ask(&law, Surface::Assistant).rule().unwrap().id, "no-assistants");
+    let assistant = DecisionInput::export_to_assistant(class.clone(), Client::ORGANISATION, situation());
+    assert!(baseline.decide(&assistant).is_permit());
+    assert_eq!(law.decide(&assistant).rule().unwrap().id, "no-assistants");
     assert!(ask(&law, Surface::Misp).is_permit());
 }
