@@ -9,7 +9,6 @@ use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-use crate::attachment::is_key;
 use crate::fields::{seconds, text};
 use crate::json::keys;
 use crate::observable::{Observable, in_text};
@@ -123,7 +122,7 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
     let (mut dated, mut all) = (Vec::new(), Vec::new());
     for unit in units.iter() {
         let (mut hasher, mut is_dated) = (Sha256::new().chain_update(unit.marking.tlp.label()), false);
-        for field in stated(&unit) {
+        for field in stated(schema, &unit) {
             let roles = schema.roles(&unit, field);
             let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);
             if !is_version && !roles.has(FieldRoles::REFERENCE) {
@@ -142,14 +141,12 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
 }
 
 fn fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {
-    stated(unit).filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
+    stated(schema, unit).filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
 }
 
 /// The fields that the author of a unit stated.
-fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
-    // The same file gets another key each time that it is attached.
-    let is_manifest = unit.kind == UnitKind::Container && unit.type_name == "attachment";
-    unit.attributes.iter().filter(move |field| field.coarser_of().is_none() && !(is_manifest && is_key(field)))
+fn stated<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = &'u Attribute> {
+    unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !schema.is_random(field))
 }
 
 /// A text itself if nobody else would write it, and the mailboxes in it.

@@ -85,6 +85,11 @@ pub trait Format {
         false
     }
 
+    /// Whether a changed object gets a later version. By default it does; else its version says nothing about its content.
+    fn has_versions(&self) -> bool {
+        true
+    }
+
     /// Which transfers may carry its objects. By default none does.
     fn transfer_scope(&self) -> TransferScope {
         TransferScope::Nowhere

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use cresset_interop::Category;
-use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
@@ -23,10 +22,9 @@ pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u3
         if service.catalog.formats.category(&object.media_type) == Category::Internal {
             continue;
         }
-        // Every manifest has the same version, which so says nothing about its file.
-        let is_manifest = object.media_type == ATTACHMENT_MEDIA_TYPE;
+        let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
         let has_stated_version =
-            || Ok(!is_manifest && !intake::is_numbered_here(service, &object.uuid, object.version)?);
+            || Ok(has_versions && !intake::is_numbered_here(service, &object.uuid, object.version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| match is_imported {
             true => service.catalog.may_return(uuid, version),

@@ -100,6 +100,10 @@ impl Format for AttachmentFormat {
         Ok(())
     }
 
+    fn has_versions(&self) -> bool {
+        false
+    }
+
     /// The parser refuses unknown fields, so only the key has no role.
     fn handles_unknown_fields(&self) -> bool {
         true

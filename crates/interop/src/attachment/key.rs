@@ -55,6 +55,6 @@ pub fn without_key(view: VerifiedView) -> VerifiedView {
 }
 
 /// Whether a field of a manifest is its key.
-pub(crate) fn is_key(field: &Attribute) -> bool {
+pub(super) fn is_key(field: &Attribute) -> bool {
     matches!(field.path.first(), Some(PathStep::Key(key)) if key == KEY)
 }

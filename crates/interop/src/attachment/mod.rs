@@ -11,7 +11,6 @@ mod schema;
 mod tests;
 
 pub use format::AttachmentFormat;
-pub(crate) use key::is_key;
 pub use key::{ContentKey, without_key};
 pub use manifest::{
     ATTACHMENT_BYTES_MAX, ATTACHMENT_MEDIA_TYPE, AttachmentKind, Description, Manifest, NAME_BYTES_MAX,

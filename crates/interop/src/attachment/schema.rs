@@ -3,6 +3,7 @@
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 
+use super::key::is_key;
 use crate::json::keys;
 
 /// Type of the unit with the file's name.
@@ -42,6 +43,11 @@ impl Schema for AttachmentSchema {
             UnitKind::Other if unit.type_name == ABOUT => UnitRole::Derived,
             _ => UnitRole::Content,
         }
+    }
+
+    /// The same file gets another key each time that it is attached.
+    fn is_random(&self, field: &Attribute) -> bool {
+        is_key(field)
     }
 
     /// Name and digest are there to be found by. Nothing says that the file is malicious.

@@ -7,6 +7,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use serde_json::{Value, json};
 
+use super::key::is_key;
 use super::*;
 use crate::alert::Geometry;
 use crate::convert::{to_misp, to_stix};

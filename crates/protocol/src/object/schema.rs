@@ -44,6 +44,11 @@ pub trait Schema: Send + Sync {
         &[]
     }
 
+    /// Whether a field gets another value each time that the same content is shared, so that content is not recognised by it.
+    fn is_random(&self, _field: &Attribute) -> bool {
+        false
+    }
+
     /// The format's name for the field with a role, for messages.
     fn field_name(&self, _role: FieldRoles) -> Option<&'static str> {
         None
