@@ -26,9 +26,12 @@ impl Default for StoreOptions {
     }
 }
 
-/// Smaller values stay in the tree. An ordinary object of 1 kB is a blob: compaction then never rewrites it.
+/// Smaller values stay in the tree. An ordinary object of 1 kB is a blob, which compaction seldom rewrites.
 const BLOB_BYTES_MIN: u64 = 512;
 const BLOB_FILE_BYTES: u64 = 64 << 20;
+/// The oldest share of the blob files, out of which compaction moves what is still needed. Keys are random, so every compaction touches
+/// all these files; RocksDB's default of a quarter writes each blob several times. Most blobs expire in the order of their files anyway.
+const BLOB_GC_AGE_CUTOFF: f64 = 0.05;
 /// Tables of pieces that may wait for being merged.
 const PIECE_TABLES_MAX: i32 = 10_000;
 /// A block larger than its shard never stays in the cache, and the filter of a full table has about 2 MB.
@@ -118,6 +121,7 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
         family.set_blob_file_size(BLOB_FILE_BYTES);
         // Pieces of a value are written and deleted together, and so are the files that hold them: nothing in them has to be saved.
         family.set_enable_blob_gc(cf != Cf::Piece);
+        family.set_blob_gc_age_cutoff(BLOB_GC_AGE_CUTOFF);
         family.set_blob_compression_type(if cf == Cf::Audit {
             DBCompressionType::Zstd
         } else {
