@@ -4,6 +4,7 @@
 //! session. Deliberately absent: multistream-select before or around TLS, Noise, QUIC, relays, and any second key
 //! exchange.
 
+mod coalesce;
 mod connection_limit;
 mod handshake;
 mod hello;
@@ -24,7 +25,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, STREAMS_PER_CONNECTION_MAX};
 use cresset_protocol::signing::SignatureVerifier;
 use cresset_token::keystore::{KeyName, KeyStore};
-use futures::io::{BufReader, BufWriter};
+use futures::io::BufReader;
 use futures_rustls::TlsStream;
 use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
@@ -52,9 +53,8 @@ pub use verifier::{ALL as SIGNATURES, judge_certificate};
 
 /// The kernel would try a filtered port for two minutes, at the end only once a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Holds a yamux frame of 16 KiB, which then takes one system call each way: yamux writes its header by itself, and rustls reads 4 KiB at
-/// a time. Yamux flushes after every frame.
-const BUFFER_BYTES: usize = 32 << 10;
+/// What one system call moves each way. Yamux writes each header by itself, and rustls reads 4 KiB at a time.
+const BUFFER_BYTES: usize = 128 << 10;
 
 /// This hub's identity on the wire.
 #[derive(Clone)]
@@ -114,7 +114,7 @@ where
         let cause = std::error::Error::source(error).map(ToString::to_string);
         tracing::debug!(?role, %error, cause, "connection refused");
     })?;
-    let tls = BufWriter::with_capacity(BUFFER_BYTES, tls);
+    let tls = coalesce::Coalescing::new(tls, BUFFER_BYTES);
     let mut config = yamux::Config::default();
     config.set_max_num_streams(STREAMS_PER_CONNECTION_MAX);
     let muxer = match role {
