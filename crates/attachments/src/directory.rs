@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use crate::chunks::Layout;
 use crate::config::AttachmentsConfig;
+use crate::deleter::Deleter;
 use crate::file::{self, ContentFile};
 
 /// Extension of the file with the incomplete last chunk of an upload.
@@ -128,6 +129,7 @@ pub(crate) struct Directory {
     index: Mutex<Option<Index>>,
     /// What [`Self::room`] said last.
     room: Mutex<(u64, u64)>,
+    deleter: Deleter,
     /// Copies that were deleted to make room, since the start.
     pub(crate) evicted: AtomicU64,
 }
@@ -135,8 +137,8 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn new(config: &AttachmentsConfig, data_dir: &Path) -> Self {
         let AttachmentsConfig { bytes_max, free_bytes_min, .. } = *config;
-        let (index, room, evicted) = Default::default();
-        Self { path: config.directory_in(data_dir), bytes_max, free_bytes_min, index, room, evicted }
+        let (index, room, deleter, evicted) = Default::default();
+        Self { path: config.directory_in(data_dir), bytes_max, free_bytes_min, index, room, deleter, evicted }
     }
 
     pub(crate) fn tail_path(&self, id: &ObjectUuid) -> PathBuf {
@@ -283,7 +285,7 @@ impl Directory {
         let paths = std::iter::once(self.tail_path(id)).chain(Kind::ALL.map(|kind| kind.path(&self.path, id)));
         let mut is_removed = false;
         for path in paths {
-            is_removed |= file::remove(&path).map_err(|error| self.error(error))?;
+            is_removed |= self.deleter.remove(&path).map_err(|error| self.error(error))?;
         }
         index.remove(id);
         if is_removed {
@@ -303,8 +305,15 @@ impl Directory {
 
     /// What the disk lacks to take more bytes and keep its margin.
     fn shortfall(&self, bytes: u64) -> io::Result<u64> {
-        let disk = rustix::fs::statvfs(&self.path)?;
-        Ok(bytes.saturating_add(self.free_bytes_min).saturating_sub(disk.f_bavail.saturating_mul(disk.f_frsize)))
+        loop {
+            let disk = rustix::fs::statvfs(&self.path)?;
+            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+            let lacking = bytes.saturating_add(self.free_bytes_min).saturating_sub(free);
+            // Deleted files that still take room must not cause an eviction or a refusal.
+            if lacking == 0 || !self.deleter.finish() {
+                return Ok(lacking);
+            }
+        }
     }
 
     fn no_room(&self, room: u64, is_over_limit: bool) -> ServiceError {

@@ -2,7 +2,7 @@
 //!
 //! The header has a magic number, the size of the content, and how many chunks are known to be on disk.
 
-use std::fs::{DirBuilder, File};
+use std::fs::{DirBuilder, File, TryLockError};
 use std::io;
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -69,6 +69,10 @@ impl ContentFile {
 
     pub(crate) fn open(path: &Path, is_writable: bool) -> io::Result<Self> {
         let file = File::options().read(true).write(is_writable).open(path)?;
+        // The lock keeps the file whole if it is deleted. Where there are no locks, no file is cut short.
+        if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
         let (magic, size) = (word(&file, 0)?, u64::from_be_bytes(word(&file, SIZE_AT)?));
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged");
         Ok(Self { file, layout: Layout::of(size).filter(|_| magic == MAGIC).ok_or_else(damaged)? })

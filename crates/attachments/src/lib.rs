@@ -14,6 +14,7 @@ pub mod backup;
 mod chunks;
 mod config;
 mod context;
+mod deleter;
 mod directory;
 mod download;
 mod fetch;

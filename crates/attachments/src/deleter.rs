@@ -1,0 +1,113 @@
+//! Deletes large files without stalling the disk.
+//!
+//! Freeing gigabytes at once keeps the log's syncs, and so every alert, waiting for up to seconds. A file therefore loses its name at
+//! once, and its blocks in small steps. If the hub ends in between, the file system frees the rest.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::file;
+
+/// What is freed at a time.
+const STEP_BYTES: u64 = 4 << 20;
+/// Files that are kept open to be freed in steps. Further ones are freed at once.
+const FILES_MAX: usize = 64;
+
+/// Files without a name whose blocks are being freed, oldest first.
+#[derive(Default)]
+pub(crate) struct Deleter(Arc<Mutex<VecDeque<File>>>);
+
+impl Deleter {
+    /// Deletes a file, and says whether there was one. It blocks.
+    pub(crate) fn remove(&self, path: &Path) -> io::Result<bool> {
+        let opened = File::options().write(true).open(path);
+        let is_removed = file::remove(path)?;
+        if let Some(file) = opened.ok().filter(may_shrink) {
+            self.queue(file);
+        }
+        Ok(is_removed)
+    }
+
+    /// Frees all that is left at once, and says whether there was anything. It blocks.
+    pub(crate) fn finish(&self) -> bool {
+        self.0.lock().drain(..).count() > 0
+    }
+
+    fn queue(&self, file: File) {
+        let mut files = self.0.lock();
+        if files.is_empty() {
+            let files = self.0.clone();
+            let thread = std::thread::Builder::new().name("attachments-rm".to_owned());
+            if thread.spawn(move || shrink_all(files.lock())).is_err() {
+                return;
+            }
+        }
+        if files.len() < FILES_MAX {
+            files.push_back(file);
+        }
+    }
+}
+
+/// A backup may have a hard link to the file, and whoever still reads it holds a shared lock.
+fn may_shrink(file: &File) -> bool {
+    file.metadata().is_ok_and(|it| it.nlink() == 0 && it.len() > STEP_BYTES) && file.try_lock().is_ok()
+}
+
+fn shrink_all(mut files: MutexGuard<'_, VecDeque<File>>) {
+    while let Some(file) = files.front() {
+        // Closing a file frees it as well, so an error loses nothing.
+        if shrink(file).unwrap_or(0) == 0 {
+            files.pop_front();
+        }
+        MutexGuard::bump(&mut files);
+    }
+}
+
+/// Frees one step, and returns the length that is left.
+fn shrink(file: &File) -> io::Result<u64> {
+    let left = file.metadata()?.len().saturating_sub(STEP_BYTES);
+    file.set_len(left)?;
+    // A journal would gather the steps again.
+    file.sync_all()?;
+    Ok(left)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::chunks::Layout;
+    use crate::file::ContentFile;
+
+    #[test]
+    fn a_file_shrinks_unless_a_backup_or_a_reader_has_it() {
+        let (directory, deleter) = (tempfile::tempdir().unwrap(), Deleter::default());
+        let layout = Layout::of(3 * STEP_BYTES).unwrap();
+        let (last, bytes) = (layout.count() - 1, file::length(layout, layout.count()));
+        let paths = ["linked", "read", "unused"].map(|name| directory.path().join(name));
+        let watched = paths.each_ref().map(|path| {
+            ContentFile::create(path, layout).unwrap();
+            ContentFile::open(path, true).unwrap().truncate(layout.count()).unwrap();
+            File::open(path).unwrap()
+        });
+        fs::hard_link(&paths[0], directory.path().join("backup")).unwrap();
+        let reader = ContentFile::open(&paths[1], false).unwrap();
+        for path in &paths {
+            assert!(deleter.remove(path).unwrap() && !path.exists());
+            assert!(!deleter.remove(path).unwrap());
+        }
+        while !deleter.0.lock().is_empty() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        assert_eq!(watched.map(|file| file.metadata().unwrap().len()), [bytes, bytes, 0]);
+        assert_eq!(reader.chunk(last).unwrap().len(), layout.sealed_bytes(last));
+    }
+}
