@@ -92,8 +92,8 @@ impl ContentFile {
     /// Drops synced chunks from the page cache. Gigabytes would push the database out of it, and pages that are used again cost less
     /// than new ones.
     pub(crate) fn uncache(&self, chunks: Range<u32>) {
-        // The kernel keeps a page that the range covers in part, so it reaches back into the chunk before.
-        let (start, end) = (length(self.layout, chunks.start.saturating_sub(1)), length(self.layout, chunks.end));
+        // The kernel keeps a page of up to 2 MiB that the range covers in part, so it reaches back into the chunks before.
+        let (start, end) = (length(self.layout, chunks.start.saturating_sub(2)), length(self.layout, chunks.end));
         if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
             // It is only advice.
             let _ = fadvise(&self.file, start, Some(bytes), Advice::DontNeed);

@@ -12,8 +12,10 @@ use crate::workers::Job;
 
 /// Chunks in memory that are being written.
 const JOBS_MAX: usize = 3;
-/// Chunks between two syncs. Short syncs also keep those of the log from waiting.
-const CHUNKS_PER_SYNC: u32 = 8;
+/// Chunks from which a sync begins, once the last has ended. Short syncs keep those of the log from waiting.
+const CHUNKS_PER_SYNC_MIN: u32 = 2;
+/// Chunks from which writing waits for a slow disk.
+const CHUNKS_PER_SYNC_MAX: u32 = 8;
 
 /// Why a chunk was not stored.
 #[derive(Debug)]
@@ -67,7 +69,8 @@ impl ChunkWriter {
         if self.jobs.len() >= JOBS_MAX {
             self.settle_oldest().await?;
         }
-        if self.written >= self.synced + CHUNKS_PER_SYNC {
+        let is_idle = self.syncing.as_ref().is_none_or(JoinHandle::is_finished);
+        if self.written >= self.synced + if is_idle { CHUNKS_PER_SYNC_MIN } else { CHUNKS_PER_SYNC_MAX } {
             self.await_sync().await?;
             let (directory, file, chunks) = (self.directory.clone(), self.file.clone(), self.synced..self.written);
             self.synced = chunks.end;
