@@ -87,7 +87,11 @@ impl Server {
         let file = ContentFile::open(&Kind::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
         let bytes = match piece {
             AttachmentPiece::Digests => file.digests(),
-            AttachmentPiece::Chunk(number) if number < file.layout.count() => file.chunk(number),
+            AttachmentPiece::Chunk(number) if number < file.layout.count() => {
+                // The chunk before may still be being read.
+                file.uncache(number.saturating_sub(2)..number.saturating_sub(1));
+                file.chunk(number)
+            }
             AttachmentPiece::Chunk(_) => return Err(Refusal::Invalid),
         };
         let bytes = bytes.map_err(failed)?;
