@@ -13,8 +13,8 @@ use cresset_provenance::StoreError;
 use super::entry::{Entry, Retraction};
 use super::ledger::{Ledger, Positions};
 
-/// Objects and withdrawals after which a file is closed. The format has room for those of one more object.
-const ITEMS_MAX: usize = 4_096;
+/// Objects and withdrawals after which a file is closed. The receiver holds a whole file in memory.
+const ITEMS_MAX: usize = 2_048;
 /// Time after which a file is closed, so that what is in it does not wait for the rest.
 const GATHER_MAX: Duration = Duration::from_secs(2);
 /// Objects that are examined between two stored positions.
