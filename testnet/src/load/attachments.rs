@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -51,9 +50,7 @@ pub(super) fn measure(
     (mib, alerts): (u64, usize),
 ) -> Result<Attachments> {
     let (origin, receiver) = (network.hub(ORIGIN), network.hub(RECEIVER));
-    // Deleting gigabytes is not a transfer, and can stall a disk for seconds.
-    let not_deleting = Mutex::new(());
-    let mut send = |count| send_alerts(runtime, origin, &mut webhook, &not_deleting, count);
+    let mut send = |count| send_alerts(runtime, origin, &mut webhook, count);
     send(WARM_UP)?;
     let idle_ms = send(alerts)?;
 
@@ -85,9 +82,7 @@ pub(super) fn measure(
     let fetching_ms = std::thread::scope(|scope| {
         let fetches = scope.spawn(|| {
             while !is_done.load(Ordering::SeqCst) {
-                let turn = not_deleting.lock();
                 receiver.run(&["attachment", "drop", &id], &[0])?;
-                drop(turn);
                 receiver.run(&["attachment", "get", &id], &[0])?;
             }
             anyhow::Ok(())
@@ -109,19 +104,10 @@ fn rate<T>(recording: &Recording, work: impl FnOnce() -> Result<T>) -> Result<(f
     Ok((recording.bytes as f64 / MIB as f64 / began.elapsed().as_secs_f64(), done))
 }
 
-fn send_alerts(
-    runtime: &Runtime,
-    sender: Hub<'_>,
-    webhook: &mut Webhook,
-    not_deleting: &Mutex<()>,
-    count: usize,
-) -> Result<[f64; 2]> {
+fn send_alerts(runtime: &Runtime, sender: Hub<'_>, webhook: &mut Webhook, count: usize) -> Result<[f64; 2]> {
     let mut samples = Vec::new();
     for number in 0..count {
-        std::thread::sleep(PAUSE / 2);
-        let _turn = not_deleting.lock();
-        // A fetch that follows a deletion is under way after this.
-        std::thread::sleep(PAUSE / 2);
+        std::thread::sleep(PAUSE);
         let (title, began) = (format!("Benchmark {number}"), Instant::now());
         let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
         let sent: Value = serde_json::from_slice(&sender.run(&send, &[0])?.stdout)?;
