@@ -66,7 +66,9 @@ pub(crate) fn work_off(
                     Awaits::Opening
                 }
             };
-            postpone.push((*log, *index, after(ingest, row.attempts, awaits)));
+            // The pauses begin anew when a peer connects: an origin that has just started serves nothing for a moment.
+            let is_woken = row.awaits == Awaits::Envelope && row.next_try == UnixSeconds(0);
+            postpone.push((*log, *index, after(ingest, if is_woken { 0 } else { row.attempts }, awaits)));
         }
     }
     // Stored first, because a grant among the stored envelopes wakes the rows that wait for its key.

@@ -8,6 +8,7 @@ use cresset_protocol::ids::GrantSerial;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{LeafFlags, LeafKind};
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
+use cresset_protocol::sync::envelope_queue::{EnvelopeQueue, QueueInput};
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::fsck::{Fsck, Part};
 use cresset_provenance::keys::AudienceKeyInfo;
@@ -146,4 +147,29 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
     assert_eq!(envelopes.expire_envelopes(later, u64::MAX, 99).unwrap(), 2);
     assert_eq!((envelopes.envelope(&expiring).unwrap(), holding(&expiring)), (None, None));
     assert_eq!(holding(&erased), Some(EnvelopeHolding::Erased));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
+    let alone = TestHub::start(|_| ()).await;
+    let ingest = &alone.services.ingest;
+    let Received { log, index, leaf, header, .. } = published(ingest, 0, "missing");
+    let entry = Entry { leaf, header: Some(header.to_wire()), opening: None };
+    ingest.store.logs.commit_mirror(&log, index, &[entry], None, &[]).unwrap();
+    let row = InboxEntry { awaits: Awaits::Envelope, attempts: 4, next_try: ingest.log.now() };
+    ingest.store.queues.put_inbox(&[(log, index, row)]).unwrap();
+    let origin = ingest.membership.snapshot().roster.find("EE").unwrap().id;
+    let pause_after_asking = || {
+        let mut queue = EnvelopeQueue::default();
+        queue.apply(QueueInput::PeerUp(origin));
+        work_off(ingest, &mut queue, drop).unwrap();
+        assert_eq!(queue.len(), 1);
+        ingest.store.queues.inbox_entry(&log, index).unwrap().unwrap().next_try.0 - ingest.log.now().0
+    };
+
+    assert_eq!(pause_after_asking(), 32);
+    wake_missing(ingest).unwrap();
+    assert_eq!(pause_after_asking(), 2);
+    alone.pass(2);
+    assert_eq!(pause_after_asking(), 4);
 }
