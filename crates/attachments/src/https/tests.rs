@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Request;
-use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::accounts::{AccountAdmin, AccountKind, AccountRequest};
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_protocol::ids::ObjectUuid;
@@ -94,6 +94,23 @@ async fn an_upload_is_resumed_by_its_account_alone_and_published_by_its_last_byt
     assert_eq!((&listed[0]["state"], &listed[0]["recorded_at"]), (&json!("here"), &json!(1_772_366_400)));
     assert!(listed[0].get("key").is_none(), "{listed}");
     assert_eq!(bench.hub.get(key, &format!("{}/content", location.replace("/uploads", ""))).await.text(), "0123456789");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_key_cannot_ask_for_the_offset_of_its_accounts_upload() {
+    let bench = Bench::start().await;
+    let context = &bench.hub.context;
+    let account = context.accounts.snapshot().all().find(|account| account.publishes).unwrap().id.to_string();
+    let request = AccountRequest::Key { account, days: 1, at_once: false, read_only: true };
+    let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
+    let read_only = admin.apply(1_001, request).unwrap().key.unwrap();
+    let created = bench.create(&bench.key, 2, &[("label", "amber")]).await;
+    let location = created.header("location");
+    for method in ["HEAD", "GET"] {
+        assert_eq!(bench.call(&read_only, method, location, &[TUS], b"").await.status, 403);
+        assert_eq!(bench.call(&bench.key, method, location, &[TUS], b"").await.status, 200);
+    }
+    assert_eq!(bench.hub.get(&read_only, "/attachments").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use axum::extract::{Path, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::accounts::Account;
+use cresset_gateway::accounts::{Account, KeyScope};
 use cresset_gateway::{Caller, HttpError};
 use cresset_hub::access::Action;
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -127,6 +127,10 @@ impl AttachmentRoutes {
 
     async fn serve(self: Arc<Self>, caller: Caller, id: String, method: Method, request: Request) -> Reply {
         let (by, id, (head, body)) = (uploader(&caller)?, uuid(&id)?, request.into_parts());
+        // Read-only keys may call every `GET` route, but this one ends a `PATCH` and can publish.
+        if head.extensions.get::<KeyScope>() != Some(&KeyScope::Full) {
+            return Err(HttpError::forbidden("This key is read-only. Use the key that began the upload."));
+        }
         if method == Method::GET || method == Method::HEAD {
             let upload = self.attachments.uploads().resume(by, &id).await.map_err(refusal)?;
             let (upload, answer) = Arc::clone(&self).finish_if_complete(caller, upload).await?;

@@ -83,7 +83,7 @@ impl Authenticator {
         Self { accounts, tokens, hub, scopes, requests, failures, permits, responses, errors }
     }
 
-    async fn admit(&self, info: &RequestInfo) -> Result<Arc<Account>, HttpError> {
+    async fn admit(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
         let too_often = || HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.");
         let identified = match &info.credential {
             Some(credential) => self.identify(credential).await,
@@ -108,7 +108,7 @@ impl Authenticator {
             Some(route) if !self.scopes.allows(&info.method, route, account.kind, scope) => Err(HttpError::forbidden(
                 "This account, or this key of it, may not do that. Whoever made the key can make one that may do more.",
             )),
-            _ => Ok(account),
+            _ => Ok((account, scope)),
         }
     }
 
@@ -176,15 +176,16 @@ fn basic_key(token: &str) -> Option<KeyDigest> {
     })
 }
 
-/// Middleware that passes a request on with its [`Caller`] or rejects it, and logs it.
+/// Middleware that passes a request on with its [`Caller`] and [`KeyScope`] or rejects it, and logs it.
 pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
     let (info, path) = (RequestInfo::of(&request), request.uri().path().to_owned());
     let (account, mut response) = match auth.admit(&info).await {
-        Ok(account) => {
+        Ok((account, scope)) => {
             let id = account.id;
             let caller = Caller::new(account, auth.permits.of(id).acquire_owned().await.ok());
             request.extensions_mut().insert(caller.clone());
+            request.extensions_mut().insert(scope);
             let response = auth.responses.send(next.run(request).await, caller).await;
             (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&too_much_unread(), &path)))
         }
