@@ -33,6 +33,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long a failed fetch keeps its room.
 const FAILED_KEPT_S: u64 = 86_400;
+/// How long a fetch that makes no progress keeps its room.
+const STALLED_KEPT_S: u64 = 7 * 86_400;
 
 struct Fetch {
     item: Item,
@@ -40,6 +42,20 @@ struct Fetch {
     is_started: bool,
     problem: Option<Problem>,
     failed_at: Option<UnixSeconds>,
+    /// The most bytes that it was seen to have, and since when.
+    reached: (u64, UnixSeconds),
+}
+
+impl Fetch {
+    /// Notes its progress, and returns when it loses its room.
+    fn renew(&mut self, now: UnixSeconds) -> u64 {
+        let bytes = self.item.stored();
+        if bytes > self.reached.0 {
+            self.reached = (bytes, now);
+        }
+        let (_, since) = self.reached;
+        self.failed_at.map_or(since.0 + STALLED_KEPT_S, |at| at.0 + FAILED_KEPT_S)
+    }
 }
 
 pub(crate) struct Fetches {
@@ -76,14 +92,15 @@ impl Fetches {
         Ok(())
     }
 
-    /// Continues the fetches that a restart has interrupted, and deletes those that failed a day ago. It blocks.
+    /// Continues the fetches that a restart has interrupted, and deletes those that failed a day ago or have stalled for a
+    /// week. It blocks.
     pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
         let (_changing, now) = (self.changing.lock(), self.context.log.now());
         for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == Kind::Partial) {
-            let failed_at = self.all.lock().get(&item.id).map(|fetch| fetch.failed_at);
-            match failed_at {
+            let end = self.all.lock().get_mut(&item.id).map(|fetch| fetch.renew(now));
+            match end {
                 None => self.queue(item),
-                Some(Some(at)) if at.0 + FAILED_KEPT_S <= now.0 => drop(self.remove(&item.id)?),
+                Some(end) if end <= now.0 => drop(self.remove(&item.id)?),
                 Some(_) => {}
             }
         }
@@ -129,7 +146,8 @@ impl Fetches {
     }
 
     fn queue(&self, item: Item) {
-        let fetch = Fetch { item, cancel: CancellationToken::new(), is_started: false, problem: None, failed_at: None };
+        let (cancel, reached) = (CancellationToken::new(), (item.stored(), self.context.log.now()));
+        let fetch = Fetch { item, cancel, is_started: false, problem: None, failed_at: None, reached };
         if let Some(replaced) = self.all.lock().insert(fetch.item.id, fetch) {
             replaced.cancel.cancel();
         }
@@ -266,5 +284,36 @@ impl Mismatches {
         let count = self.0.filter(|(last, _)| *last == piece).map_or(1, |(_, count)| count + 1);
         self.0 = Some((piece, count));
         count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_hub::startup::fixture::TestHub;
+
+    use super::*;
+    use crate::config::AttachmentsConfig;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_fetch_loses_its_room_after_a_week_without_progress() {
+        let hub = TestHub::start(|_| ()).await;
+        let config = AttachmentsConfig { free_bytes_min: 0, ..AttachmentsConfig::default() };
+        let context = Arc::new(Context::new(&hub.services, &config, &hub.config.data_dir));
+        let (fetches, ids) = (Fetches::new(context.clone()), [ObjectUuid([1; 16]), ObjectUuid([2; 16])]);
+        for id in ids {
+            fetches.begin(id, 2 << 20).unwrap();
+        }
+        let kept_after = |seconds| {
+            hub.pass(seconds);
+            fetches.tidy().unwrap();
+            ids.map(|id| Kind::Partial.path(&context.directory.path, &id).exists())
+        };
+
+        assert_eq!(kept_after(STALLED_KEPT_S - 1), [true, true]);
+        context.directory.find(&ids[1]).unwrap().unwrap().set_stored(1 << 20);
+        assert_eq!(kept_after(1), [false, true]);
+        assert_eq!(kept_after(STALLED_KEPT_S - 1), [false, true]);
+        assert_eq!(kept_after(1), [false, false]);
+        assert_eq!(fetches.counts(), (0, 0));
     }
 }
