@@ -237,7 +237,7 @@ pub(crate) struct PartnerChanges {
     /// Accept files from only this hub of a partner: its hub id, or `any`.
     #[arg(long, value_name = "NAME=ID")]
     pub(crate) partner_sender: Vec<String>,
-    /// Remove a partner. Its withdrawals then no longer cross; to keep them crossing, set `--until` instead.
+    /// Remove a partner. This ends recall: its withdrawals stop, and imported objects stay. To stop only objects, set `--until`.
     #[arg(long, value_name = "NAME")]
     pub(crate) remove_partner: Vec<String>,
 }

@@ -164,7 +164,31 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
     }
     let gone = old.all().iter().filter(|partner| new.named(&partner.name).is_none());
     lines.extend(gone.map(|partner| format!("- partner {}", partner.name)));
+    lines.extend(old.all().iter().filter_map(|known| recall_warning(known, &new, body)));
     lines
+}
+
+/// What a change does to the withdrawal of objects that were imported before it.
+fn recall_warning(known: &Partner, new: &Partners, body: &RosterBody) -> Option<String> {
+    let name = &known.name;
+    let Some(partner) = new.of_consortium(&known.consortium) else {
+        return Some(format!(
+            "! recall ends: `{name}` cannot withdraw what was imported from it; `--until` stops only objects"
+        ));
+    };
+    if partner.hub == known.hub {
+        return None;
+    }
+    let old = body.hubs.iter().find(|hub| hub.id == known.hub).map_or("its old hub", |hub| hub.domain.as_str());
+    let replaced = Partner { hub: known.hub, ..partner.clone() };
+    Some(match replaced.check(body) {
+        Ok(()) => {
+            format!("! only {old} can withdraw what it imported from `{name}`: keep it, its role and its transfers")
+        }
+        Err(_) => {
+            format!("! recall ends for what {old} imported from `{name}`: that hub must stay active, with its role")
+        }
+    })
 }
 
 /// Both lists name the same fields in the same order.

@@ -28,7 +28,8 @@ pub(super) fn encode_changed(
     body: &RosterBody,
     changes: &PartnerChanges,
 ) -> Result<Vec<u8>, PkiError> {
-    let mut partners = Partners::of_chain(chain).unwrap_or_default().all().to_vec();
+    // What twins changed is undone. `of_chain` would drop each partner that they differ about, and end its withdrawals.
+    let mut partners = Partners::of_roster(&chain.effective()).unwrap_or_default().all().to_vec();
     for name in &changes.remove_partner {
         let at = partners.iter().position(|partner| partner.name == *name);
         partners.remove(at.ok_or_else(|| PartnersError::Unknown(name.clone()))?);
@@ -73,6 +74,8 @@ fn changed(
     let is_moved = consortium.is_some() || end.is_some();
     let consortium = consortium.or(before.map(|old| old.consortium)).ok_or_else(|| needs("--partner"))?;
     let (hub, link) = end.or(before.map(|old| (old.hub, old.link))).ok_or_else(|| needs("--partner-hub"))?;
+    // A new hub whose role was forgotten must not turn a bridge into an air gap.
+    let link = if before.is_some_and(|old| old.link == Link::Bridge) { Link::Bridge } else { link };
     let partner = Partner {
         name: name.to_owned(),
         consortium,

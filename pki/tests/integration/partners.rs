@@ -75,6 +75,15 @@ fn a_second_hub_of_a_country_becomes_a_bridge_and_its_partner_stays_until_it_is_
     refuse("--remove-partner south", 5, "no partner `south`");
     refuse(&format!("--partner north={}", consortium.id()), 2, "has the id of this consortium");
 
+    refuse("--partner-hub north=lu.hub.example", 2, "`lu.hub.example` cannot serve the bridge");
+    let moved = |more: &str| {
+        let changes = format!("--partner-hub north=lu.hub.example --roles lu.hub.example=bridge {more}");
+        consortium.on_chain(&format!("roster next {changes} -o moved.body"), 0);
+        consortium.run("roster diff public/roster.cbor --body moved.body", 0)
+    };
+    contains(&moved("--renew"), &["! only bridge.hub.example can withdraw what it imported from `north`"]);
+    contains(&moved("--roles bridge.hub.example="), &["! recall ends for what bridge.hub.example imported"]);
+
     // Without its role the hub serves no link at all: it does not become the end of an air gap.
     consortium.on_chain("roster next --roles bridge.hub.example= --ceiling north=amber -o next.body", 0);
     contains(&adopt(&consortium), &["~ partner north", "TLP:GREEN -> TLP:AMBER", "cannot serve the bridge"]);
@@ -82,7 +91,7 @@ fn a_second_hub_of_a_country_becomes_a_bridge_and_its_partner_stays_until_it_is_
     contains(&text, &["north: bridge at bridge.hub.example, up to TLP:AMBER", "cannot serve the bridge"]);
 
     consortium.next("--remove-partner north");
-    contains(&consortium.run("roster diff public/roster.cbor", 0), &["- partner north"]);
+    contains(&consortium.run("roster diff public/roster.cbor", 0), &["- partner north", "! recall ends: `north`"]);
     assert_eq!(shown(&consortium)["partners"], Value::Array(Vec::new()));
 }
 
