@@ -4,15 +4,15 @@
 //! can be repeated. Only then does the number count as imported. A crash or a refusal in between so leaves a file that is applied
 //! again, or a gap that a resend fills, and no older file can undo what was done.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, btree_map};
 
-use cresset_federation::{Barred, Partner, Transfer, Withdrawal};
+use cresset_federation::{Barred, Transfer, Withdrawal};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ServiceError;
 use cresset_hub::imports::{ImportOutcome, Imports, Source};
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 
+use super::entry::Entry;
 use super::history::{History, Place};
 use super::numbers::Numbering;
 use super::state::{Changes, Rows, State, history_name, push_newest};
@@ -26,7 +26,7 @@ const SKIPPED_MAX: usize = 100;
 pub(super) struct Importer<'a> {
     pub(super) hub: &'a HubInfo,
     pub(super) imports: &'a Imports,
-    pub(super) partner: &'a Partner,
+    pub(super) entry: &'a Entry,
     pub(super) amber_to: Option<&'a str>,
     pub(super) rows: &'a Rows,
 }
@@ -37,7 +37,14 @@ impl Importer<'_> {
         let (mut state, number) = (self.rows.state()?, file.number);
         let sender = state.senders.entry(file.sender.hub.to_string()).or_default();
         sender.domain.clone_from(&file.sender.domain);
+        if let Some(first) = sender.left_out_from.take_if(|_| !self.entry.is_replaced) {
+            sender.numbering.reopen(first);
+        }
         let is_needed = sender.numbering.admit(number, file.time.0);
+        if is_needed && self.entry.is_replaced && !file.objects.is_empty() {
+            file.objects.clear();
+            sender.left_out_from = Some(sender.left_out_from.map_or(number, |first| first.min(number)));
+        }
         let histories = if is_needed { self.drop_overtaken(&mut file, &sender.numbering)? } else { BTreeMap::new() };
         let chain = file.chain_changed.then_some(&file.chain);
         self.rows.write(&state, Changes { heads: Some(&file.heads), chain, histories })?;
@@ -100,8 +107,8 @@ impl Importer<'_> {
         change: impl FnOnce(&mut History) -> Option<T>,
     ) -> Result<Option<T>, ServiceError> {
         Ok(match changed.entry(uuid) {
-            Entry::Occupied(known) => change(known.into_mut()),
-            Entry::Vacant(new) => {
+            btree_map::Entry::Occupied(known) => change(known.into_mut()),
+            btree_map::Entry::Vacant(new) => {
                 let mut history = self.rows.history(&uuid)?;
                 let result = change(&mut history);
                 if result.is_some() {
@@ -116,7 +123,7 @@ impl Importer<'_> {
     fn withdraw(&self, withdrawals: &[Withdrawal], state: &mut State) -> Result<(), ServiceError> {
         let mut outcome = Ok(());
         for Withdrawal { uuid, version, class } in withdrawals {
-            match self.imports.withdraw(&self.partner.consortium, uuid, *version, class.0) {
+            match self.imports.withdraw(&self.entry.partner.consortium, uuid, *version, class.0) {
                 Ok(took_back) => state.totals.withdrawals += u64::from(took_back),
                 Err(error) => outcome = Err(error),
             }
@@ -133,7 +140,7 @@ impl Importer<'_> {
         if objects.iter().any(|object| object.barred.is_none()) {
             self.imports.announce(&file.chain)?;
         }
-        let source = Source { partner: self.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
+        let source = Source { partner: &self.entry.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
         let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
         let (mut skipped, mut later) = (Vec::new(), None);
         for (uuid, outcome) in uuids.into_iter().zip(self.imports.import(&source, objects)?) {
@@ -149,7 +156,7 @@ impl Importer<'_> {
             return Err(ServiceError::not_yet(cause));
         }
         for (uuid, cause) in skipped {
-            let (partner, uuid) = (self.partner.name.as_str(), uuid.hyphenated());
+            let (partner, uuid) = (self.entry.partner.name.as_str(), uuid.hyphenated());
             tracing::warn!(partner, file = file.number, uuid, cause, "an object of a transfer is skipped");
             state.totals.skipped += 1;
             push_newest(&mut state.skipped, Skipped { uuid, file: file.number, cause }, SKIPPED_MAX);

@@ -4,7 +4,7 @@ use std::io::{self, BufReader};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_federation::{Cause, FileError, Known, Partner, Partners, ReceiverKeyPair, RememberingVerifier, verify};
+use cresset_federation::{Cause, FileError, Known, ReceiverKeyPair, RememberingVerifier, verify};
 use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::storage::Storage;
 use cresset_gateway::{Direction, GatewayContext, HubInfo};
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use super::KIND;
 use super::apply::Importer;
 use super::directory::{Directory, EVIDENCE, SET_ASIDE, Stamp};
+use super::entry::Entry;
 use super::numbers::Numbering;
 use super::state::{Changes, Rows, SenderState, State, push_newest};
 use super::status::{Fork, ImportStatus, Missing, Refusal, Resumed};
@@ -108,8 +109,8 @@ impl Job {
     /// Imports the files that are due. It blocks.
     pub(super) fn poll(&self, stop: &CancellationToken) -> Result<Progress, ServiceError> {
         let mut guard = self.work.lock();
-        let (work, partner) = (&mut *guard, self.partner()?);
-        let rows = Rows::new(&self.storage, partner.consortium);
+        let (work, entry) = (&mut *guard, self.entry()?);
+        let rows = Rows::new(&self.storage, entry.partner.consortium);
         let (mut state, now, membership) = (rows.state()?, self.hub.now().0, self.hub.membership());
         self.report(&state, work);
         let terms = (membership.roster.version(), membership.stopped.is_some());
@@ -137,10 +138,10 @@ impl Job {
                 return Ok(Progress::Postponed(Duration::from_secs(POLL_S)));
             }
             // Officers may have changed the entry during a long import.
-            if self.partner()? != partner {
+            if self.entry()? != entry {
                 return Ok(Progress::More);
             }
-            let is_gone = self.take(work, &rows, &partner, &key, (&name, stamp))?;
+            let is_gone = self.take(work, &rows, &entry, &key, (&name, stamp))?;
             backlog -= u64::from(is_gone);
             self.handle.set_backlog(backlog);
             let state = rows.state()?;
@@ -152,7 +153,7 @@ impl Job {
 
     /// Lets the import go on after a fork: the next checkpoint of that log is believed. It blocks.
     pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
-        let (work, rows) = (self.work.lock(), Rows::new(&self.storage, self.partner()?.consortium));
+        let (work, rows) = (self.work.lock(), Rows::new(&self.storage, self.entry()?.partner.consortium));
         let (mut state, mut heads) = (rows.state()?, rows.heads()?);
         let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
             return Err(ServiceError::usage(format!("the import from `{}` is not stopped", self.config.partner)));
@@ -166,10 +167,8 @@ impl Job {
         Ok(())
     }
 
-    fn partner(&self) -> Result<Partner, ServiceError> {
-        Partners::entry_for(&self.log.membership.chain(), &self.config.partner, &self.hub.id()).map_err(|error| {
-            ServiceError::usage(error).hint("officers list a partner with `cresset-pki roster next --partner`")
-        })
+    fn entry(&self) -> Result<Entry, ServiceError> {
+        Entry::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
     }
 
     /// Tries one file, and says whether it has left the backlog.
@@ -177,14 +176,14 @@ impl Job {
         &self,
         work: &mut Work,
         rows: &Rows,
-        partner: &Partner,
+        entry: &Entry,
         key: &ReceiverKeyPair,
         (name, stamp): (&str, Stamp),
     ) -> Result<bool, ServiceError> {
         if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != rows.partner) {
             work.chain = rows.chain()?;
         }
-        let (heads, now) = (rows.heads()?, self.hub.now());
+        let (partner, heads, now) = (&entry.partner, rows.heads()?, self.hub.now());
         let known = Known { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
         let opened = work.directory.open(name).map_err(FileError::Unreadable);
         let (problem, patience) = match opened.and_then(|file| verify(BufReader::new(file), key, &known)) {
@@ -194,7 +193,7 @@ impl Job {
                     work.directory.retry();
                 }
                 let amber_to = self.config.amber_to.as_deref();
-                let applied = Importer { hub: &self.hub, imports: &self.imports, partner, amber_to, rows }.apply(file);
+                let applied = Importer { hub: &self.hub, imports: &self.imports, entry, amber_to, rows }.apply(file);
                 match applied.and_then(|()| work.directory.delete(name).map_err(|error| self.unusable(&error))) {
                     Ok(()) => return Ok(true),
                     Err(error) => (error.problem(), KEEP_S),

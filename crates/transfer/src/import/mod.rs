@@ -2,6 +2,7 @@
 
 mod apply;
 mod directory;
+mod entry;
 mod history;
 mod job;
 mod numbers;

@@ -66,6 +66,14 @@ impl Numbering {
         }
     }
 
+    /// The files from this one on are needed again.
+    pub(super) fn reopen(&mut self, first: u64) {
+        if first <= self.last {
+            self.fill(first..=self.last);
+            self.gaps.push((first, self.last));
+        }
+    }
+
     /// The lowest number that was not imported.
     pub(super) fn first_needed(&self) -> u64 {
         self.gaps.first().map_or(self.last.saturating_add(1), |(first, _)| *first)

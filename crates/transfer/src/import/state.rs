@@ -46,6 +46,8 @@ impl State {
 pub(super) struct SenderState {
     pub(super) domain: String,
     pub(super) numbering: Numbering,
+    /// The first file whose objects were left out because this hub was replaced. If the roster names it again, they are missing.
+    pub(super) left_out_from: Option<u64>,
 }
 
 /// Appends an entry, and forgets the oldest beyond a limit.

@@ -67,16 +67,21 @@ async fn start() -> (Sender, Receiver, Parcel) {
         until: UnixSeconds(log.now().0 + AGREEMENT_S),
         sender: None,
     };
-    let roster = log.membership.snapshot().roster.clone();
-    let mut body = roster.body().clone();
-    (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
-    let file = receiver.hub.signed_roster_with_partners(&body, &Partners::new(vec![partner]).unwrap());
-    assert!(receiver.hub.adopt_roster(&file).unwrap());
+    list(&receiver, partner);
     let receiver = Receiver::on(receiver, tempfile::tempdir().unwrap());
     assert!(receiver.try_poll().unwrap_err().message.contains("no key"));
     let sender = Sender::on(hub, &receiver);
     let first = sender.take(|status| status.files == 1).await;
     (sender, receiver, first)
+}
+
+/// Adopts the next roster version, with this partner.
+fn list(hub: &TestGateway, partner: Partner) {
+    let roster = hub.hub.services.log.membership.snapshot().roster.clone();
+    let mut body = roster.body().clone();
+    (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
+    let file = hub.hub.signed_roster_with_partners(&body, &Partners::new(vec![partner]).unwrap());
+    assert!(hub.hub.adopt_roster(&file).unwrap());
 }
 
 impl Sender {
@@ -179,6 +184,14 @@ impl Receiver {
     fn serves(&self) -> Vec<u8> {
         let catalog = &self.hub.hub.services.catalog;
         (1..5).filter(|number| catalog.current(&uuid(*number)).unwrap().live().is_some()).collect()
+    }
+
+    /// Has the roster name this hub for the partner, or another one.
+    fn set_named(&self, is_named: bool) {
+        let log = &self.hub.hub.services.log;
+        let roster = log.membership.snapshot().roster.clone();
+        let hub = roster.hubs().iter().map(|hub| hub.id).find(|id| (*id == log.me) == is_named).unwrap();
+        list(&self.hub, Partner { hub, ..Partners::of_roster(&roster).unwrap().all()[0].clone() });
     }
 
     fn stop_releases(&self, is_stopped: bool) {
@@ -340,6 +353,26 @@ async fn withdrawals_do_not_wait_behind_objects_during_a_stop_or_after_the_agree
     let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(2).await]);
     assert!(receiver.serves().is_empty() && status.skipped[0].cause.contains("has ended"), "{status:?}");
     assert_eq!(status.missing_files(), 1, "a renewed agreement needs a resend");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_hub_takes_only_withdrawals_and_asks_for_the_rest_if_it_is_named_again() {
+    let (sender, receiver, first) = start().await;
+    receiver.set_named(false);
+    receiver.put(&first);
+    assert!(receiver.try_poll().unwrap_err().message.contains("names another hub"), "it has imported nothing");
+    receiver.set_named(true);
+    receiver.deliver(&[&first, &sender.publish(1).await, &sender.publish(2).await]);
+
+    receiver.set_named(false);
+    let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(1).await]);
+    assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2], ""));
+
+    receiver.set_named(true);
+    let status = receiver.deliver(&[&sender.publish(4).await]);
+    assert_eq!(status.missing[0].gaps, [(4, 5)]);
+    let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await]);
+    assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3, 4], ""));
 }
 
 #[tokio::test(flavor = "multi_thread")]

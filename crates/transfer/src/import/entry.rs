@@ -1,0 +1,41 @@
+//! The roster's entry under which this hub reads a partner's files (18.1).
+
+use cresset_federation::{Partner, Partners, PartnersError};
+use cresset_gateway::storage::Storage;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::RosterChain;
+
+use super::state::Rows;
+
+#[derive(PartialEq, Eq)]
+pub(super) struct Entry {
+    /// The terms in force, with this hub as our end.
+    pub(super) partner: Partner,
+    /// Whether the roster now names another hub. This one then takes only withdrawals: no other can withdraw what it imported.
+    pub(super) is_replaced: bool,
+}
+
+impl Entry {
+    pub(super) fn find(chain: &RosterChain, name: &str, me: HubId, storage: &Storage) -> Result<Self, ServiceError> {
+        let error = match Partners::entry_for(chain, name, &me) {
+            Ok(partner) => return Ok(Self { partner, is_replaced: false }),
+            Err(error) => error,
+        };
+        let partners = Partners::of_chain(chain).unwrap_or_default();
+        match partners.named(name).filter(|_| matches!(error, PartnersError::OtherHub { .. })) {
+            // A hub that has imported nothing may not be named yet. It keeps its files until it is.
+            Some(listed) if !Rows::new(storage, listed.consortium).state()?.senders.is_empty() => {
+                let partner = Partner { hub: me, ..listed.clone() };
+                partner.check(chain.effective().body()).map_err(|error| {
+                    ServiceError::usage(error)
+                        .hint("a replaced hub takes withdrawals only while it is active and keeps its role")
+                })?;
+                Ok(Self { partner, is_replaced: true })
+            }
+            _ => {
+                Err(ServiceError::usage(error).hint("officers list a partner with `cresset-pki roster next --partner`"))
+            }
+        }
+    }
+}
