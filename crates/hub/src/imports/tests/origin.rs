@@ -1,0 +1,108 @@
+//! How the origin of an imported object is verified and named.
+
+use cresset_policy::detectors::NationalSources;
+use cresset_policy::{Client, Surface};
+
+use super::*;
+use crate::access::{Access, AccountId, DefaultPap, Principal};
+use crate::catalog::ownership::release_table;
+use crate::imports::ImportOutcome::StaysHere;
+use crate::review::not_taken::NotTaken;
+use crate::review::{self, Case};
+use crate::startup::fixture::replicate_since;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
+    let world = World::new(Link::Bridge).await;
+    assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
+    let hub = world.hub();
+    let record = hub.catalog.current(&id(1)).unwrap().live().unwrap();
+    assert!(release_table(&hub.catalog, &record).unwrap().is_some());
+    let parts = hub.log.store.logs.audit_parts(&hub.log.id, cresset_protocol::ids::LeafIndex(0), 1_000).unwrap();
+    let kept = Vec::from_iter(parts.iter().filter_map(|(_, part)| cresset_federation::kept_share(&part.audit)));
+    assert_eq!(kept.len(), 1);
+    let share = PublishShare::from_bytes(&kept[0]).unwrap();
+    assert!(share.uuid == id(1) && share.origin_proof.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
+    let world = World::unannounced(Link::Bridge).await;
+    let (hub, peer) = (world.hub(), &world.peer);
+    world.import(green(1, 100));
+    assert_eq!(world.hosts(1), [Some(vec![1, 2]), None]);
+    assert!(review::cases(&peer.review).unwrap().is_empty());
+    assert_eq!(from(hub, 1), "another consortium, through AT; ORIGIN NOT VERIFIED");
+
+    let size = hub.log.store.logs.log_size(&hub.log.id).unwrap().0;
+    (0..2).for_each(|_| hub.imports.announce(&world.chain).unwrap());
+    assert_eq!(replicate_since(hub, peer, size).len(), 1);
+    until(|| served(peer, 1).is_some()).await;
+
+    let (sources, request) = (NationalSources::default(), Arc::new(()));
+    let access =
+        Access::new(peer.log.clone(), peer.policy.clone(), peer.catalog.clone(), sources, DefaultPap::default());
+    let account = AccountId::generate().unwrap();
+    let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
+    let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+    assert!(reader.get(&partner_rosters::uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
+    let transferred = reader.transferred(&reader.get(&id(1)).unwrap().unwrap()).unwrap().unwrap();
+    assert_eq!((transferred.verified, transferred.country.as_deref()), (true, Some("AT")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
+    let world = World::unannounced(Link::Bridge).await;
+    let hub = world.hub();
+    world.import(green(1, 100));
+    publish(hub, &event(2, 100, GREEN, &[GREEN])).await.unwrap();
+    world.adopt(
+        r#"@id("domestic") @words("only domestic objects") forbid (principal, action == Action::"export", resource)
+        when { resource.originCountry != context.ownCountry };"#,
+    );
+    let is_shown = |number: u8| {
+        let (sources, request) = (NationalSources::default(), Arc::new(()));
+        let access =
+            Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
+        let account = AccountId::generate().unwrap();
+        let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
+        let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+        reader.get(&id(number)).unwrap().is_some()
+    };
+    // Without the partner's roster, nothing says that the origin is Austrian too.
+    assert_eq!([is_shown(1), is_shown(2)], [false, true]);
+    hub.imports.announce(&world.chain).unwrap();
+    assert!(is_shown(1));
+
+    world.import(green(3, 100));
+    world.replicate();
+    until(|| served(&world.peer, 3).is_some()).await;
+    let country = |number: u8| {
+        let (catalog, snapshot) = (&world.peer.catalog, world.peer.log.membership.snapshot());
+        let record = catalog.current(&id(number)).unwrap().live().unwrap();
+        catalog.origin_country(&snapshot.roster, &record).unwrap().map(|country| country.to_string())
+    };
+    assert_eq!([country(2), country(3)], [None, Some("AT".to_owned())]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_with_the_proof_of_another_is_held() {
+    let world = World::new(Link::Bridge).await;
+    let mut objects = world.send(vec![green(1, 100)]);
+    let object = &mut objects[0];
+    (object.share, object.view) = green(2, 100);
+    world.take(objects);
+    world.replicate();
+    let cases = review::cases(&world.peer.review).unwrap();
+    assert!(matches!(&cases[..], [(_, Case::Received(case))] if case.reason == NotTaken::Origin), "{cases:?}");
+    assert_eq!(hosts(&world.peer, 2), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_origin_that_must_not_be_named_is_not() {
+    let world = World::new(Link::AirGap).await;
+    let mut anonymous = event(1, 100, GREEN, &[GREEN]);
+    anonymous["Event"]["Tag"] = json!([{ "name": GREEN }, { "name": "tlp:ex:chr" }]);
+    world.import(whole(&anonymous));
+    assert_eq!(from(world.hub(), 1), "a hub in north, through AT; origin verified");
+}
