@@ -64,6 +64,9 @@ pub struct LookupRow {
     pub more: bool,
     /// The countries of the hubs that published them, as far as they may be named.
     pub countries: Vec<String>,
+    /// The origins of those that came by transfer, such as `FI in north`. `countries` has those of the importing hubs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub imported_from: Vec<String>,
     /// When the first of all was stored here, in POSIX seconds.
     pub first_report: Option<u64>,
     /// When the last of all was.
@@ -85,18 +88,21 @@ pub fn look_up(
         if shown.handle().is_reference() {
             return Ok(Vec::new());
         }
-        let report = (origin_country(context, shown.handle(), shown.grant()), shown.handle().stored.0);
-        Ok(reader.values_of(&shown, matcher, terms.len()).into_iter().map(|number| (number, report)).collect())
+        let (handle, grant, numbers) = (shown.handle(), shown.grant(), reader.values_of(&shown, matcher, terms.len()));
+        let imported_from = if numbers.is_empty() { None } else { reader.imported_from(handle, grant)? };
+        let report = (origin_country(context, handle, grant), imported_from, handle.stored.0);
+        Ok(numbers.into_iter().map(|number| (number, report.clone())).collect())
     })?;
     let (guard, is_own) = (context.publisher.benign.guard(), reader.principal().client.kind.is_own());
     let mut rows = Vec::with_capacity(values.len());
     for (((value, kind), terms), Found { results, more }) in values.into_iter().zip(kinds).zip(terms).zip(found) {
-        let times = results.iter().map(|(_, stored)| *stored);
+        let times = results.iter().map(|(_, _, stored)| *stored);
         let (first_report, last_report) = match more {
             true => (first(&reader, &terms, Direction::OldestFirst)?, first(&reader, &terms, Direction::NewestFirst)?),
             false => (times.clone().min(), times.max()),
         };
-        let countries = BTreeSet::from_iter(results.iter().filter_map(|(country, _)| *country));
+        let countries = BTreeSet::from_iter(results.iter().filter_map(|(country, ..)| *country));
+        let origins = BTreeSet::from_iter(results.iter().filter_map(|(_, origin, _)| origin.as_ref()));
         let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
         // It would tell one constituent who the others are.
         let reason = reason.filter(|reason| is_own || reason.category != Category::Own);
@@ -106,6 +112,7 @@ pub fn look_up(
             objects: results.len(),
             more,
             countries: countries.iter().map(ToString::to_string).collect(),
+            imported_from: origins.into_iter().cloned().collect(),
             first_report,
             last_report,
             benign: reason.map(|reason| reason.to_string()),
@@ -174,6 +181,7 @@ impl LookupTable {
             "first_report",
             "last_report",
             "benign",
+            "imported_from",
         ]);
         for row in &self.values {
             csv += &csv_row([
@@ -186,6 +194,7 @@ impl LookupTable {
                 &row.first_report.map(time).unwrap_or_default(),
                 &row.last_report.map(time).unwrap_or_default(),
                 row.benign.as_deref().unwrap_or_default(),
+                &row.imported_from.join(" | "),
             ]);
         }
         csv

@@ -81,7 +81,8 @@ pub fn related_to(
         reader.related(shown, &context.publisher.benign.guard())?;
     let (quiet, mut related) = (reader.of_all_formats().without_red(), Vec::new());
     for Hit { object, score, shared } in hits {
-        let Some(object) = ObjectRow::of(context, &quiet, &object)? else { continue };
+        let Some(row) = ObjectRow::of(context, &quiet, &object)? else { continue };
+        let object = row.with_origin(&quiet, &object.handle, &object.grant)?;
         let (values, techniques): (Vec<_>, Vec<_>) =
             shared.iter().partition(|it| matches!(it.feature, Feature::Value(_)));
         let named = values.iter().take(REASONS_MAX).chain(techniques.iter().take(REASONS_MAX));
@@ -94,7 +95,8 @@ pub fn related_to(
         });
     }
     let coverage = RelatedCoverage { terms: features, looked_up, common, cut: is_cut, indexing: is_indexing };
-    Ok(RelatedObjects { object: ObjectRow::of_view(context, shown), related, total, coverage })
+    let object = ObjectRow::of_view(context, shown).with_origin(reader, shown.handle(), shown.grant())?;
+    Ok(RelatedObjects { object, related, total, coverage })
 }
 
 impl RelatedObject {

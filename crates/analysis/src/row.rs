@@ -31,6 +31,9 @@ pub struct ObjectRow {
     pub tlp: Tlp,
     /// The country of the hub that published it; `null` if that must not be named.
     pub country: Option<String>,
+    /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported_from: Option<String>,
     /// The organisation that created it; `null` if the object does not say, or if it must not be named.
     pub organisation: Option<String>,
     /// When this hub stored this version, in POSIX seconds.
@@ -54,7 +57,7 @@ pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &G
 }
 
 impl ObjectRow {
-    /// The row of an object that is open.
+    /// The row of an object that is open. Add [its origin](Self::with_origin) before it is shown.
     pub fn of_view(context: &GatewayContext, shown: &AuthorisedView) -> Self {
         Self::new(context, shown.handle(), shown.grant(), Heading::of(context, shown))
     }
@@ -79,6 +82,12 @@ impl ObjectRow {
         Ok(heading.map(|heading| Self::new(context, handle, grant, heading)))
     }
 
+    /// Adds the origin of an object that came by transfer. This is a step of its own, so that rows which are only sorted cost no
+    /// verification.
+    pub fn with_origin(self, reader: &Reader<'_>, handle: &ObjectHandle, grant: &Grant) -> Result<Self, StoreError> {
+        Ok(Self { imported_from: reader.imported_from(handle, grant)?, ..self })
+    }
+
     fn new(context: &GatewayContext, handle: &ObjectHandle, grant: &Grant, heading: Heading) -> Self {
         Self {
             uuid: handle.object.uuid.hyphenated(),
@@ -86,6 +95,7 @@ impl ObjectRow {
             format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
             tlp: grant.strictest_tlp(),
             country: origin_country(context, handle, grant).map(|country| country.to_string()),
+            imported_from: None,
             organisation: Some(heading.organisation).filter(|name| !name.is_empty()),
             stored_at: handle.stored.0,
             tags: heading.tags,

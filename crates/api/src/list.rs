@@ -41,6 +41,9 @@ pub struct ListedObject {
     /// Country and domain of the hub that published it; empty if the roster no longer has that hub.
     pub country: String,
     pub domain: String,
+    /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported_from: Option<String>,
     /// The strictest label among its units; empty once it is erased.
     pub tlp: String,
     /// Short name of its media type.

@@ -67,6 +67,9 @@ pub struct FoundObject {
     /// The hub that published it: a hub can have several logs.
     #[serde(skip)]
     pub hub: Option<HubId>,
+    /// Its origin if it came by transfer, such as `FI in north`. The summary then names the importing hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported_from: Option<String>,
     /// Its title.
     pub title: String,
     /// How firmly its leaf is anchored.

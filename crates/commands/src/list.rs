@@ -155,7 +155,16 @@ fn row(object: &ListedObject) -> String {
         (ObjectChange::Stored, Some(title)) => format!("{title} ({})", object.format),
     };
     let from = if object.own { "self" } else { &object.country };
-    columns([&stored, from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
+    let (from, title) = marked(from, object.imported_from.as_deref(), &title);
+    columns([&stored, &from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
+}
+
+/// The cells FROM and TITLE. An origin does not fit into FROM, which only gets a mark.
+pub(crate) fn marked(from: &str, imported_from: Option<&str>, title: &str) -> (String, String) {
+    match imported_from {
+        Some(origin) => (format!("{from}*"), format!("[from {origin}] {title}")),
+        None => (from.to_owned(), title.to_owned()),
+    }
 }
 
 /// POSIX seconds to the minute, in UTC.
@@ -205,6 +214,19 @@ STORED (UTC)      FROM  TLP           OBJECT                                TITL
 For older objects, repeat the command with --cursor abc
 ";
         assert_eq!(text(&page(json!([object]), Some("abc")), &parse(&[]).unwrap()), expected);
+    }
+
+    #[test]
+    fn an_import_is_marked_and_names_its_origin() {
+        let object = json!({
+            "change": "stored", "cursor": "c", "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e", "version": 3, "own": false,
+            "country": "LU", "domain": "lu.hub.example", "imported_from": "FI in north", "tlp": "TLP:GREEN", "format": "misp",
+            "media_type": "m", "stored_at": 1_790_000_000, "units": 4, "title": "Beacons", "source": "", "tags": [],
+        });
+        assert_eq!(
+            row(&serde_json::from_value(object).unwrap()),
+            "2026-09-21 14:13  LU*   GREEN         5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e  [from FI in north] Beacons\n"
+        );
     }
 
     #[test]

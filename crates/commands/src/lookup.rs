@@ -61,11 +61,12 @@ fn text(profile: &Profile) -> String {
         let objects = if one.objects == 1 { "1 object".to_owned() } else { format!("{} objects", one.objects) };
         let times =
             if one.first == one.last { time(one.first) } else { format!("{} to {}", time(one.first), time(one.last)) };
-        reporters.row([&objects, &times, &reporter(one.country.as_deref(), one.organisation.as_deref())]);
+        let from = reporter(one.country.as_deref(), one.imported_from.as_deref(), one.organisation.as_deref());
+        reporters.row([&objects, &times, &from]);
     }
     let mut sightings = Table::new(4);
     for one in &profile.sightings {
-        let hub = if one.this_hub { "this hub".to_owned() } else { reporter(one.country.as_deref(), None) };
+        let hub = if one.this_hub { "this hub".to_owned() } else { reporter(one.country.as_deref(), None, None) };
         let counts = format!("{} seen, {} false positive, {} expired", one.seen, one.false_positives, one.expired);
         sightings.row([&hub, &counts, &format!("last {}", time(one.last))]);
     }

@@ -6,7 +6,7 @@ use cresset_analysis::related::{RelatedObject, RelatedObjects};
 use cresset_api::client::Client;
 use cresset_api::pivot::{RELATED_ROUTE, RelatedRequest};
 use cresset_api::reading::AsAccount;
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{clean, through, time};
 
 use crate::{Outcome, Output, Table};
 
@@ -41,7 +41,8 @@ fn hit(hit: &RelatedObject) -> String {
     let (object, mut facts) = (&hit.object, Table::new(2));
     facts.row(["title", title(object)]);
     facts.row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
-    facts.row(["from", &reporter(object.country.as_deref(), object.organisation.as_deref())]);
+    let from = reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());
+    facts.row(["from", &from]);
     facts.row(["here since", &time(object.stored_at)]);
     facts.row(["score", &format!("{:.2}, for {}", hit.score, hit.in_common())]);
     for (number, reason) in hit.reasons.iter().enumerate() {
@@ -59,8 +60,12 @@ pub(crate) fn title(object: &ObjectRow) -> &str {
     if object.title.is_empty() { "(no title)" } else { &object.title }
 }
 
-/// A hub's country and an organisation, either of which policy can withhold.
-pub(crate) fn reporter(country: Option<&str>, organisation: Option<&str>) -> String {
-    let country = country.unwrap_or("not named");
-    organisation.map_or_else(|| country.to_owned(), |organisation| format!("{country}, {organisation}"))
+/// A hub's country, the origin of an import and an organisation, each of which policy can withhold.
+pub(crate) fn reporter(country: Option<&str>, imported_from: Option<&str>, organisation: Option<&str>) -> String {
+    let country = through(imported_from, country.unwrap_or("not named"));
+    match organisation {
+        Some(organisation) if imported_from.is_some() => format!("{organisation}, {country}"),
+        Some(organisation) => format!("{country}, {organisation}"),
+        None => country,
+    }
 }

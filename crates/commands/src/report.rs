@@ -9,7 +9,7 @@ use cresset_api::error::ErrorCode;
 use cresset_api::report::{OBJECTS_ROUTE, ObjectsOrder, REPORT_ROUTE, ReportOrder};
 use cresset_hub::duration;
 use cresset_hub::publish::response::PublishAnswer;
-use cresset_hub::text::time;
+use cresset_hub::text::{through, time};
 use cresset_report::{ASSESSMENT_BYTES_MAX, DAYS_MAX, Listing, Report, ReportRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -167,7 +167,8 @@ fn listing(listing: &Listing) -> String {
     let mut table = Table::headed(0, &["uuid", "time", "from", "label", "title"]);
     for object in &listing.objects {
         let (country, title) = (object.country.as_deref().unwrap_or("-"), object.title.as_deref().unwrap_or("-"));
-        table.row([&object.uuid, &time(object.time), country, object.tlp.label(), title]);
+        let from = through(object.imported_from.as_deref(), country);
+        table.row([&object.uuid, &time(object.time), &from, object.tlp.label(), title]);
     }
     let total = output::counted(listing.total, "object");
     format!("{}{total}, page {} of {}\n", table.render(), listing.page, listing.pages)

@@ -81,13 +81,14 @@ impl Search {
             }
             Ok(Some(results))
         })?;
-        let mut values = Vec::with_capacity(found.len());
+        let (mut values, snapshot) = (Vec::with_capacity(found.len()), self.objects.log.membership.snapshot());
         for ((value, sought), Found { results, more }) in order.values.into_iter().zip(sought).zip(found) {
             let mut objects = Vec::with_capacity(results.len());
             for (record, title, units) in results {
                 let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
                 let (summary, hub) = (self.objects.summary(&record), Some(record.origin));
-                objects.push(FoundObject { summary, hub, title, anchoring, units });
+                let imported_from = self.catalog.imported_from(&snapshot.roster, &record)?;
+                objects.push(FoundObject { summary, hub, imported_from, title, anchoring, units });
             }
             let (kind, reported_by) = (sought.kind().to_owned(), reporting_hubs(&objects));
             values.push(SoughtValue { value, kind, objects, reported_by, more });

@@ -62,6 +62,19 @@ pub fn span(seconds: u64) -> String {
     }
 }
 
+/// The hub that published an object, after the object's origin if it came by transfer: `FI in north, through LU`.
+pub fn through(imported_from: Option<&str>, hub: impl std::fmt::Display) -> String {
+    imported_from.map_or_else(|| hub.to_string(), |origin| format!("{origin}, through {hub}"))
+}
+
+/// The hubs that published some objects, and the origins of those that came by transfer: `AT LU; imported from FI in north`.
+pub fn with_imports(hubs: &str, imported_from: &[String]) -> String {
+    match imported_from {
+        [] => hubs.to_owned(),
+        origins => format!("{hubs}; imported from {}", origins.join(", ")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

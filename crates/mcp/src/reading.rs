@@ -60,7 +60,12 @@ struct Position {
 }
 
 /// The first page, or the one that a cursor names.
-pub(crate) fn page(context: &GatewayContext, shown: &AuthorisedView, cursor: Option<&str>) -> Result<Page, QueryError> {
+pub(crate) fn page(
+    context: &GatewayContext,
+    shown: &AuthorisedView,
+    object: ObjectRow,
+    cursor: Option<&str>,
+) -> Result<Page, QueryError> {
     let (schema, units) = (context.access.formats().schema(&shown.view().share().media_type), shown.view().units());
     let prefix = format!("{}-", shown.handle().object.version.0);
     let stale = || QueryError::new("cursor", "it is not of this version of the object; start again without it");
@@ -72,8 +77,7 @@ pub(crate) fn page(context: &GatewayContext, shown: &AuthorisedView, cursor: Opt
             .ok_or_else(stale)?,
         None => Position::default(),
     };
-    let mut page =
-        Page { object: ObjectRow::of_view(context, shown), total_units: units.len(), units: Vec::new(), next: None };
+    let mut page = Page { object, total_units: units.len(), units: Vec::new(), next: None };
     let mut room = PAGE_BYTES;
     for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
         let from = if number == start.unit { start } else { Position { unit: number, field: 0, byte: 0 } };

@@ -4,7 +4,7 @@ use cresset_analysis::lookup::{LookupRequest, look_up};
 use cresset_analysis::profile::{ProfileRequest, profile};
 use cresset_analysis::related::related;
 use cresset_analysis::search::{CONDITIONS_MAX, SearchRequest, search};
-use cresset_analysis::{AnalysisError, QueryError};
+use cresset_analysis::{AnalysisError, ObjectRow, QueryError};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
@@ -195,7 +195,8 @@ fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &Argume
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
     let id = id.map_err(|_| QueryError::expected("uuid", &uuid, "the UUID of an object"))?;
     let Some(shown) = reader.get(&id)? else { return Ok(None) };
-    Ok(Some(json!(reading::page(context, &shown, arguments.text("cursor").as_deref())?)))
+    let object = ObjectRow::of_view(context, &shown).with_origin(reader, shown.handle(), shown.grant())?;
+    Ok(Some(json!(reading::page(context, &shown, object, arguments.text("cursor").as_deref())?)))
 }
 
 fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {

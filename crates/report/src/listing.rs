@@ -42,6 +42,9 @@ pub struct ListedObject {
     pub tlp: Tlp,
     /// Of the hub that shared it; `None` if that is not named.
     pub country: Option<String>,
+    /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported_from: Option<String>,
     /// The name of its format.
     pub format: String,
     /// When it arrived, or was withdrawn, in POSIX seconds.
@@ -90,6 +93,7 @@ impl ListedObject {
             title: title.map(str::to_owned),
             tlp: grant.strictest_tlp(),
             country: None,
+            imported_from: if fact.source.hub.is_some() { reader.imported_from(&handle, &grant)? } else { None },
             format: fact.format.to_owned(),
             time: fact.withdrawn.unwrap_or(fact.time).0,
             indicators: 0,

@@ -81,6 +81,9 @@ pub struct ProfileCoverage {
 pub struct ReporterTally {
     /// `null` if it must not be named.
     pub country: Option<String>,
+    /// Their origin if they came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported_from: Option<String>,
     /// `null` if the objects do not say, or if it must not be named.
     pub organisation: Option<String>,
     /// How many.

@@ -62,7 +62,7 @@ pub fn profile(
         let schema = context.access.formats().schema(&shown.view().share().media_type);
         evidence.add(context, reader, &subject, schema, &shown)?;
         seen_with.add(&subject, &matcher, schema, shown.view());
-        objects.push(ObjectRow::of_view(context, &shown));
+        objects.push(ObjectRow::of_view(context, &shown).with_origin(reader, shown.handle(), shown.grant())?);
         units += shown.view().units().len();
         Ok(ControlFlow::Continue(()))
     })?;
@@ -149,7 +149,9 @@ fn judged(assessment: &Assessment, reported: &str) -> (ProfileVerdict, String) {
 
 /// In how many objects it is, and from where, as a sentence.
 fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
-    let countries = BTreeSet::from_iter(reporters.iter().filter_map(|reporter| reporter.country.as_deref()));
+    let countries = BTreeSet::from_iter(
+        reporters.iter().filter_map(|reporter| reporter.imported_from.as_deref().or(reporter.country.as_deref())),
+    );
     let from = if countries.is_empty() { "" } else { " from " };
     let countries = Vec::from_iter(countries).join(", ");
     match (coverage.objects, coverage.more) {
@@ -162,9 +164,10 @@ fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
 
 fn reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
     let mut tallies = BTreeMap::new();
-    for ObjectRow { country, organisation, stored_at, .. } in objects {
-        let tally = tallies.entry((country, organisation)).or_insert_with(|| ReporterTally {
+    for ObjectRow { country, imported_from, organisation, stored_at, .. } in objects {
+        let tally = tallies.entry((country, imported_from, organisation)).or_insert_with(|| ReporterTally {
             country: country.clone(),
+            imported_from: imported_from.clone(),
             organisation: organisation.clone(),
             objects: 0,
             first: *stored_at,

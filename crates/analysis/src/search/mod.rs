@@ -10,7 +10,7 @@ mod text;
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Direction, Matcher, Position, Reader, Term, Timeline};
+use cresset_hub::access::{Direction, Listed, Matcher, Position, Reader, Term, Timeline};
 use cresset_hub::catalog::PREFIX_CHARS_INDEXED;
 use cresset_hub::text::time;
 use cresset_interop::words::Words;
@@ -87,6 +87,7 @@ impl SearchPage {
             "tags",
             "field",
             "match",
+            "imported_from",
         ]);
         for Hit { object, snippet } in &self.hits {
             csv += &csv_row([
@@ -100,6 +101,7 @@ impl SearchPage {
                 &object.tags.join(" | "),
                 snippet.as_ref().map_or("", |snippet| snippet.field.as_str()),
                 &snippet.as_ref().map(Snippet::line).unwrap_or_default(),
+                object.imported_from.as_deref().unwrap_or_default(),
             ]);
         }
         csv
@@ -116,7 +118,7 @@ struct Search<'s, 'a> {
 
 /// Hits in their order, and whether further ones follow.
 struct Hits {
-    found: Vec<(Position, Hit)>,
+    found: Vec<(Listed, Hit)>,
     more: bool,
 }
 
@@ -130,8 +132,14 @@ impl Search<'_, '_> {
             let total = (after.is_none() && !hits.more).then_some(hits.found.len());
             (hits, total)
         };
-        let next = found.last().filter(|_| more).map(|(last, _)| Cursor { after: *last, as_prefixes }.encode());
-        let (hits, access) = (found.into_iter().map(|(_, hit)| hit).collect(), &self.context.access);
+        let next = found
+            .last()
+            .filter(|_| more)
+            .map(|(last, _)| Cursor { after: last.handle.position(), as_prefixes }.encode());
+        let (mut hits, access) = (Vec::with_capacity(found.len()), &self.context.access);
+        for (Listed { handle, grant }, Hit { object, snippet }) in found {
+            hits.push(Hit { object: object.with_origin(&self.reader, &handle, &grant)?, snippet });
+        }
         Ok(SearchPage {
             hits,
             next,
@@ -150,9 +158,12 @@ impl Search<'_, '_> {
             return Err(QueryError::new("sort", reason).into());
         }
         let total = found.len();
-        found.sort_by_cached_key(|(at, hit)| (hit.object.title.is_empty(), Words::of(&hit.object.title), at.uuid));
+        found.sort_by_cached_key(|(at, hit)| {
+            (hit.object.title.is_empty(), Words::of(&hit.object.title), at.handle.object.uuid)
+        });
         if let Some(after) = after {
-            let last = found.iter().position(|(at, _)| at.uuid == after.uuid).ok_or_else(cursor::invalid)?;
+            let last =
+                found.iter().position(|(at, _)| at.handle.object.uuid == after.uuid).ok_or_else(cursor::invalid)?;
             found.drain(..=last);
         }
         let more = found.len() > self.limit;
@@ -175,7 +186,7 @@ impl Search<'_, '_> {
                 }
                 None => ObjectRow::of(context, &self.reader, &listed)?.map(|object| Hit { object, snippet: None }),
             };
-            hits.found.extend(hit.map(|hit| (listed.handle.position(), hit)));
+            hits.found.extend(hit.map(|hit| (listed, hit)));
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(hits)

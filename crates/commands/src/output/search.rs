@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_api::listing::Explanation;
 use cresset_api::search::{FoundObject, SearchAnswer, SoughtValue};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{clean, through, time, with_imports};
 
 use super::publish::short_tlp;
 use super::table::Table;
@@ -55,7 +55,8 @@ fn object(found: &FoundObject) -> String {
     let mut facts = Table::new(2);
     facts.row(["title", if found.title.is_empty() { "(none)" } else { &found.title }]);
     facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
-    facts.row(["from", &format!("{} ({})", summary.country, summary.origin)]);
+    let hub = format!("{} ({})", summary.country, summary.origin);
+    facts.row(["from", &through(found.imported_from.as_deref(), hub)]);
     facts.row(["here since", &time(summary.stored_at)]);
     facts.row(["anchored", &anchoring(&found.anchoring)]);
     for unit in &found.units {
@@ -71,7 +72,8 @@ fn overview(values: &[SoughtValue]) -> String {
         let count = format!("{}{}", value.objects.len(), if value.more { "+" } else { "" });
         let listed = value.objects.iter().map(|found| &found.summary.country);
         let countries: BTreeSet<&str> = listed.chain(&value.reported_by).map(String::as_str).collect();
-        let countries = countries.into_iter().collect::<Vec<_>>().join(" ");
+        let origins = BTreeSet::from_iter(value.objects.iter().filter_map(|found| found.imported_from.clone()));
+        let countries = with_imports(&Vec::from_iter(countries).join(" "), &Vec::from_iter(origins));
         let first = value.objects.iter().map(|found| found.summary.stored_at).min().map(time).unwrap_or_default();
         let title = value.objects.first().map(|found| found.title.as_str()).unwrap_or_default();
         table.row([&value.value, &count, &countries, &first, title]);
@@ -109,6 +111,7 @@ mod tests {
                 leaf,
             },
             hub: None,
+            imported_from: None,
             title: "Beacons".into(),
             anchoring: Anchoring { level: Level::Confirmed, confirmed_by: vec!["LU".into()], of: 2 },
             units: vec![FoundUnit {
@@ -116,6 +119,13 @@ mod tests {
                 value: "198.51.100.7".into(),
             }],
         }
+    }
+
+    #[test]
+    fn an_import_names_its_origin_beside_the_importing_hub() {
+        let imported = value(vec![FoundObject { imported_from: Some("FI in north".into()), ..found() }]);
+        assert!(in_full(&imported).contains("FI in north, through AT (at.hub.example/prov/1)"));
+        assert!(overview(&[imported]).contains("AT; imported from FI in north"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use cresset_hub::text::clean;
 use cresset_interop::passage::Place;
 
 use super::{INDEXING, SearchArguments, conclude};
-use crate::list::{columns, heading, minute};
+use crate::list::{columns, heading, marked, minute};
 use crate::{Outcome, Output};
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
@@ -99,7 +99,8 @@ fn row(Hit { object, snippet }: &Hit) -> String {
     let place =
         snippet.as_ref().filter(|snippet| snippet.field != Place::Title.name() && snippet.line() != object.title);
     let place = place.map(|snippet| format!("  {}: {}\n", clean(&snippet.field), clean(&snippet.line())));
-    columns([&minute(object.stored_at), from, tlp, &object.uuid, &title]) + &place.unwrap_or_default()
+    let (from, title) = marked(from, object.imported_from.as_deref(), &title);
+    columns([&minute(object.stored_at), &from, tlp, &object.uuid, &title]) + &place.unwrap_or_default()
 }
 
 fn widening(page: &SearchPage) -> &'static str {

@@ -5,6 +5,7 @@ use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupT
 use cresset_api::client::Client;
 use cresset_api::reading::AsAccount;
 use cresset_api::search::VALUES_ROUTE;
+use cresset_hub::text::with_imports;
 
 use super::{SearchArguments, conclude};
 use crate::list::minute;
@@ -34,7 +35,8 @@ fn text(found: &LookupTable) -> String {
         let objects = format!("{}{}", row.objects, if row.more { "+" } else { "" });
         let [first, last] = [row.first_report, row.last_report].map(|time| time.map(minute).unwrap_or_default());
         let benign = row.benign.as_deref().unwrap_or_default();
-        table.row([&row.value, &row.kind, &objects, &row.countries.join(" "), &first, &last, benign]);
+        let from = with_imports(&row.countries.join(" "), &row.imported_from);
+        table.row([&row.value, &row.kind, &objects, &from, &first, &last, benign]);
     }
     let known = found.values.iter().filter(|row| row.is_known()).count();
     format!("{}\nKnown: {known} of {}\n", table.render(), counted(found.values.len(), "value"))

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use cresset_analysis::Mention;
 use cresset_analysis::related::RelatedObjects;
 
-use super::link::{Link, origin, title};
+use super::link::{Link, source, title};
 use crate::frame::Page;
 use crate::ui::text::formatted;
 
@@ -82,7 +82,8 @@ impl Graph {
             features.push(Node { y, class, label: shortened(&text, FEATURE_CHARS), full_label: text, url });
         }
         let objects = hits.iter().enumerate().map(|(number, hit)| {
-            let (full_label, country) = (title(&hit.object).to_owned(), hit.object.country.as_deref());
+            let full_label = title(&hit.object).to_owned();
+            let country = hit.object.imported_from.as_deref().or(hit.object.country.as_deref());
             let label = country.map_or_else(|| full_label.clone(), |country| format!("{country} · {full_label}"));
             let (y, url) = (place(number, hits.len()), format!("/objects/{}", hit.object.uuid));
             Node { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url }
@@ -99,7 +100,7 @@ impl TimeLine {
         by_time.sort_by_key(|object| object.stored_at);
         let (first, last) = by_time.first().zip(by_time.last()).map_or((0, 0), |(a, b)| (a.stored_at, b.stored_at));
         let mut countries = Vec::new();
-        for country in by_time.iter().map(|object| object.country.as_deref()) {
+        for country in by_time.iter().copied().map(source) {
             if !countries.contains(&country) {
                 countries.push(country);
             }
@@ -109,7 +110,7 @@ impl TimeLine {
             let share = if first == last { 0.5 } else { (object.stored_at - first) as f64 / (last - first) as f64 };
             Mark {
                 x: format!("{:.1}%", 3.0 + 94.0 * share),
-                y: place(countries.iter().position(|country| *country == object.country.as_deref()).unwrap_or(0)),
+                y: place(countries.iter().position(|country| *country == source(object)).unwrap_or(0)),
                 is_subject: object.uuid == answer.object.uuid,
                 label: title(object).to_owned(),
             }
@@ -117,7 +118,7 @@ impl TimeLine {
         let format = if last - first < 2 * 86_400 { "%-d %b, %H:%M" } else { "%-d %b %Y" };
         Self {
             height: place(countries.len()) - 6,
-            rows: countries.iter().enumerate().map(|(row, country)| (place(row), origin(*country))).collect(),
+            rows: countries.iter().enumerate().map(|(row, country)| (place(row), country.clone())).collect(),
             marks: marks.collect(),
             from: formatted(first, format),
             until: formatted(last, format),

@@ -4,7 +4,7 @@ use cresset_analysis::{Mention, ObjectRow};
 use cresset_interop::topic::TopicKind;
 
 use crate::frame::Page;
-use crate::ui::text::{country, defang};
+use crate::ui::text::{country, defang, through};
 
 /// A link to the page of a value or topic.
 pub(super) struct Link {
@@ -27,6 +27,11 @@ impl Link {
 
 pub(super) fn title(object: &ObjectRow) -> &str {
     if object.title.is_empty() { "Untitled" } else { &object.title }
+}
+
+/// Where an object is from.
+pub(super) fn source(object: &ObjectRow) -> String {
+    through(object.imported_from.as_deref(), origin(object.country.as_deref()))
 }
 
 /// The name of a hub's country, which policy can withhold.

@@ -206,7 +206,8 @@ impl ShowListed for ListedObject {
     }
 
     fn summary(&self) -> String {
-        let parts = [source(self.country.as_deref()), format_title(&self.format)];
+        let parts =
+            [text::through(self.imported_from.as_deref(), source(self.country.as_deref())), format_title(&self.format)];
         parts.into_iter().chain(self.withdrawal.iter().map(text::label)).collect::<Vec<_>>().join(" · ")
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use cresset_hub::text::span;
+pub use cresset_hub::text::through;
 pub use cresset_report::text::{
     Whole, change, counted, country, defang, formatted, label, number, sentence, tlp_colour,
 };

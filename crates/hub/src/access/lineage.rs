@@ -3,6 +3,7 @@
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
+use super::decision::Grant;
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
 use crate::catalog::Transferred;
@@ -36,6 +37,12 @@ impl Reader<'_> {
         }
         let snapshot = self.access.log.membership.snapshot();
         self.access.catalog.transferred(&snapshot.roster, &shown.handle().origin, shown.view().share())
+    }
+
+    /// The same in the few words of a row, such as `FI in north`. It verifies the origin, so ask only for rows that are shown.
+    pub fn imported_from(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<String>, StoreError> {
+        let Some(record) = handle.record.as_deref().filter(|_| !grant.is_anonymous()) else { return Ok(None) };
+        self.access.catalog.imported_from(&self.access.log.membership.snapshot().roster, record)
     }
 
     /// The current versions of objects that the principal names as inputs. A hidden one is refused in the same words as an absent one.

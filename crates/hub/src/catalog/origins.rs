@@ -6,8 +6,11 @@ use std::sync::Arc;
 
 use cresset_crypto::Verifier;
 use cresset_federation::{Barred, Link, Origin, OriginError, OriginProof, Partner, Partners, RememberingVerifier};
+use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
@@ -110,6 +113,33 @@ impl Catalog {
         }))
     }
 
+    /// The origin of a copy as lists name it, such as `FI in north`; `None` unless it came by transfer. It reads the store only for the
+    /// copies of a hub that the roster names for a partner.
+    pub fn imported_from(&self, roster: &VerifiedRoster, record: &ObjectRecord) -> Result<Option<String>, StoreError> {
+        if !self.is_importer(roster, &record.origin) {
+            return Ok(None);
+        }
+        let is_own = record.origin == self.me;
+        if is_own && !self.is_imported(&record.object.uuid)? {
+            return Ok(None);
+        }
+        let share = match self.logged_share(record)? {
+            // An own copy may have no PUBLISH.
+            None if is_own => self.open_if_readable(&record.object)?.map(|view| view.share().clone()),
+            share => share,
+        };
+        let Some(share) = share else { return Ok(None) };
+        // The copy can have units that the logged view lacks.
+        let marking = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
+        let is_anonymous = marking.is_none_or(|marking| marking.strip_attribution);
+        let Some(from) = self.transferred(roster, &record.origin, &share)? else { return Ok(None) };
+        Ok(Some(match (from.partner, from.country.filter(|_| !is_anonymous)) {
+            (None, _) => "another consortium (not verified)".to_owned(),
+            (Some(partner), _) if from.passed_on => format!("a partner of {partner}"),
+            (Some(partner), hub) => format!("{} in {partner}", hub.as_deref().unwrap_or("a hub")),
+        }))
+    }
+
     /// The country of the partner's hub that stands behind a copy; `None` unless it came by transfer. It reads the store only for the
     /// copies of a hub that the roster names for a partner.
     pub(crate) fn origin_country(
@@ -117,7 +147,7 @@ impl Catalog {
         roster: &VerifiedRoster,
         record: &ObjectRecord,
     ) -> Result<Option<Country>, StoreError> {
-        if !self.with_partners(roster, |partners| partners.all().iter().any(|partner| partner.hub == record.origin)) {
+        if !self.is_importer(roster, &record.origin) {
             return Ok(None);
         }
         let country = if record.origin == self.me {
@@ -126,8 +156,7 @@ impl Catalog {
             let chain = self.partner(roster, &import.partner).map_or(Ok(None), |it| self.partner_chain(&it))?;
             chain.zip(import.origin).and_then(|(chain, hub)| chain.effective().hub(&hub).map(|hub| hub.country))
         } else {
-            let opening = self.store.logs.opening(&record.object.log, record.object.index)?;
-            let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+            let share = self.logged_share(record)?;
             match share.map_or(Ok(None), |share| self.verify_origin(roster, &record.origin, &share)) {
                 Ok(None) => return Ok(None),
                 Ok(Some((_, origin))) => Some(origin.country),
@@ -168,6 +197,17 @@ impl Catalog {
             Err(OriginFault::Store(error)) => Err(error),
             chain => Ok(chain.ok()),
         }
+    }
+
+    /// Whether the roster names a hub for a partner.
+    fn is_importer(&self, roster: &VerifiedRoster, hub: &HubId) -> bool {
+        self.with_partners(roster, |partners| partners.all().iter().any(|partner| partner.hub == *hub))
+    }
+
+    /// The share in the PUBLISH of a copy.
+    fn logged_share(&self, record: &ObjectRecord) -> Result<Option<PublishShare>, StoreError> {
+        let opening = self.store.logs.opening(&record.object.log, record.object.index)?;
+        Ok(opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()))
     }
 
     fn partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {

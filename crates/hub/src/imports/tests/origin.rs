@@ -11,6 +11,48 @@ use crate::review::not_taken::NotTaken;
 use crate::review::{self, Case};
 use crate::startup::fixture::replicate_since;
 
+/// The origin in the operator's list, and in that of an account.
+fn listed(hub: &Services, number: u8) -> [Option<String>; 2] {
+    let (sources, request) = (NationalSources::default(), Arc::new(()));
+    let access = Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
+    let principal = Principal {
+        account: AccountId::generate().unwrap(),
+        organisation: id(0),
+        client: Client::ORGANISATION,
+        assets: None,
+    };
+    let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+    let (record, shown) =
+        (hub.catalog.current(&id(number)).unwrap().live().unwrap(), reader.get(&id(number)).unwrap().unwrap());
+    let for_operator = hub.catalog.imported_from(&hub.log.membership.snapshot().roster, &record).unwrap();
+    [for_operator, reader.imported_from(shown.handle(), shown.grant()).unwrap()]
+}
+
+fn named(origin: &str) -> [Option<String>; 2] {
+    [Some(origin.to_owned()), Some(origin.to_owned())]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_name_the_origin_of_imports_only_and_only_once_it_is_verified() {
+    let world = World::unannounced(Link::Bridge).await;
+    let (hub, peer) = (world.hub(), &world.peer);
+    assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
+    assert_eq!(listed(hub, 1), named("another consortium (not verified)"));
+    hub.imports.announce(&world.chain).unwrap();
+    assert_eq!(listed(hub, 1), named("AT in north"));
+
+    world.import(green(2, 100));
+    publish(hub, &event(3, 100, GREEN, &[GREEN])).await.unwrap();
+    world.replicate();
+    until(|| served(peer, 2).is_some() && served(peer, 3).is_some()).await;
+    publish(peer, &event(4, 100, GREEN, &[GREEN])).await.unwrap();
+    for hub in [hub, peer] {
+        assert_eq!(listed(hub, 2), named("AT in north"));
+        assert_eq!(listed(hub, 3), [None, None]);
+    }
+    assert_eq!(listed(peer, 4), [None, None]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
     let world = World::new(Link::Bridge).await;
@@ -105,4 +147,5 @@ async fn an_origin_that_must_not_be_named_is_not() {
     anonymous["Event"]["Tag"] = json!([{ "name": GREEN }, { "name": "tlp:ex:chr" }]);
     world.import(whole(&anonymous));
     assert_eq!(from(world.hub(), 1), "a hub in north, through AT; origin verified");
+    assert_eq!(listed(world.hub(), 1), [Some("a hub in north".to_owned()), None]);
 }
