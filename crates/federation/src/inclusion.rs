@@ -8,7 +8,7 @@ use cresset_protocol::log::record::{Opening, OpeningError};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::{HubEntry, LogEntry};
 use cresset_protocol::object::publish_share::ParentRef;
-use cresset_protocol::signing::SignatureVerifier;
+use cresset_protocol::signing::{LogKeys, SignatureVerifier};
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
@@ -52,8 +52,7 @@ pub(crate) struct Signed<'r> {
     pub(crate) hub: &'r HubEntry,
     pub(crate) log: &'r LogEntry,
     pub(crate) checkpoint: SignedCheckpoint,
-    /// The note without the lines of any other key.
-    pub(crate) note: String,
+    keys: &'r LogKeys,
 }
 
 impl<'r> Signed<'r> {
@@ -71,7 +70,12 @@ impl<'r> Signed<'r> {
             NoteError::MissingLine => ProofError::UnknownKeys(log.id),
             other => other.into(),
         })?;
-        Ok(Self { consortium: roster.consortium(), hub, log, note: checkpoint.to_note(keys), checkpoint })
+        Ok(Self { consortium: roster.consortium(), hub, log, checkpoint, keys })
+    }
+
+    /// The note without the lines of any other key.
+    pub(crate) fn note(&self) -> String {
+        self.checkpoint.to_note(self.keys)
     }
 
     /// Checks that the leaf is under this checkpoint and says what its opening says, and gives its share.

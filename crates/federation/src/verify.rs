@@ -253,7 +253,7 @@ impl<'r> Logs<'r> {
                     Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
                     _ => Damage::Proof(error).into(),
                 })?;
-            let note = Arc::from(signed.note.as_str());
+            let note = Arc::from(signed.note());
             if logs.insert(proof.log, (signed, note)).is_some() {
                 return Err(Damage::Consistency(proof.log).into());
             }
