@@ -7,36 +7,33 @@ mod block;
 pub mod first_contact;
 pub mod portions;
 pub mod revocation;
+mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_crypto::group::{GroupError, open_group_document};
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_network::{RosterStanding, transport};
-use cresset_protocol::ids::{
-    ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds,
-};
+use cresset_protocol::ids::{Country, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSION_INTERVAL_SECONDS};
-use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::chain::{Accepted, ChainError, RosterChain};
-use cresset_protocol::membership::group::{SealedDocument, StanzaRecipient};
-use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, HubEntry, HubStatus, RosterBody, SignedRoster};
+use cresset_protocol::membership::roster::{GroupDocument, HubEntry, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::membership::suspension::{
     SignedSuspension, SuspensionError, Suspensions, VerifiedSuspension, standing_digest,
 };
 use cresset_protocol::membership::verify::RosterError;
-use cresset_protocol::sync::directory::Directory;
 use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
 
+use self::snapshot::{EncryptionKeys, State, for_transport, read};
 use crate::state::data_dir::{DataDir, DataDirError};
-use crate::state::orders::{Order, Restrictions};
+use crate::state::orders::Restrictions;
 
 pub use crate::membership::block::{Block, Blocks};
+pub use crate::membership::snapshot::Snapshot;
 
 /// Countries whose jurisdiction the default relay rule covers: EU and EEA member states.
 const EEA: [&str; 30] = [
@@ -49,40 +46,9 @@ pub(crate) fn is_eea(jurisdiction: Country) -> bool {
     EEA.contains(&jurisdiction.as_str())
 }
 
-/// Everything that the node reads of one roster version.
-pub struct Snapshot {
-    /// The roster.
-    pub roster: Arc<VerifiedRoster>,
-    /// Logs, for the sync engine.
-    pub directory: Arc<Directory>,
-    /// Group documents that this hub can read.
-    pub groups: BTreeMap<GroupId, GroupDocument>,
-    /// Members without a log, unless a conflicting roster removes them.
-    pub associates: Vec<Associate>,
-    /// Hubs that get nothing, whatever the roster says.
-    pub barred: Blocks,
-    /// The emergency stop, if releases are stopped.
-    pub stopped: Option<Order>,
-    /// Officers' statements that other hubs may still need.
-    pub suspensions: Vec<SignedSuspension>,
-    /// While rosters conflict: the hubs that one of them removes.
-    pub(crate) taken_out: Option<Vec<HubId>>,
-}
-
-/// The hub's encryption keys by period.
-type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
-
 /// A time after every other. Rosters and suspensions were checked against the clock when they were accepted; a clock
 /// that was set back since must neither stop this hub from starting nor reinstate anybody.
 const LATER: UnixSeconds = UnixSeconds(u64::MAX);
-
-/// The stored state that determines membership.
-#[derive(Clone)]
-struct State {
-    chain: RosterChain,
-    suspensions: Suspensions,
-    brake: Restrictions,
-}
 
 /// The one place that accepts rosters.
 pub struct Membership {
@@ -412,56 +378,6 @@ impl Membership {
     }
 }
 
-impl State {
-    /// The hubs that are suspended or blocked now. Of several reasons the strictest applies.
-    fn barred(&self, now: UnixSeconds) -> Blocks {
-        let roster = self.chain.effective();
-        let disputed = self.chain.taken_out_by_twins().into_iter().map(|hub| (hub, Block::Disputed));
-        let suspended = self.suspensions.counting(roster.active_hubs().count(), now);
-        let suspended = suspended.into_iter().map(|(hub, body)| (hub, Block::Suspended(body.clone())));
-        let blocked = self.brake.blocked.iter().map(|blocked| (blocked.hub, Block::Blocked(blocked.order.clone())));
-        disputed.chain(suspended).chain(blocked).collect()
-    }
-}
-
-impl Snapshot {
-    /// The consortium.
-    pub fn consortium(&self) -> ConsortiumId {
-        self.roster.consortium()
-    }
-
-    /// A hub's effective status. Suspensions and blocks can only reduce what the roster grants.
-    pub fn status(&self, hub: &HubEntry) -> HubStatus {
-        match hub.status {
-            HubStatus::Active if self.barred.contains_key(&hub.id) => HubStatus::Suspended,
-            status => status,
-        }
-    }
-
-    /// Whether a hub may be given anything.
-    pub fn may_receive(&self, hub: &HubId) -> bool {
-        self.roster.hub(hub).is_some_and(|hub| self.status(hub) == HubStatus::Active)
-    }
-
-    /// Hubs that the roster lists as active, in ascending id.
-    pub fn active(&self) -> Vec<&HubEntry> {
-        let mut hubs: Vec<&HubEntry> = self.roster.active_hubs().collect();
-        hubs.sort_by_key(|hub| hub.id);
-        hubs
-    }
-
-    /// Groups that a hub is in, as far as this hub knows.
-    pub fn groups_of(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
-        self.groups.values().filter(|group| group.has_member(hub)).map(|group| group.id).collect()
-    }
-
-    /// Groups that list a hub and refuse it for the place of its post-quantum keys.
-    pub(crate) fn groups_refusing(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
-        let refuses = |group: &&GroupDocument| group.members.contains(&hub.id) && group.refuses(hub);
-        self.groups.values().filter(refuses).map(|group| group.id).collect()
-    }
-}
-
 /// The stored suspensions that still verify; officers may have changed since.
 pub fn suspensions_on_disk(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
     let mut suspensions = Suspensions::new();
@@ -499,73 +415,6 @@ fn tell_of_rescue(roster: &VerifiedRoster) {
         let (version, digest) = (roster.version(), roster.digest());
         tracing::error!(%version, %digest, "hubs and root key have replaced the officers without their quorum; if this is news, call other hubs");
     }
-}
-
-/// Builds the snapshot. A known group document is reused, since its key may have been destroyed.
-fn read(
-    me: &HubId,
-    keys: &EncryptionKeys,
-    known: &BTreeMap<GroupId, GroupDocument>,
-    state: &State,
-    now: UnixSeconds,
-) -> Snapshot {
-    let roster = state.chain.effective();
-    let mut groups = BTreeMap::new();
-    for entry in &roster.body().groups {
-        let same = known.get(&entry.id).filter(|document| document.commitment() == entry.commitment);
-        match same.map_or_else(|| open(me, keys, &roster, entry), |document| Ok(Some(document.clone()))) {
-            Ok(document) => groups.extend(document.map(|document| (document.id, document))),
-            Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
-        }
-    }
-    let directory = Directory::from_roster(roster.consortium(), roster.body());
-    let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
-    Snapshot {
-        directory: Arc::new(directory),
-        groups,
-        associates: state.chain.associates(),
-        barred: state.barred(now),
-        stopped: state.brake.releases.clone(),
-        suspensions: news.map(|suspension| suspension.signed().clone()).collect(),
-        taken_out: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
-        roster,
-    }
-}
-
-/// `None` if this hub is no member, or has no key for the time at which the document was encrypted.
-fn open(
-    me: &HubId,
-    keys: &EncryptionKeys,
-    roster: &VerifiedRoster,
-    entry: &GroupEntry,
-) -> Result<Option<GroupDocument>, GroupError> {
-    let sealed_at = SealedDocument::parse(&entry.document).map(|sealed| sealed.sealed_at);
-    let period = sealed_at.ok().and_then(|at| roster.encryption_key_at(me, at)).map(|key| key.period);
-    let Some(pair) = period.and_then(|period| keys.get(&period)) else { return Ok(None) };
-    open_group_document(roster.body(), &roster.consortium(), entry, &StanzaRecipient::Hub(*me), pair)
-}
-
-/// Who may connect, and with which rights. If this hub is suspended, all its sessions are limited.
-fn for_transport(
-    me: &HubId,
-    chain: &RosterChain,
-    snapshot: &Snapshot,
-    root: &CertificateDer<'static>,
-    revocations: Arc<transport::Revocations>,
-) -> Result<transport::Membership, transport::MembershipError> {
-    let roster = &snapshot.roster;
-    let membership = transport::Membership::new(roster.consortium(), roster.digest(), roster.body(), root)?;
-    let membership = membership
-        .with_former_keys(chain.in_force().into_iter().map(|roster| roster.body()))
-        .with_revocations(revocations);
-    let is_out = !snapshot.may_receive(me);
-    Ok(membership.restrict(|member| match (member.status, snapshot.barred.get(&member.hub)) {
-        (HubStatus::Active | HubStatus::Suspended, Some(Block::Blocked(_))) => HubStatus::Removed,
-        // A suspended hub keeps a limited session, to learn of its reinstatement.
-        (HubStatus::Active, Some(Block::Suspended(_) | Block::Disputed)) => HubStatus::Suspended,
-        (HubStatus::Active, None) if is_out => HubStatus::Suspended,
-        (status, _) => status,
-    }))
 }
 
 /// Why membership cannot be established or changed.

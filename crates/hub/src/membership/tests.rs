@@ -3,10 +3,10 @@
 use cresset_crypto::EncryptionKeyPair;
 use cresset_network::transport::fixture::{Consortium, NOW};
 use cresset_protocol::codec;
-use cresset_protocol::ids::Country;
+use cresset_protocol::ids::{ConsortiumId, Country};
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};
-use cresset_protocol::membership::roster::{Officer, RosterBody, RosterSignature, VersionRange};
+use cresset_protocol::membership::roster::{HubStatus, Officer, RosterBody, RosterSignature, VersionRange};
 use cresset_protocol::membership::suspension::SuspensionBody;
 use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_protocol::suite::Suite;
@@ -15,6 +15,7 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 use super::*;
 use crate::config::HubConfig;
 use crate::lifecycle::enrol::request::{Order as Request, designation, make};
+use crate::state::orders::Order;
 
 const ROLE: &str = "officer-1";
 const HOUR: u64 = 3_600;

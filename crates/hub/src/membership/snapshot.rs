@@ -1,0 +1,168 @@
+//! What the hub and its transport read of the membership, and how that follows from the stored state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_crypto::EncryptionKeyPair;
+use cresset_crypto::group::{GroupError, open_group_document};
+use cresset_network::transport;
+use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, UnixSeconds};
+use cresset_protocol::membership::associate::Associate;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::group::{SealedDocument, StanzaRecipient};
+use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, HubEntry, HubStatus};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::membership::suspension::{SignedSuspension, Suspensions};
+use cresset_protocol::sync::directory::Directory;
+use rustls::pki_types::CertificateDer;
+
+use super::block::{Block, Blocks};
+use crate::state::orders::{Order, Restrictions};
+
+/// Everything that the node reads of one roster version.
+pub struct Snapshot {
+    /// The roster.
+    pub roster: Arc<VerifiedRoster>,
+    /// Logs, for the sync engine.
+    pub directory: Arc<Directory>,
+    /// Group documents that this hub can read.
+    pub groups: BTreeMap<GroupId, GroupDocument>,
+    /// Members without a log, unless a conflicting roster removes them.
+    pub associates: Vec<Associate>,
+    /// Hubs that get nothing, whatever the roster says.
+    pub barred: Blocks,
+    /// The emergency stop, if releases are stopped.
+    pub stopped: Option<Order>,
+    /// Officers' statements that other hubs may still need.
+    pub suspensions: Vec<SignedSuspension>,
+    /// While rosters conflict: the hubs that one of them removes.
+    pub(crate) taken_out: Option<Vec<HubId>>,
+}
+
+/// The hub's encryption keys by period.
+pub(super) type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
+
+/// The stored state that determines membership.
+#[derive(Clone)]
+pub(super) struct State {
+    pub(super) chain: RosterChain,
+    pub(super) suspensions: Suspensions,
+    pub(super) brake: Restrictions,
+}
+
+impl State {
+    /// The hubs that are suspended or blocked now. Of several reasons the strictest applies.
+    pub(super) fn barred(&self, now: UnixSeconds) -> Blocks {
+        let roster = self.chain.effective();
+        let disputed = self.chain.taken_out_by_twins().into_iter().map(|hub| (hub, Block::Disputed));
+        let suspended = self.suspensions.counting(roster.active_hubs().count(), now);
+        let suspended = suspended.into_iter().map(|(hub, body)| (hub, Block::Suspended(body.clone())));
+        let blocked = self.brake.blocked.iter().map(|blocked| (blocked.hub, Block::Blocked(blocked.order.clone())));
+        disputed.chain(suspended).chain(blocked).collect()
+    }
+}
+
+impl Snapshot {
+    /// The consortium.
+    pub fn consortium(&self) -> ConsortiumId {
+        self.roster.consortium()
+    }
+
+    /// A hub's effective status. Suspensions and blocks can only reduce what the roster grants.
+    pub fn status(&self, hub: &HubEntry) -> HubStatus {
+        match hub.status {
+            HubStatus::Active if self.barred.contains_key(&hub.id) => HubStatus::Suspended,
+            status => status,
+        }
+    }
+
+    /// Whether a hub may be given anything.
+    pub fn may_receive(&self, hub: &HubId) -> bool {
+        self.roster.hub(hub).is_some_and(|hub| self.status(hub) == HubStatus::Active)
+    }
+
+    /// Hubs that the roster lists as active, in ascending id.
+    pub fn active(&self) -> Vec<&HubEntry> {
+        let mut hubs: Vec<&HubEntry> = self.roster.active_hubs().collect();
+        hubs.sort_by_key(|hub| hub.id);
+        hubs
+    }
+
+    /// Groups that a hub is in, as far as this hub knows.
+    pub fn groups_of(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
+        self.groups.values().filter(|group| group.has_member(hub)).map(|group| group.id).collect()
+    }
+
+    /// Groups that list a hub and refuse it for the place of its post-quantum keys.
+    pub(crate) fn groups_refusing(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
+        let refuses = |group: &&GroupDocument| group.members.contains(&hub.id) && group.refuses(hub);
+        self.groups.values().filter(refuses).map(|group| group.id).collect()
+    }
+}
+
+/// Builds the snapshot. A known group document is reused, since its key may have been destroyed.
+pub(super) fn read(
+    me: &HubId,
+    keys: &EncryptionKeys,
+    known: &BTreeMap<GroupId, GroupDocument>,
+    state: &State,
+    now: UnixSeconds,
+) -> Snapshot {
+    let roster = state.chain.effective();
+    let mut groups = BTreeMap::new();
+    for entry in &roster.body().groups {
+        let same = known.get(&entry.id).filter(|document| document.commitment() == entry.commitment);
+        match same.map_or_else(|| open(me, keys, &roster, entry), |document| Ok(Some(document.clone()))) {
+            Ok(document) => groups.extend(document.map(|document| (document.id, document))),
+            Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
+        }
+    }
+    let directory = Directory::from_roster(roster.consortium(), roster.body());
+    let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
+    Snapshot {
+        directory: Arc::new(directory),
+        groups,
+        associates: state.chain.associates(),
+        barred: state.barred(now),
+        stopped: state.brake.releases.clone(),
+        suspensions: news.map(|suspension| suspension.signed().clone()).collect(),
+        taken_out: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
+        roster,
+    }
+}
+
+/// `None` if this hub is no member, or has no key for the time at which the document was encrypted.
+fn open(
+    me: &HubId,
+    keys: &EncryptionKeys,
+    roster: &VerifiedRoster,
+    entry: &GroupEntry,
+) -> Result<Option<GroupDocument>, GroupError> {
+    let sealed_at = SealedDocument::parse(&entry.document).map(|sealed| sealed.sealed_at);
+    let period = sealed_at.ok().and_then(|at| roster.encryption_key_at(me, at)).map(|key| key.period);
+    let Some(pair) = period.and_then(|period| keys.get(&period)) else { return Ok(None) };
+    open_group_document(roster.body(), &roster.consortium(), entry, &StanzaRecipient::Hub(*me), pair)
+}
+
+/// Who may connect, and with which rights. If this hub is suspended, all its sessions are limited.
+pub(super) fn for_transport(
+    me: &HubId,
+    chain: &RosterChain,
+    snapshot: &Snapshot,
+    root: &CertificateDer<'static>,
+    revocations: Arc<transport::Revocations>,
+) -> Result<transport::Membership, transport::MembershipError> {
+    let roster = &snapshot.roster;
+    let membership = transport::Membership::new(roster.consortium(), roster.digest(), roster.body(), root)?;
+    let membership = membership
+        .with_former_keys(chain.in_force().into_iter().map(|roster| roster.body()))
+        .with_revocations(revocations);
+    let is_out = !snapshot.may_receive(me);
+    Ok(membership.restrict(|member| match (member.status, snapshot.barred.get(&member.hub)) {
+        (HubStatus::Active | HubStatus::Suspended, Some(Block::Blocked(_))) => HubStatus::Removed,
+        // A suspended hub keeps a limited session, to learn of its reinstatement.
+        (HubStatus::Active, Some(Block::Suspended(_) | Block::Disputed)) => HubStatus::Suspended,
+        (HubStatus::Active, None) if is_out => HubStatus::Suspended,
+        (status, _) => status,
+    }))
+}
