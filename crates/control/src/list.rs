@@ -184,7 +184,7 @@ impl ObjectList {
             own: record.origin == self.catalog.me && !self.catalog.is_imported(&record.object.uuid)?,
             country: origin.map(|hub| hub.country.to_string()).unwrap_or_default(),
             domain: origin.map(|hub| hub.domain.clone()).unwrap_or_default(),
-            imported_from: self.catalog.imported_from(&snapshot.roster, record)?,
+            imported_from: self.catalog.imported_from(&snapshot, record)?,
             tlp: tlp.map(|tlp| tlp.to_string()).unwrap_or_default(),
             format: short_name(&record.format).to_owned(),
             media_type: record.format.clone(),

@@ -87,7 +87,7 @@ impl Search {
             for (record, title, units) in results {
                 let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
                 let (summary, hub) = (self.objects.summary(&record), Some(record.origin));
-                let imported_from = self.catalog.imported_from(&snapshot.roster, &record)?;
+                let imported_from = self.catalog.imported_from(&snapshot, &record)?;
                 objects.push(FoundObject { summary, hub, imported_from, title, anchoring, units });
             }
             let (kind, reported_by) = (sought.kind().to_owned(), reporting_hubs(&objects));

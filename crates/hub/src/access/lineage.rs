@@ -42,7 +42,7 @@ impl Reader<'_> {
     /// The same in the few words of a row, such as `FI in north`. It verifies the origin, so ask only for rows that are shown.
     pub fn imported_from(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<String>, StoreError> {
         let Some(record) = handle.record.as_deref().filter(|_| !grant.is_anonymous()) else { return Ok(None) };
-        self.access.catalog.imported_from(&self.access.log.membership.snapshot().roster, record)
+        self.access.catalog.imported_from(&self.access.log.membership.snapshot(), record)
     }
 
     /// The current versions of objects that the principal names as inputs. A hidden one is refused in the same words as an absent one.

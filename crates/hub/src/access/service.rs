@@ -189,10 +189,8 @@ impl Access {
 
     pub(super) fn new_profile(&self, handle: &ObjectHandle, summary: Summary) -> Result<Arc<Profile>, StoreError> {
         let snapshot = self.log.membership.snapshot();
-        let imported_from = handle
-            .record
-            .as_deref()
-            .map_or(Ok(None), |record| self.catalog.origin_country(&snapshot.roster, record))?;
+        let imported_from =
+            handle.record.as_deref().map_or(Ok(None), |record| self.catalog.origin_country(&snapshot, record))?;
         let country = || {
             let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
             country.map(|country| country.to_string()).unwrap_or_default()

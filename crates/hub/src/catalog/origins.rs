@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{Catalog, partner_rosters};
+use crate::membership::Snapshot;
 
 /// The importer has compared the rosters with its clock. Whether they verify must not depend on this hub's.
 const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX);
@@ -114,9 +115,9 @@ impl Catalog {
     }
 
     /// The origin of a copy as lists name it, such as `FI in north`; `None` unless it came by transfer. It reads the store only for the
-    /// copies of a hub that the roster names for a partner.
-    pub fn imported_from(&self, roster: &VerifiedRoster, record: &ObjectRecord) -> Result<Option<String>, StoreError> {
-        if !self.is_importer(roster, &record.origin) {
+    /// copies of a hub that a roster has named for a partner.
+    pub fn imported_from(&self, membership: &Snapshot, record: &ObjectRecord) -> Result<Option<String>, StoreError> {
+        if !membership.importers.contains(&record.origin) {
             return Ok(None);
         }
         let is_own = record.origin == self.me;
@@ -132,7 +133,7 @@ impl Catalog {
         // The copy can have units that the logged view lacks.
         let marking = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
         let is_anonymous = marking.is_none_or(|marking| marking.strip_attribution);
-        let Some(from) = self.transferred(roster, &record.origin, &share)? else { return Ok(None) };
+        let Some(from) = self.transferred(&membership.roster, &record.origin, &share)? else { return Ok(None) };
         Ok(Some(match (from.partner, from.country.filter(|_| !is_anonymous)) {
             (None, _) => "another consortium (not verified)".to_owned(),
             (Some(partner), _) if from.passed_on => format!("a partner of {partner}"),
@@ -141,13 +142,14 @@ impl Catalog {
     }
 
     /// The country of the partner's hub that stands behind a copy; `None` unless it came by transfer. It reads the store only for the
-    /// copies of a hub that the roster names for a partner.
+    /// copies of a hub that a roster has named for a partner.
     pub(crate) fn origin_country(
         &self,
-        roster: &VerifiedRoster,
+        membership: &Snapshot,
         record: &ObjectRecord,
     ) -> Result<Option<Country>, StoreError> {
-        if !self.is_importer(roster, &record.origin) {
+        let roster = &membership.roster;
+        if !membership.importers.contains(&record.origin) {
             return Ok(None);
         }
         let country = if record.origin == self.me {
@@ -199,11 +201,6 @@ impl Catalog {
         }
     }
 
-    /// Whether the roster names a hub for a partner.
-    fn is_importer(&self, roster: &VerifiedRoster, hub: &HubId) -> bool {
-        self.with_partners(roster, |partners| partners.all().iter().any(|partner| partner.hub == *hub))
-    }
-
     /// The share in the PUBLISH of a copy.
     fn logged_share(&self, record: &ObjectRecord) -> Result<Option<PublishShare>, StoreError> {
         let opening = self.store.logs.opening(&record.object.log, record.object.index)?;
@@ -211,14 +208,10 @@ impl Catalog {
     }
 
     fn partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {
-        self.with_partners(roster, |partners| partners.of_consortium(consortium).cloned())
-    }
-
-    fn with_partners<T>(&self, roster: &VerifiedRoster, look: impl FnOnce(&Partners) -> T) -> T {
         let mut cached = self.origins.partners.lock();
         cached.take_if(|(digest, _)| *digest != roster.digest());
         let read = || (roster.digest(), Partners::of_roster(roster).unwrap_or_default());
-        look(&cached.get_or_insert_with(read).1)
+        cached.get_or_insert_with(read).1.of_consortium(consortium).cloned()
     }
 
     /// The newest chain that the partner's hub here has published. It verifies itself, so a copy that is held for review will do.

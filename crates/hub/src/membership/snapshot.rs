@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::group::{GroupError, open_group_document};
+use cresset_federation::Partners;
 use cresset_network::transport;
 use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::membership::associate::Associate;
@@ -35,6 +36,8 @@ pub struct Snapshot {
     pub stopped: Option<Order>,
     /// Officers' statements that other hubs may still need.
     pub suspensions: Vec<SignedSuspension>,
+    /// Hubs that any version has named for a partner. What they imported stays an import.
+    pub(crate) importers: BTreeSet<HubId>,
     /// While rosters conflict: the hubs that one of them removes.
     pub(crate) taken_out: Option<Vec<HubId>>,
 }
@@ -127,8 +130,14 @@ pub(super) fn read(
         stopped: state.brake.releases.clone(),
         suspensions: news.map(|suspension| suspension.signed().clone()).collect(),
         taken_out: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
+        importers: importers(&state.chain),
         roster,
     }
+}
+
+fn importers(chain: &RosterChain) -> BTreeSet<HubId> {
+    let partners = chain.iter().filter_map(|roster| Partners::of_roster(roster).ok());
+    partners.flat_map(|partners| Vec::from_iter(partners.all().iter().map(|partner| partner.hub))).collect()
 }
 
 /// `None` if this hub is no member, or has no key for the time at which the document was encrypted.

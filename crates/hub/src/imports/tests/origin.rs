@@ -24,7 +24,7 @@ fn listed(hub: &Services, number: u8) -> [Option<String>; 2] {
     let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
     let (record, shown) =
         (hub.catalog.current(&id(number)).unwrap().live().unwrap(), reader.get(&id(number)).unwrap().unwrap());
-    let for_operator = hub.catalog.imported_from(&hub.log.membership.snapshot().roster, &record).unwrap();
+    let for_operator = hub.catalog.imported_from(&hub.log.membership.snapshot(), &record).unwrap();
     [for_operator, reader.imported_from(shown.handle(), shown.grant()).unwrap()]
 }
 
@@ -122,9 +122,16 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
     let country = |number: u8| {
         let (catalog, snapshot) = (&world.peer.catalog, world.peer.log.membership.snapshot());
         let record = catalog.current(&id(number)).unwrap().live().unwrap();
-        catalog.origin_country(&snapshot.roster, &record).unwrap().map(|country| country.to_string())
+        catalog.origin_country(&snapshot, &record).unwrap().map(|country| country.to_string())
     };
     assert_eq!([country(2), country(3)], [None, Some("AT".to_owned())]);
+
+    // Without the partner, its objects must not turn into the importer's own.
+    let file = RosterFile::from_bytes(&next_roster(&world.south, Link::Bridge, Vec::new())).unwrap();
+    world.peer.log.membership.accept(&file.rosters, hub.log.now()).unwrap();
+    assert_eq!([is_shown(1), is_shown(2)], [false, true]);
+    assert_eq!(country(3).as_deref(), Some("ZZ"));
+    assert_eq!(listed(&world.peer, 3), named("another consortium (not verified)"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
