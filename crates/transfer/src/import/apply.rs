@@ -10,6 +10,7 @@ use cresset_federation::{Barred, Transfer, Withdrawal};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ServiceError;
 use cresset_hub::imports::{ImportOutcome, Imports, Source};
+use cresset_hub::withdrawal::Class;
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 
 use super::entry::Entry;
@@ -42,7 +43,9 @@ impl Importer<'_> {
         }
         let is_needed = sender.numbering.admit(number, file.time.0);
         if is_needed && self.entry.is_replaced && !file.objects.is_empty() {
-            file.objects.clear();
+            // What has changed may have a stricter marking now, so the copy here must not go on standing for it.
+            let changed = file.objects.drain(..).map(|object| object.share);
+            file.withdrawals.extend(changed.map(|share| Withdrawal::new(share.uuid, share.version, Class::Error)));
             sender.left_out_from = Some(sender.left_out_from.map_or(number, |first| first.min(number)));
         }
         let histories = if is_needed { self.drop_overtaken(&mut file, &sender.numbering)? } else { BTreeMap::new() };

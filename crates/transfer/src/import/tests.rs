@@ -202,9 +202,13 @@ impl Receiver {
 }
 
 async fn publish(hub: &TestGateway, number: u8) {
+    publish_version(hub, number, "1780000000").await;
+}
+
+async fn publish_version(hub: &TestGateway, number: u8, timestamp: &str) {
     let attribute = json!({ "type": "domain", "value": format!("evil-{number}.example") });
     let event = json!({ "Event": {
-        "uuid": uuid(number).hyphenated(), "timestamp": "1780000000", "info": "A campaign", "distribution": "3",
+        "uuid": uuid(number).hyphenated(), "timestamp": timestamp, "info": "A campaign", "distribution": "3",
         "Orgc": { "name": "CERT Example" }, "Attribute": [attribute], "Tag": [{ "name": "tlp:green" }],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
@@ -373,6 +377,12 @@ async fn a_replaced_hub_takes_only_withdrawals_and_asks_for_the_rest_if_it_is_na
     assert_eq!(status.missing[0].gaps, [(4, 5)]);
     let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await]);
     assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3, 4], ""));
+
+    receiver.set_named(false);
+    let before = sender.status().sent;
+    publish_version(&sender.hub, 3, "1780000001").await;
+    receiver.deliver(&[&sender.take(|status| status.sent > before).await]);
+    assert_eq!(receiver.serves(), [2, 4], "an outdated version is withdrawn");
 }
 
 #[tokio::test(flavor = "multi_thread")]
