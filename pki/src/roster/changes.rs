@@ -7,15 +7,16 @@ use std::fmt::Write;
 
 use cresset_federation::{Partner, Partners};
 use cresset_protocol::log::key_period::LogKeyPeriod;
-use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{GroupEntry, HubEntry, LogEntry, Officer, RosterBody};
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use super::partners::last_moment;
+use super::recall;
 use crate::clock;
 use crate::request::custody;
 
@@ -35,6 +36,21 @@ pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -
     lines.extend(officer_lines(&old.officers, &new.officers));
     lines.extend(partner_lines(before, new, bytes));
     lines.extend(differences(&whole(old), &whole(new)).map(|difference| format!("~ {difference}")));
+    lines
+}
+
+/// The [`changes`] of a version that would follow a chain, with the warnings that only the whole chain shows.
+pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
+    let (before, partners) = (chain.effective(), Partners::of(bytes).unwrap_or_default());
+    let mut lines = changes(&before, new, bytes);
+    lines.extend(recall::warnings_about_replaced_hubs(chain, &partners, new));
+    let (listed, agreed) =
+        (Partners::of_roster(&before).unwrap_or_default(), Partners::of_chain(chain).unwrap_or_default());
+    let restored = partners.all().iter().filter(|it| listed.all().contains(it) && !agreed.all().contains(it));
+    lines
+        .extend(restored.map(|it| {
+            format!("! partner {} gets the terms back that it had before the conflicting versions", it.name)
+        }));
     lines
 }
 
@@ -164,31 +180,8 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
     }
     let gone = old.all().iter().filter(|partner| new.named(&partner.name).is_none());
     lines.extend(gone.map(|partner| format!("- partner {}", partner.name)));
-    lines.extend(old.all().iter().filter_map(|known| recall_warning(known, &new, body)));
+    lines.extend(old.all().iter().filter_map(|known| recall::warning(known, &new, body)));
     lines
-}
-
-/// What a change does to the withdrawal of objects that were imported before it.
-fn recall_warning(known: &Partner, new: &Partners, body: &RosterBody) -> Option<String> {
-    let name = &known.name;
-    let Some(partner) = new.of_consortium(&known.consortium) else {
-        return Some(format!(
-            "! recall ends: `{name}` cannot withdraw what was imported from it; `--until` stops only objects"
-        ));
-    };
-    if partner.hub == known.hub {
-        return None;
-    }
-    let old = body.hubs.iter().find(|hub| hub.id == known.hub).map_or("its old hub", |hub| hub.domain.as_str());
-    let replaced = Partner { hub: known.hub, ..partner.clone() };
-    Some(match replaced.check(body) {
-        Ok(()) => {
-            format!("! only {old} can withdraw what it imported from `{name}`: keep it, its role and its transfers")
-        }
-        Err(_) => {
-            format!("! recall ends for what {old} imported from `{name}`: that hub must stay active, with its role")
-        }
-    })
 }
 
 /// Both lists name the same fields in the same order.

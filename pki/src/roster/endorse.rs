@@ -30,7 +30,7 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<Report, PkiError> {
     let digest = roster_digest(&bytes);
     let holder = Keyholder::open(&arguments.root)?;
     newest::check(&holder, &chain)?;
-    sign::show(&body, digest, &changes::changes(&before, &body, &bytes));
+    sign::show(&body, digest, &changes::proposed(&chain, &body, &bytes));
     consent::ask("Sign this version with the root key?", arguments.yes)?;
 
     let certificate = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;

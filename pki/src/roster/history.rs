@@ -7,7 +7,7 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::{Value, json};
 
 use super::arguments::{DiffArguments, ShowArguments};
-use super::changes::changes;
+use super::changes::{changes, proposed};
 use super::show;
 use crate::error::PkiError;
 use crate::report::Report;
@@ -33,7 +33,7 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
 fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<Report, PkiError> {
     let body = chain.check_unsigned(bytes, clock::now())?;
     let (before, digest) = (chain.effective(), roster_digest(bytes));
-    let changes = changes(&before, &body, bytes);
+    let changes = proposed(chain, &body, bytes);
     let mut lines = vec![format!("Version {} to {}, which nobody has signed yet", before.version(), body.version)];
     lines.push(format!("  digest {digest}"));
     lines.extend(words(&changes));

@@ -12,6 +12,7 @@ mod officers;
 mod opened;
 mod partners;
 mod place;
+mod recall;
 mod show;
 mod sign;
 mod suspended;

@@ -69,7 +69,7 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
     groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
 
     let bytes = partners::encode_changed(&chain, &body, &arguments.partners)?;
-    let mut changes = changes::changes(&prev, &body, &bytes);
+    let mut changes = changes::proposed(&chain, &body, &bytes);
     changes.extend(notes);
     if changes.is_empty() && !arguments.renew && !chain.is_disputed() {
         return Err(PkiError::NoChange);

@@ -37,7 +37,7 @@ pub(crate) fn present(
     let body = chain.check_unsigned(bytes, clock::now())?;
     let digest = roster_digest(bytes);
     officer::check_seat_among(holder, if is_rescue { &body.officers } else { &prev.body().officers })?;
-    let changes = changes::changes(&prev, &body, bytes);
+    let changes = changes::proposed(chain, &body, bytes);
     let groups = opened_groups(holder, &prev, &body)?;
     show(&body, digest, &changes);
     groups.iter().flat_map(OpenedGroup::lines).for_each(|line| eprintln!("  {line}"));

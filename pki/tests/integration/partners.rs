@@ -90,6 +90,11 @@ fn a_second_hub_of_a_country_becomes_a_bridge_and_its_partner_stays_until_it_is_
     let text = consortium.run("roster show public/roster.cbor", 0);
     contains(&text, &["north: bridge at bridge.hub.example, up to TLP:AMBER", "cannot serve the bridge"]);
 
+    consortium
+        .next("--partner-hub north=lu.hub.example --roles lu.hub.example=bridge --roles bridge.hub.example=bridge");
+    let later = consortium.on_chain("roster next --roles bridge.hub.example= -o x", 0);
+    contains(&later, &["! recall ends for what bridge.hub.example imported"]);
+
     consortium.next("--remove-partner north");
     contains(&consortium.run("roster diff public/roster.cbor", 0), &["- partner north", "! recall ends: `north`"]);
     assert_eq!(shown(&consortium)["partners"], Value::Array(Vec::new()));

@@ -1,0 +1,58 @@
+//! Warns officers before a version keeps a partner from withdrawing what was imported from it (18.1).
+
+use std::collections::BTreeSet;
+
+use cresset_federation::{Partner, Partners};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::roster::RosterBody;
+
+/// What a change does to the withdrawal of objects that were imported before it.
+pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Option<String> {
+    let name = &known.name;
+    let Some(partner) = new.of_consortium(&known.consortium) else {
+        return Some(format!(
+            "! recall ends: `{name}` cannot withdraw what was imported from it; `--until` stops only objects"
+        ));
+    };
+    if partner.hub == known.hub {
+        return None;
+    }
+    Some(match can_recall(known.hub, partner, body) {
+        true => {
+            let old = domain(known.hub, body);
+            format!("! only {old} can withdraw what it imported from `{name}`: keep it, its role and its transfers")
+        }
+        false => ends_at(known.hub, name, body),
+    })
+}
+
+/// The same for hubs that an earlier version has replaced.
+pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, body: &RosterBody) -> BTreeSet<String> {
+    let (before, mut lines) = (chain.effective(), BTreeSet::new());
+    let current = Partners::of_roster(&before).unwrap_or_default();
+    for earlier in chain.iter().filter_map(|roster| Partners::of_roster(roster).ok()) {
+        for Partner { consortium, hub, .. } in earlier.all() {
+            let Some((was, is)) = current.of_consortium(consortium).zip(new.of_consortium(consortium)) else {
+                continue;
+            };
+            if was.hub != *hub && can_recall(*hub, was, before.body()) && !can_recall(*hub, is, body) {
+                lines.insert(ends_at(*hub, &is.name, body));
+            }
+        }
+    }
+    lines
+}
+
+fn can_recall(hub: HubId, partner: &Partner, body: &RosterBody) -> bool {
+    Partner { hub, ..partner.clone() }.check(body).is_ok()
+}
+
+fn ends_at(hub: HubId, partner: &str, body: &RosterBody) -> String {
+    let old = domain(hub, body);
+    format!("! recall ends for what {old} imported from `{partner}`: that hub must stay active, with its role")
+}
+
+fn domain(hub: HubId, body: &RosterBody) -> &str {
+    body.hubs.iter().find(|entry| entry.id == hub).map_or("its old hub", |entry| entry.domain.as_str())
+}
