@@ -7,7 +7,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 /// At a lower rate, a receiver would take the pause before a chunk for a dead link.
-const BYTES_PER_S_MIN: u64 = 128 << 10;
+const BYTES_PER_S_MIN: u64 = 256 << 10;
 const UNITS: [(&str, u32); 4] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("TiB", 40)];
 
 /// `[attachments]`

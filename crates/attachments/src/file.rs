@@ -9,7 +9,8 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::{Advice, fadvise};
+use axum::body::Bytes;
+use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
 
 use crate::chunks::{DIGEST_BYTES, Layout};
 
@@ -17,6 +18,8 @@ const MAGIC: [u8; 8] = *b"CRSTATT1";
 const SIZE_AT: u64 = 8;
 const SYNCED_AT: u64 = 16;
 const HEADER_BYTES: u64 = 24;
+/// Direct I/O needs its buffer, offset and length aligned to this.
+const BLOCK_BYTES: usize = 4_096;
 
 /// An open file.
 pub(crate) struct ContentFile {
@@ -136,6 +139,16 @@ impl ContentFile {
         self.read(length(self.layout, number), self.layout.sealed_bytes(number))
     }
 
+    /// The same past the page cache, where the file system allows it. That saves a copy, and leaves the cache to the database.
+    pub(crate) fn into_uncached_chunk(self, number: u32) -> io::Result<Bytes> {
+        let (at, bytes) = (length(self.layout, number), self.layout.sealed_bytes(number));
+        if let Some(chunk) = self.read_direct(at, bytes) {
+            return Ok(chunk);
+        }
+        fcntl_setfl(&self.file, OFlags::empty())?;
+        self.chunk(number).map(Bytes::from)
+    }
+
     pub(crate) fn write_chunk(&self, number: u32, sealed: &[u8]) -> io::Result<()> {
         self.file.write_all_at(sealed, length(self.layout, number))
     }
@@ -154,6 +167,16 @@ impl ContentFile {
         let mut read = vec![0; bytes];
         self.file.read_exact_at(&mut read, at)?;
         Ok(read)
+    }
+
+    fn read_direct(&self, at: u64, bytes: usize) -> Option<Bytes> {
+        fcntl_setfl(&self.file, OFlags::DIRECT).ok()?;
+        let before = (at % BLOCK_BYTES as u64) as usize;
+        let blocks = (before + bytes).next_multiple_of(BLOCK_BYTES);
+        let mut buffer = vec![0; blocks + BLOCK_BYTES];
+        let start = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+        let read = self.file.read_at(buffer.get_mut(start..start + blocks)?, at - before as u64).ok()?;
+        (read >= before + bytes).then(|| Bytes::from(buffer).slice(start + before..start + before + bytes))
     }
 }
 

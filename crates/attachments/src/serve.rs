@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use axum::body::Bytes;
 use cresset_network::{AttachmentPiece, AttachmentSource, Refusal};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::log::fetch::FetchShare;
@@ -82,16 +83,12 @@ impl Server {
     }
 
     /// The receiver checks every piece, so it is not hashed here.
-    fn read(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Vec<u8>, Refusal> {
+    fn read(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, Refusal> {
         self.authorise(hub, id)?;
         let file = ContentFile::open(&Kind::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
         let bytes = match piece {
-            AttachmentPiece::Digests => file.digests(),
-            AttachmentPiece::Chunk(number) if number < file.layout.count() => {
-                // The chunk before may still be being read.
-                file.uncache(number.saturating_sub(2)..number.saturating_sub(1));
-                file.chunk(number)
-            }
+            AttachmentPiece::Digests => file.digests().map(Bytes::from),
+            AttachmentPiece::Chunk(number) if number < file.layout.count() => file.into_uncached_chunk(number),
             AttachmentPiece::Chunk(_) => return Err(Refusal::Invalid),
         };
         let bytes = bytes.map_err(failed)?;
@@ -111,7 +108,7 @@ impl Server {
         Ok(wait)
     }
 
-    async fn answer(self: Arc<Self>, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Vec<u8>, Refusal> {
+    async fn answer(self: Arc<Self>, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, Refusal> {
         self.context.log.urgency.stand_aside().await;
         let server = self.clone();
         let bytes = spawn_blocking(move || server.read(hub, id, piece)).await.map_err(failed)??;
@@ -134,7 +131,7 @@ impl AttachmentSource for Server {
         hub: HubId,
         object: ObjectUuid,
         piece: AttachmentPiece,
-    ) -> BoxFuture<'static, Result<Vec<u8>, Refusal>> {
+    ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
         self.answer(hub, object, piece).boxed()
     }
 }

@@ -13,7 +13,7 @@ use crate::workers::Job;
 /// Chunks in memory that are being written.
 const JOBS_MAX: usize = 3;
 /// Chunks from which a sync begins, once the last has ended. Short syncs keep those of the log from waiting.
-const CHUNKS_PER_SYNC_MIN: u32 = 2;
+const CHUNKS_PER_SYNC_MIN: u32 = 4;
 /// Chunks from which writing waits for a slow disk.
 const CHUNKS_PER_SYNC_MAX: u32 = 8;
 

@@ -4,13 +4,15 @@
 //! the path needs, so a stream for each request would be slow over a long distance.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::limits::FRAME_BYTES_MAX;
-use futures::future::BoxFuture;
-use futures::{AsyncWriteExt, StreamExt};
+use futures::future::{BoxFuture, ready};
+use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt, stream};
 use libp2p::Stream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -26,8 +28,11 @@ use crate::streams::{STREAM_LIFETIME_MAX, refuse};
 pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;
 /// Streams that one hub may have open, and so its requests that are answered at a time. More would delay alerts.
 pub const STREAMS_PER_HUB_MAX: usize = 2;
-/// Pieces in memory for one stream: one is read while the other is sent.
-const READ_AHEAD: usize = 2;
+/// Pieces in memory for one stream: two are read while the third is sent.
+const READ_AHEAD: usize = 3;
+
+/// A piece to send, or how its stream ends.
+type Answer = ControlFlow<Result<Frame, FrameError>, Bytes>;
 
 /// What is read and sent at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +51,7 @@ pub trait AttachmentSource: Send + Sync + 'static {
         hub: HubId,
         object: ObjectUuid,
         piece: AttachmentPiece,
-    ) -> BoxFuture<'static, Result<Vec<u8>, Refusal>>;
+    ) -> BoxFuture<'static, Result<Bytes, Refusal>>;
 }
 
 /// A stream to the origin of attachments. Each method fails as every request to a peer does.
@@ -61,8 +66,12 @@ impl AttachmentStream {
     /// Reads the next piece, whose length follows from the manifest. It is not verified.
     pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, RequestError> {
         let mut piece = vec![0; bytes];
-        frame::read_into(&mut self.0, &mut piece).await?;
-        Ok(piece)
+        self.read_piece(&mut piece).await.map(|()| piece)
+    }
+
+    /// The same into a buffer of that length.
+    pub async fn read_piece(&mut self, piece: &mut [u8]) -> Result<(), RequestError> {
+        Ok(frame::read_into(&mut self.0, piece).await?)
     }
 
     /// Ends a stream whose answers were all read, and waits until the origin no longer counts it.
@@ -115,31 +124,48 @@ impl NetworkHandle {
     }
 }
 
-/// Answers requests, and returns the frame that ends the stream.
+/// Answers requests, and returns the frame that ends the stream. It reads ahead across requests, so that the disk is not waited for.
 async fn answer_all(
     source: Arc<dyn AttachmentSource>,
     limits: &RateLimits,
     hub: HubId,
     stream: &mut Stream,
 ) -> Result<Frame, FrameError> {
-    while let Frame::Data(payload) = frame::read(stream).await? {
-        let request = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX).ok();
-        let Some((object, pieces)) = request.and_then(|request| Some((request.object, pieces(&request)?))) else {
-            return Ok(Frame::Refused(Refusal::Invalid));
-        };
-        if !limits.allow(hub, Resource::AttachmentRequests, 1) {
-            return Ok(Frame::Refused(Refusal::Busy));
-        }
-        let reads = Vec::from_iter(pieces.into_iter().map(|piece| source.clone().piece(hub, object, piece)));
-        let mut answers = futures::stream::iter(reads).buffered(READ_AHEAD).boxed();
-        while let Some(answer) = answers.next().await {
-            match answer {
-                Ok(bytes) => frame::write_bytes(stream, &bytes).await?,
-                Err(refusal) => return Ok(Frame::Refused(refusal)),
-            }
+    let ((reader, mut writer), source) = (stream.split(), &source);
+    let requests = stream::unfold(reader, move |mut reader| async move {
+        Some((stream::iter(next_answers(source, limits, hub, &mut reader).await), reader))
+    });
+    let mut answers = requests.flatten().buffered(READ_AHEAD).boxed();
+    loop {
+        match answers.next().await.unwrap_or(Break(Ok(Frame::End))) {
+            Continue(bytes) => frame::write_bytes(&mut writer, &bytes).await?,
+            Break(end) => return end,
         }
     }
-    Ok(Frame::End)
+}
+
+/// Reads a request. Its answers are not begun yet.
+async fn next_answers(
+    source: &Arc<dyn AttachmentSource>,
+    limits: &RateLimits,
+    hub: HubId,
+    reader: &mut (impl AsyncRead + Unpin),
+) -> Vec<BoxFuture<'static, Answer>> {
+    let end = |end| vec![ready(Break(end)).boxed()];
+    let payload = match frame::read(reader).await {
+        Ok(Frame::Data(payload)) => payload,
+        other => return end(other.map(|_| Frame::End)),
+    };
+    let request = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX).ok();
+    let Some((object, pieces)) = request.and_then(|request| Some((request.object, pieces(&request)?))) else {
+        return end(Ok(Frame::Refused(Refusal::Invalid)));
+    };
+    if !limits.allow(hub, Resource::AttachmentRequests, 1) {
+        return end(Ok(Frame::Refused(Refusal::Busy)));
+    }
+    let answer =
+        |read: Result<Bytes, Refusal>| read.map_or_else(|refusal| Break(Ok(Frame::Refused(refusal))), Continue);
+    pieces.into_iter().map(|piece| source.clone().piece(hub, object, piece).map(answer).boxed()).collect()
 }
 
 /// What a request asks for; `None` if it is invalid.

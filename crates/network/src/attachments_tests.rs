@@ -1,5 +1,6 @@
 //! `/cresset/attachments/1` between two real swarms.
 
+use bytes::Bytes;
 use cresset_protocol::ids::ObjectUuid;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -18,13 +19,13 @@ impl AttachmentSource for Numbers {
         _: HubId,
         object: ObjectUuid,
         piece: AttachmentPiece,
-    ) -> BoxFuture<'static, Result<Vec<u8>, Refusal>> {
+    ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
         let answer = match piece {
             _ if object != OBJECT => Err(Refusal::NotFound),
             AttachmentPiece::Digests => Ok(vec![9; 64]),
             AttachmentPiece::Chunk(number) => Ok(vec![number as u8; PIECE_BYTES]),
         };
-        std::future::ready(answer).boxed()
+        std::future::ready(answer.map(Bytes::from)).boxed()
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use cresset_network::{
     AttachmentPiece, AttachmentRequest, AttachmentStream, CHUNKS_PER_REQUEST_MAX, ChunkRange, RequestError,
 };
+use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
 use crate::chunks;
@@ -66,6 +67,8 @@ pub(super) async fn take(
     item.set_stored(layout.bytes_before(first));
 
     let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first);
+    // Buffers of chunks that are written. A new one would have to be mapped and cleared.
+    let spare = Arc::new(Mutex::new(Vec::<Vec<u8>>::new()));
     let receiving = async {
         let (mut asked, end) = (first, Instant::now() + TURN);
         for number in first..layout.count() {
@@ -81,14 +84,21 @@ pub(super) async fn take(
                 break;
             }
             context.log.urgency.stand_aside().await;
-            let (chunk, digests) = (stream.piece(layout.sealed_bytes(number)).await?, digests.clone());
+            let mut chunk = spare.lock().pop().unwrap_or_default();
+            chunk.resize(layout.sealed_bytes(number), 0);
+            stream.read_piece(&mut chunk).await?;
             context.fetched_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             if number == first {
                 on_answer();
             }
-            let write = move |file: &ContentFile| match chunks::is_listed(&digests, number, &chunk) {
-                true => file.write_chunk(number, &chunk).map_err(WriteError::Disk),
-                false => Err(WriteError::BadChunk(number)),
+            let (digests, spare) = (digests.clone(), spare.clone());
+            let write = move |file: &ContentFile| {
+                if !chunks::is_listed(&digests, number, &chunk) {
+                    return Err(WriteError::BadChunk(number));
+                }
+                file.write_chunk(number, &chunk)?;
+                spare.lock().push(chunk);
+                Ok(())
             };
             writer.push(write).await?;
         }
