@@ -7,8 +7,11 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::HEXLOWER;
+use rustix::fs::{Advice, fadvise};
 
 const BUFFER_BYTES: usize = 1 << 20;
+/// The hub may be on the same disk. One sync of gigabytes would keep its log waiting for seconds.
+const SYNC_BYTES: u64 = 8 << 20;
 
 /// The part of an attachment that is saved so far.
 pub(super) struct Part {
@@ -33,7 +36,13 @@ impl Part {
     pub(super) fn append(&mut self, piece: &[u8]) -> io::Result<()> {
         self.file.write_all(piece)?;
         self.hash.update(piece);
+        let before = self.bytes;
         self.bytes += piece.len() as u64;
+        if before / SYNC_BYTES != self.bytes / SYNC_BYTES {
+            self.file.sync_data()?;
+            // It is only advice: the page cache is of more use to the hub's database.
+            let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
+        }
         Ok(())
     }
 
