@@ -67,17 +67,6 @@ pub(super) fn measure(
     let (add_per_s, id) = rate(&recording, || recording.add(origin, &receiver.site.country))?;
     wait_for_manifest(network, RECEIVER, &id)?;
     let (fetch_per_s, _) = rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;
-    let out = directory.join("saved.h5");
-    let (save_per_s, _) =
-        rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
-    recording.check_copy(&out)?;
-    let extra = |n: usize| {
-        let (peak, before) =
-            figures::peak_mib(pids[n]).zip(before[n]).context("the system does not tell a hub's memory")?;
-        anyhow::Ok(peak.saturating_sub(before))
-    };
-    let extra_mib = [extra(ORIGIN)?, extra(RECEIVER)?];
-
     let is_done = AtomicBool::new(false);
     let fetching_ms = std::thread::scope(|scope| {
         let fetches = scope.spawn(|| {
@@ -91,6 +80,17 @@ pub(super) fn measure(
         is_done.store(true, Ordering::SeqCst);
         fetches.join().ok().context("the fetches panicked")?.and(measured)
     })?;
+    // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
+    let out = directory.join("saved.h5");
+    let (save_per_s, _) =
+        rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
+    recording.check_copy(&out)?;
+    let extra = |n: usize| {
+        let (peak, before) =
+            figures::peak_mib(pids[n]).zip(before[n]).context("the system does not tell a hub's memory")?;
+        anyhow::Ok(peak.saturating_sub(before))
+    };
+    let extra_mib = [extra(ORIGIN)?, extra(RECEIVER)?];
     // The parts after this one need the room.
     for hub in [origin, receiver] {
         crate::disk::remove(&hub.site.data().join("attachments"))?;
