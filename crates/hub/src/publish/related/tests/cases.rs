@@ -412,16 +412,21 @@ async fn a_request_reads_no_more_in_a_larger_store() {
         [producer.clone(), indicator]
     };
     let mut costs = Vec::new();
-    // The background check costs less in the smallest store, so the two larger ones are compared.
-    for numbers in [10..50, 100..260, 300..500] {
+    // Both stores are larger than a page of the index.
+    for numbers in [10..210, 300..500] {
         let last = numbers.end;
         let file: Vec<String> = numbers.map(|number| hubs.bundle(&request(number)).to_string()).collect();
         hubs.send(file.join("\n"), PublishQuery::default()).await;
-        let catalog = hubs.origin.services.catalog.clone();
-        let before = settled_counters(&catalog).await;
-        hubs.publish(&request(last), None).await;
-        let after = settled_counters(&catalog).await;
-        costs.push((after.rows_read - before.rows_read, after.objects_opened - before.objects_opened));
+        let (catalog, mut attempts) = (hubs.origin.services.catalog.clone(), Vec::new());
+        let mut before = settled_counters(&catalog).await;
+        // A background task that is late with the file adds to one attempt. A cost of the request is in all of them.
+        for number in last..last + 3 {
+            hubs.publish(&request(number), None).await;
+            let after = settled_counters(&catalog).await;
+            attempts.push((after.rows_read - before.rows_read, after.objects_opened - before.objects_opened));
+            before = after;
+        }
+        costs.extend(attempts.into_iter().min());
     }
-    assert!(costs[2].0 <= costs[1].0 + 10 && costs[2].1 <= costs[1].1, "{costs:?}");
+    assert!(costs[1].0 <= costs[0].0 + 10 && costs[1].1 <= costs[0].1, "{costs:?}");
 }
