@@ -173,7 +173,8 @@ async fn feed(
 ///
 /// The browser asks for a user name, which can be anything, and for a password, which is the API key.
 #[utoipa::path(get, path = "/feeds/mine/page", operation_id = "my_page", tag = "Constituents", params(PageOptions), responses(
-    (status = 200, description = "A page without scripts.", content_type = "text/html", body = String)
+    (status = 200, description = "A page without scripts.", content_type = "text/html", body = String),
+    (status = "default", description = "Why it was refused, as text for a browser.", content_type = "text/plain", body = String)
 ))]
 async fn page(
     State(concerns): State<Arc<Concerns>>,
@@ -199,7 +200,8 @@ async fn page(
 
 /// The style sheet of that page.
 #[utoipa::path(get, path = "/feeds/mine/page.css", operation_id = "my_page_style", tag = "Constituents", responses(
-    (status = 200, description = "The same for everybody.", content_type = "text/css", body = String)
+    (status = 200, description = "The same for everybody.", content_type = "text/css", body = String),
+    (status = "default", description = "Why it was refused, as text for a browser.", content_type = "text/plain", body = String)
 ))]
 async fn style() -> Response {
     ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/page.css")).into_response()
