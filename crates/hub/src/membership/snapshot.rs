@@ -36,7 +36,7 @@ pub struct Snapshot {
     pub stopped: Option<Order>,
     /// Officers' statements that other hubs may still need.
     pub suspensions: Vec<SignedSuspension>,
-    /// Hubs that any version has named for a partner. What they imported stays an import.
+    /// Hubs that any version has named for a partner. Their imports are still shown as imports.
     pub(crate) importers: BTreeSet<HubId>,
     /// While rosters conflict: the hubs that one of them removes.
     pub(crate) taken_out: Option<Vec<HubId>>,
@@ -140,7 +140,7 @@ fn importers(chain: &RosterChain) -> BTreeSet<HubId> {
     partners.flat_map(|partners| Vec::from_iter(partners.all().iter().map(|partner| partner.hub))).collect()
 }
 
-/// `None` if this hub is no member, or has no key for the time at which the document was encrypted.
+/// `None` if this hub is not a member, or has no key for the time at which the document was encrypted.
 fn open(
     me: &HubId,
     keys: &EncryptionKeys,

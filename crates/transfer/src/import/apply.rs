@@ -43,7 +43,7 @@ impl Importer<'_> {
         }
         let is_needed = sender.numbering.admit(number, file.time.0);
         if is_needed && self.entry.is_replaced && !file.objects.is_empty() {
-            // What has changed may have a stricter marking now, so the copy here must not go on standing for it.
+            // What has changed may have a stricter marking now, so the outdated copy must not be served.
             let changed = file.objects.drain(..).map(|object| object.share);
             file.withdrawals.extend(changed.map(|share| Withdrawal::new(share.uuid, share.version, Class::Error)));
             sender.left_out_from = Some(sender.left_out_from.map_or(number, |first| first.min(number)));
