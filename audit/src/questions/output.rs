@@ -118,23 +118,10 @@ fn for_people(value: &Value) -> String {
 
 /// Text from a hub must stay text in a spreadsheet, which runs a cell that begins like a formula.
 fn csv_field(value: &Value) -> String {
-    let text = match value {
-        Value::Null => return String::new(),
-        Value::String(text) => text,
-        other => return other.to_string(),
-    };
-    let mut field = String::with_capacity(text.len());
-    // Where a semicolon is the separator, as in most of Europe, a cell also begins behind each one.
-    for part in text.split_inclusive(';') {
-        if part.trim_start_matches(|c: char| c.is_whitespace() || c == '"').starts_with(['=', '+', '-', '@']) {
-            field.push('\'');
-        }
-        field.push_str(part);
-    }
-    if field.contains([',', ';', '"', '\r', '\n', '\t']) {
-        format!("\"{}\"", field.replace('"', "\"\""))
-    } else {
-        field
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => cresset_protocol::csv::quote(text),
+        other => other.to_string(),
     }
 }
 
@@ -146,8 +133,8 @@ mod tests {
     fn no_csv_field_is_a_formula() {
         let field = |text: &str| csv_field(&text.into());
         assert_eq!(field("TLP:AMBER+STRICT"), "TLP:AMBER+STRICT");
-        assert_eq!(field("=1+1"), "'=1+1");
-        assert_eq!(field(" @SUM(A1)"), "' @SUM(A1)");
+        assert_eq!(field("=1+1"), "\"'=1+1\"");
+        assert_eq!(field(" @SUM(A1)"), "\"' @SUM(A1)\"");
         assert_eq!(field("case 7;-2+3"), "\"case 7;'-2+3\"");
         assert_eq!(field("\"a\", b"), "\"\"\"a\"\", b\"");
     }

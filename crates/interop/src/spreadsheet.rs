@@ -1,13 +1,6 @@
 //! Cells of CSV: safe to open in a spreadsheet, and with lists in them.
 
-/// A text as a cell (RFC 4180). No cell begins as a formula, which spreadsheets would run.
-pub fn quote(text: &str) -> String {
-    let guard = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
-    if guard.is_empty() && !text.contains(['"', ',', '\n', '\r']) {
-        return text.to_owned();
-    }
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
-}
+pub use cresset_protocol::csv::quote;
 
 /// A heading without case, spaces and punctuation: `E-Mail` and `e_mail` are `email`.
 pub fn heading_key(heading: &str) -> String {

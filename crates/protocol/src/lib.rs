@@ -13,6 +13,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod codec;
+pub mod csv;
 pub mod diagnostic;
 pub mod domain;
 pub mod envelope;
