@@ -53,7 +53,8 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
             .map(|it| ("matching", format!("answers up to {} values a day for each hub", it.per_day))),
     );
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
-    let mut warnings = sources(&config, &mut settings);
+    let mut warnings = subject_claims(&config);
+    warnings.extend(sources(&config, &mut settings));
     warnings.extend(transfers(&config, &mut settings)?);
     let checked = Checked { config: path.display().to_string(), settings, warnings };
     output.print(&checked, |checked| {
@@ -93,6 +94,19 @@ fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String
         ("policy.telemetry_sources", or_none(&config.hub.policy.telemetry_sources)),
         ("policy.notification_sources", or_none(&config.hub.policy.notification_sources)),
     ]
+}
+
+/// Warns of identity providers whose users may be able to choose the claim that selects their account.
+fn subject_claims(config: &Config) -> Vec<String> {
+    let api = config.national.oidc.iter().map(|oidc| ("national", &oidc.claim));
+    let console = config.console.oidc.iter().map(|oidc| ("console", &oidc.claim));
+    let warning = |(section, claim): (&str, &String)| {
+        format!(
+            "[{section}.oidc] selects accounts by `{claim}`. A user who can change it at the provider can take over an \
+             account, and a token without `email_verified` is accepted. Prefer claim = \"sub\""
+        )
+    };
+    api.chain(console).filter(|(_, claim)| *claim != "sub").map(warning).collect()
 }
 
 /// Adds the servers that the hub pulls from to `settings`, and says which of them it cannot use. Nothing is sent.

@@ -104,6 +104,18 @@ fn the_configuration_check_lists_sources_and_warns_of_unusable_ones() {
 }
 
 #[test]
+fn the_configuration_check_warns_of_a_claim_that_users_can_choose() {
+    let hub = Hub::new();
+    let base = fs::read_to_string(hub.path("cresset.toml")).unwrap();
+    let section =
+        "[national.oidc]\nissuer = 'https://a.example'\naudience = 'hub'\nkeys_url = 'https://a.example/keys'";
+    for (claim, warns) in [("email", true), ("sub", false)] {
+        fs::write(hub.path("cresset.toml"), format!("{base}\n{section}\nclaim = '{claim}'\n")).unwrap();
+        assert_eq!(hub.run(&["config", "check"], 0).0.contains("email_verified"), warns, "{claim}");
+    }
+}
+
+#[test]
 fn the_configuration_is_checked_to_the_key() {
     let hub = Hub::new();
     assert!(hub.run(&["config", "check"], 0).0.contains("files in"));

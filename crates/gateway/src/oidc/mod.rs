@@ -22,6 +22,9 @@ use crate::outbound::{Egress, OutboundError, Remote};
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 /// Tolerated clock skew.
 const LEEWAY_S: u64 = 30;
+/// Claims that users enter themselves, each with the claim that says whether the provider checked it (OpenID Connect Core
+/// 1.0 section 5.1). Some providers never send the second, so its absence refuses nothing.
+const VERIFIED_FLAGS: [(&str, &str); 2] = [("email", "email_verified"), ("phone_number", "phone_number_verified")];
 
 /// Verifies tokens of one issuer for one audience.
 pub struct TokenVerifier {
@@ -68,7 +71,18 @@ impl TokenVerifier {
     }
 
     fn subject_in(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
-        claims.get(&self.settings.claim).and_then(Value::as_str).map(str::to_owned).ok_or(TokenError::NoSubject)
+        let claim = self.settings.claim.as_str();
+        let subject = claims.get(claim).and_then(Value::as_str).ok_or(TokenError::NoSubject)?;
+        // The provider assigns `sub`. Another claim, such as `preferred_username`, can be a copy of what the user entered.
+        let is_copy_of = |name: &str| {
+            claim != "sub"
+                && claims.get(name).and_then(Value::as_str).is_some_and(|it| it.eq_ignore_ascii_case(subject))
+        };
+        let is_unverified = |flag: &str| claims.get(flag).is_some_and(|value| !is_true(value));
+        match VERIFIED_FLAGS.into_iter().find(|(name, flag)| is_copy_of(name) && is_unverified(flag)) {
+            Some((_, flag)) => Err(TokenError::Unverified(flag)),
+            None => Ok(subject.to_owned()),
+        }
     }
 
     async fn claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
@@ -90,6 +104,14 @@ impl TokenVerifier {
         rules.set_audience(&[&self.settings.audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
         Ok(decode::<Map<String, Value>>(token, &key.key, &rules)?.claims)
+    }
+}
+
+/// Some providers write a Boolean claim as text or as a number.
+fn is_true(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.eq_ignore_ascii_case("true") || text == "1",
+        other => other.as_bool() == Some(true) || other.as_u64() == Some(1),
     }
 }
 
@@ -153,6 +175,10 @@ pub(crate) enum TokenError {
     Audience,
     #[error("it has no text in the configured `claim`")]
     NoSubject,
+    #[error(
+        "its `{0}` claim is not true: the identity provider has not verified that the subject belongs to this user"
+    )]
+    Unverified(&'static str),
     #[error("no enabled account has its subject: see `cresset account add --subject`")]
     NoAccount,
 }

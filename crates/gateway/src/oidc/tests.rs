@@ -65,6 +65,37 @@ async fn invalid_claims_are_rejected_with_their_reason() {
 }
 
 #[tokio::test]
+async fn an_unverified_address_identifies_nobody() {
+    const ADDRESS: &str = "duty@cert.example";
+    let provider = Provider::new(Algorithm::ES256);
+    let (tokens, _folder) = hub(&[&provider.published]);
+    let mut tokens = tokens.unwrap();
+    let token = |verified: Option<Value>| {
+        let mut claims = with("email", json!(ADDRESS));
+        claims["preferred_username"] = json!(ADDRESS);
+        claims["nonce"] = json!("n");
+        if let Some(verified) = verified {
+            claims["email_verified"] = verified;
+        }
+        provider.token(&header(Algorithm::ES256, "current"), &claims)
+    };
+    assert_eq!(tokens.subject(&token(Some(json!(false)))).await.as_deref(), Ok(SUBJECT));
+    for claim in ["email", "preferred_username"] {
+        tokens.settings.claim = claim.into();
+        for flag in [json!(false), json!("false"), json!("False"), json!(0), json!(null)] {
+            let token = token(Some(flag));
+            assert_eq!(tokens.subject(&token).await, Err(TokenError::Unverified("email_verified")));
+            assert!(tokens.signed_in_subject(&token, "n").await.unwrap_err().contains("`email_verified`"));
+        }
+        for flag in [Some(json!(true)), Some(json!("true")), None] {
+            let token = token(flag);
+            assert_eq!(tokens.subject(&token).await.as_deref(), Ok(ADDRESS));
+            assert_eq!(tokens.signed_in_subject(&token, "n").await.as_deref(), Ok(ADDRESS));
+        }
+    }
+}
+
+#[tokio::test]
 async fn forged_signatures_are_rejected() {
     let (provider, stranger) = (Provider::new(Algorithm::ES256), Provider::new(Algorithm::ES256));
     let (tokens, _folder) = hub(&[&provider.published]);
