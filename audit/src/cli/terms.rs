@@ -32,7 +32,7 @@ pub(super) struct Audit {
     bundles: Vec<PathBuf>,
     #[command(flatten)]
     pub(super) terms: Terms,
-    /// Start of the audited period: 2026, 2026-03, 2026-03-31 (UTC), RFC 3339 or Unix time. Earlier private records may be missing.
+    /// Start of the audited period: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC. Earlier private records may be missing.
     #[arg(long, value_name = "TIME", value_parser = period::start)]
     since: Option<UnixSeconds>,
     /// Accept bundles that were exported with `--hub HUB`, and so have only the records that concern this hub.

@@ -1,42 +1,95 @@
-//! The ends of a period on the command line. `--since 2026-03 --until 2026-03` is all of March, in UTC.
+//! The one reader of `--since` and `--until`. `--since 2026-03 --until 2026-03` is all of March, in UTC.
 
 use cresset_protocol::ids::UnixSeconds;
-use jiff::civil::Date;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp};
+use jiff::{Span, SpanRelativeTo, Timestamp};
 
-/// The first second of a year, month or day; or a moment in RFC 3339 or Unix time.
+/// The accepted forms, for error messages.
+pub const FORMS: &str = "a duration (24h, 7d), a year, month or day (2026, 2026-03, 2026-03-31), a time (2026-03-31T12:00:00Z) or Unix time";
+
+const UNIT_SECONDS: [(char, u32); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
+
+/// A year, a month, a day or a single second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Period {
+    /// Its first second.
+    pub start: UnixSeconds,
+    /// Its last second.
+    pub end: UnixSeconds,
+}
+
+impl Period {
+    /// Reads one of the [`FORMS`]. A duration counts back from `now`, and a time before 1970 counts as the start of 1970.
+    pub fn parse(text: &str, now: UnixSeconds) -> Option<Self> {
+        let text = text.trim();
+        if text.len() == "2026".len() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Self::calendar(&format!("{text}-01-01"), Span::new().years(1));
+        }
+        let month = || Self::calendar(&format!("{text}-01"), Span::new().months(1));
+        let second = || {
+            let ago = || Some(UnixSeconds(now.0.saturating_sub(duration(text)?)));
+            time(text).or_else(ago).map(|second| Self { start: second, end: second })
+        };
+        Self::calendar(text, Span::new().days(1)).or_else(month).or_else(second)
+    }
+
+    fn calendar(first_day: &str, length: Span) -> Option<Self> {
+        // The parser of dates would ignore a time of day.
+        let first: Date = first_day.parse().ok().filter(|_| first_day.len() <= "2026-03-31".len())?;
+        let midnight = |day: Date| {
+            let seconds = day.duration_since(Date::constant(1970, 1, 1)).as_secs();
+            u64::try_from(seconds).unwrap_or(0)
+        };
+        // The calendar has no day after 9999-12-31, which people write for "no end".
+        let next = first.checked_add(length).map_or(midnight(Date::MAX) + 86_400, midnight);
+        Some(Self { start: UnixSeconds(midnight(first)), end: UnixSeconds(next.saturating_sub(1)) })
+    }
+}
+
+/// The first second of a period on the command line.
 ///
 /// # Errors
 /// A message that lists the accepted forms.
 pub fn start(text: &str) -> Result<UnixSeconds, String> {
-    parse(text).map(|(first, _)| first)
+    argument(text).map(|period| period.start)
 }
 
-/// The last second of a year, month or day; or a moment in RFC 3339 or Unix time.
+/// The last second of a period on the command line.
 ///
 /// # Errors
 /// A message that lists the accepted forms.
 pub fn end(text: &str) -> Result<UnixSeconds, String> {
-    parse(text).map(|(_, last)| last)
+    argument(text).map(|period| period.end)
 }
 
-fn parse(text: &str) -> Result<(UnixSeconds, UnixSeconds), String> {
-    let calendar = |rest: &str, length: Span| {
-        let first: Date = format!("{text}{rest}").parse().ok()?;
-        let midnight = |day: Date| Some(day.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second());
-        Some((midnight(first)?, midnight(first.checked_add(length).ok()?)? - 1))
-    };
-    let range = match (text.len(), text.parse::<u64>()) {
-        (4, Ok(_)) => calendar("-01-01", Span::new().years(1)),
-        (_, Ok(seconds)) => return Ok((UnixSeconds(seconds), UnixSeconds(seconds))),
-        (7, _) => calendar("-01", Span::new().months(1)),
-        (10, _) => calendar("", Span::new().days(1)),
-        _ => text.parse::<Timestamp>().ok().map(|time| (time.as_second(), time.as_second())),
-    };
-    let (first, last) = range.ok_or("write a time as 2026, 2026-03, 2026-03-31, 2026-03-31T12:00:00Z or Unix time")?;
-    let seconds = |time| u64::try_from(time).map(UnixSeconds).map_err(|_| format!("`{text}` is before 1970"));
-    Ok((seconds(first)?, seconds(last)?))
+fn argument(text: &str) -> Result<Period, String> {
+    Period::parse(text, unix(Timestamp::now())).ok_or_else(|| format!("expected {FORMS}"))
+}
+
+/// Unix time, or ISO 8601, which is in UTC unless it has an offset.
+fn time(text: &str) -> Option<UnixSeconds> {
+    let utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    seconds(text, 1).map(UnixSeconds).or_else(|| text.parse().ok().or_else(utc).map(unix))
+}
+
+/// The seconds of `1.5d`, `1h 30m`, `2 weeks` or `P7D`.
+fn duration(text: &str) -> Option<u64> {
+    let lower = text.to_ascii_lowercase();
+    let simple = UNIT_SECONDS.iter().find_map(|(unit, length)| seconds(lower.strip_suffix(*unit)?, *length));
+    simple.or_else(|| {
+        let span = text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        Some(span.as_secs().unsigned_abs())
+    })
+}
+
+fn seconds(count: &str, unit_seconds: u32) -> Option<u64> {
+    let count = count.parse::<f64>().ok().filter(|count| count.is_finite() && *count >= 0.0)?;
+    Some((count * f64::from(unit_seconds)) as u64)
+}
+
+fn unix(time: Timestamp) -> UnixSeconds {
+    UnixSeconds(u64::try_from(time.as_second()).unwrap_or(0))
 }
 
 #[cfg(test)]
@@ -46,12 +99,25 @@ mod tests {
     #[test]
     fn a_year_month_or_day_is_taken_whole() {
         let moment = |text| start(text).unwrap();
-        assert_eq!(parse("2028-02"), Ok((moment("2028-02-01T00:00:00Z"), moment("2028-02-29T23:59:59Z"))));
+        assert_eq!(start("2028-02"), Ok(moment("2028-02-01T00:00:00Z")));
+        assert_eq!(end("2028-02"), Ok(moment("2028-02-29T23:59:59Z")));
         assert_eq!(end("2026"), Ok(moment("2026-12-31T23:59:59Z")));
         assert_eq!(end("2026-03-31"), Ok(moment("2026-04-01T01:59:59+02:00")));
         assert_eq!(end("1790000000"), Ok(UnixSeconds(1_790_000_000)));
-        for wrong in ["", "March", "2026-13", "2026-02-30", "2026-03-31T12:00", "1969-12-31", "9999"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+        for wrong in ["", "March", "yesterday", "2026-13", "2026-02-30", "inf", "-5", "d"] {
+            assert!(start(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn every_form_of_a_time_is_read() {
+        let midnight = UnixSeconds(1_789_948_800);
+        let read = |text| Period::parse(text, UnixSeconds(midnight.0 + 7 * 86_400)).map(|period| period.start);
+        let times = ["2026-09-21", "20260921", "2026-09-21 00:00", "2026-09-21T02:00:00+02:00", "1789948800.5"];
+        for text in times.into_iter().chain(["7d", " 7D ", "1w", "168h", "7.0d", "6d 24h", "7 days ago", "P7D"]) {
+            assert_eq!(read(text), Some(midnight), "{text}");
+        }
+        assert_eq!(end("9999-12-31"), Ok(UnixSeconds(253_402_300_799)));
+        assert_eq!(read("1900-01-01"), Some(UnixSeconds(0)));
     }
 }

@@ -22,7 +22,7 @@ pub struct ConcernsArguments {
     /// List the objects that concern this account instead, newest first. Give its id or name.
     #[arg(long, value_name = "ID")]
     account: Option<String>,
-    /// Only objects that were stored since this day (2026-12-01) or time, in UTC.
+    /// Only objects that were stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "DATE", conflicts_with = "object", value_parser = cresset_cli::period::start)]
     since: Option<UnixSeconds>,
     /// Continue an earlier list of objects.

@@ -24,7 +24,7 @@ pub struct ExportArguments {
     /// Export the private records of this earlier generation of the hub's log instead of the current one.
     #[arg(long, value_name = "NUMBER")]
     pub(crate) generation: Option<u32>,
-    /// Leave out private records before this time: 2026, 2026-03, 2026-03-31 (UTC), RFC 3339 or Unix time.
+    /// Leave out private records before this time: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "TIME", value_parser = period::start)]
     pub(crate) since: Option<UnixSeconds>,
     /// Leave out private records after this time. A year, month or day counts in full.

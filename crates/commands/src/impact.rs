@@ -3,10 +3,9 @@
 use clap::Args;
 use cresset_api::client::{Client, Query};
 use cresset_api::impact::ImpactAnswer;
+use cresset_cli::period;
 use cresset_hub::text::time;
-use jiff::Timestamp;
-use jiff::civil::Date;
-use jiff::tz::TimeZone;
+use cresset_protocol::ids::UnixSeconds;
 
 use crate::{CommandError, Outcome, Output, Table};
 
@@ -17,9 +16,9 @@ const RELEASES_SHOWN: usize = 20;
 pub struct ImpactArguments {
     /// Country, domain or hub id.
     pub(crate) hub: String,
-    /// Start date (2026-12-01) or time (2026-12-01T08:00:00Z), in UTC.
-    #[arg(long, value_name = "DATE", value_parser = moment)]
-    pub(crate) since: Option<u64>,
+    /// Only releases since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    #[arg(long, value_name = "DATE", value_parser = period::start)]
+    pub(crate) since: Option<UnixSeconds>,
 }
 
 pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
@@ -28,16 +27,8 @@ pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outc
 
 /// What a hub was given since a moment.
 pub fn ask(client: &Client, arguments: &ImpactArguments) -> Result<ImpactAnswer, CommandError> {
-    let query = Query::default().with("hub", Some(&arguments.hub)).with("since", arguments.since);
+    let query = Query::default().with("hub", Some(&arguments.hub)).with("since", arguments.since.map(|time| time.0));
     Ok(client.get_with("/v1/impact", query)?)
-}
-
-/// POSIX seconds of a day's beginning in UTC, or of a moment.
-pub(crate) fn moment(text: &str) -> Result<u64, String> {
-    let day = || text.parse::<Date>().and_then(|day| day.to_zoned(TimeZone::UTC)).map(|zoned| zoned.timestamp());
-    let moment = text.parse::<Timestamp>().or_else(|_| day());
-    let seconds = moment.ok().and_then(|moment| u64::try_from(moment.as_second()).ok());
-    seconds.ok_or_else(|| "a day (2026-12-01) or a moment (2026-12-01T08:00:00Z) since 1970".to_owned())
 }
 
 fn text(answer: &ImpactAnswer) -> String {
@@ -79,16 +70,4 @@ pub(super) fn gaps(answer: &ImpactAnswer) -> String {
         text.push_str(&format!("NOT COMPLETE: {} records are not here, each of which may have released more; `cresset recover` brings them back.\n", answer.unreadable));
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_day_begins_at_midnight_utc_and_nonsense_is_refused() {
-        assert_eq!(moment("2026-09-21"), Ok(1_789_948_800));
-        assert_eq!(moment("2026-09-21T14:13:20Z"), Ok(1_790_000_000));
-        assert!(["yesterday", "1969-12-31", "2026-13-01", ""].iter().all(|text| moment(text).is_err()));
-    }
 }

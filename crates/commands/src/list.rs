@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use clap::Args;
 use cresset_api::client::{Client, Query};
 use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
+use cresset_cli::period;
 use cresset_hub::text::{clean, time};
-use jiff::{Span, SpanRelativeTo, Timestamp};
+use jiff::Timestamp;
 
-use crate::impact::moment;
 use crate::{CommandError, ExitCode, Outcome, Output};
 
 /// How long one request of `--follow` waits for a change. A hub that stops lets it finish.
@@ -16,7 +16,7 @@ const FOLLOW_WAIT_S: u64 = 2;
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
-    /// Only objects stored since then: a duration (24h, 7d), a day (2026-12-01) or a time (2026-12-01T08:00:00Z).
+    /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "WHEN", value_parser = since)]
     since: Option<u64>,
     /// Only objects from this hub: a country code, a hub's domain, `self`, or `others`.
@@ -98,15 +98,8 @@ impl ListArguments {
     }
 }
 
-/// POSIX seconds of a time, or of a duration before now.
 fn since(text: &str) -> Result<u64, String> {
-    let ago = || {
-        let duration = text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-        let now = u64::try_from(Timestamp::now().as_second()).ok()?;
-        Some(now.saturating_sub(duration.as_secs().unsigned_abs()))
-    };
-    let expected = "expected a duration (24h, 7d), a day (2026-12-01) or a time (2026-12-01T08:00:00Z)";
-    moment(text).ok().or_else(ago).ok_or_else(|| expected.to_owned())
+    period::start(text).map(|time| time.0)
 }
 
 fn tlps(text: &str) -> Result<String, String> {

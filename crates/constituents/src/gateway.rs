@@ -10,14 +10,13 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, WWW_AUTHENTICATE};
 use axum::response::{Html, IntoResponse, Response};
+use cresset_cli::period::{self, Period};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, ErrorFormat, Gateway, GatewayContext, HttpError, read_as};
 use cresset_hub::access::Reader;
-use cresset_hub::duration;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use futures::future::BoxFuture;
-use jiff::Timestamp;
 use serde::Deserialize;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -148,7 +147,9 @@ async fn feed(
     options: Result<Query<FeedOptions>, QueryRejection>,
 ) -> Result<Response, HttpError> {
     let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let since = options.since.as_deref().map_or(Ok(0), |text| moment(text, concerns.hub.now().0))?;
+    let since = options.since.as_deref().map_or(Some(0), |text| Some(Period::parse(text, concerns.hub.now())?.start.0));
+    let since =
+        since.ok_or_else(|| HttpError::bad_request(format!("`since` is invalid: expected {}.", period::FORMS)))?;
     let selection = Selection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
     let (started, access, account) = (Instant::now(), concerns.access.clone(), caller.clone());
     let read = move |reader: &Reader<'_>| Ok(concerns.oldest(reader, &account, &selection)?);
@@ -220,12 +221,4 @@ impl Page {
 
 fn strictest(found: &Items) -> Tlp {
     found.items.iter().map(|item| item.object.label()).max().unwrap_or(Tlp::Clear)
-}
-
-fn moment(text: &str, now: u64) -> Result<u64, HttpError> {
-    let exact = || text.parse::<Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse()).ok();
-    let seconds = text.parse().ok().or_else(|| u64::try_from(exact()?.as_second()).ok());
-    seconds.or_else(|| Some(now.saturating_sub(duration::seconds(text).ok()?))).ok_or_else(|| {
-        HttpError::bad_request("`since` is invalid: write it like 2026-12-01, 2026-12-01T08:00:00Z or 7d.")
-    })
 }

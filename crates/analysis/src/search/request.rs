@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use cresset_cli::period::{self, Period};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Direction, Query, Term, Timeline};
 use cresset_interop::alert::SECTORS;
+use cresset_interop::short_name;
 use cresset_interop::topic::{Topic, TopicKind};
-use cresset_interop::{short_name, typed_time};
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -22,8 +23,6 @@ use crate::lookup::value_terms;
 pub const PAGE_HITS: usize = 50;
 /// Hits of one answer, which is also the size of an export and the most that are sorted by title.
 pub const HITS_MAX: usize = 10_000;
-
-const DAY_S: u64 = 86_400;
 
 /// A search for objects. All its conditions must hold; without any it lists every object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -43,9 +42,9 @@ pub struct SearchRequest {
     pub formats: Vec<String>,
     /// Labels such as `amber`, of which one is the strictest that is shown of the object.
     pub tlp: Vec<String>,
-    /// Stored at or after this: a duration before now (`24h`, `7d`), a day, a time in ISO 8601, or POSIX seconds.
+    /// Stored at or after this: a duration before now (`24h`, `7d`), a year, month or day, a time in ISO 8601, or POSIX seconds.
     pub since: Option<String>,
-    /// Stored at or before this. A day counts to its end, in UTC.
+    /// Stored at or before this. A year, month or day counts in full, in UTC.
     pub until: Option<String>,
     /// The order of the hits.
     pub sort: Sort,
@@ -101,14 +100,9 @@ impl SearchRequest {
         terms.extend(each("topics", &self.topics, |text| topic(text).map(|topic| vec![Term::Topic(topic)]))?);
         terms.extend(Some(each("sectors", &self.sectors, sector)?).filter(|sectors| !sectors.is_empty()));
         let origins = each("countries", &self.countries, |country| hubs_in(context, country))?.concat();
-        let now = context.hub.now().0;
-        let since = self.since.as_deref().map_or(Ok(0), |text| time("since", text, now))?;
-        let end_of_day =
-            |text: &str| if text.trim().len() == "2026-12-01".len() && text.contains('-') { DAY_S - 1 } else { 0 };
-        let until = match self.until.as_deref() {
-            Some(text) => time("until", text, now)?.saturating_add(end_of_day(text)),
-            None => u64::MAX,
-        };
+        let now = context.hub.now();
+        let since = read_period("since", self.since.as_deref(), now)?.map_or(0, |period| period.start.0);
+        let until = read_period("until", self.until.as_deref(), now)?.map_or(u64::MAX, |period| period.end.0);
         if until < since {
             return Err(QueryError::new("until", "it is before `since`; swap them"));
         }
@@ -182,7 +176,7 @@ fn tlp(name: &str) -> Result<Tlp, String> {
     found.ok_or_else(|| "clear, green, amber, amber+strict or red".to_owned())
 }
 
-fn time(field: &'static str, text: &str, now: u64) -> Result<u64, QueryError> {
-    let expected = "a duration (24h, 7d), a day (2026-12-01) or a time (2026-12-01T08:00:00Z)";
-    typed_time(text, now).ok_or_else(|| QueryError::expected(field, text, expected))
+fn read_period(field: &'static str, text: Option<&str>, now: UnixSeconds) -> Result<Option<Period>, QueryError> {
+    text.map(|text| Period::parse(text, now).ok_or_else(|| QueryError::expected(field, text, period::FORMS)))
+        .transpose()
 }

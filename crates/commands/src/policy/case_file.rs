@@ -9,7 +9,6 @@ use cresset_policy::source::{self, SourceError};
 use serde_json::{Map, Value};
 
 use crate::error::{CASE_FILE_BYTES_MAX, CaseFault, CaseFileError};
-use crate::impact::moment;
 
 /// What a file may begin with: each case adds to it.
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
@@ -65,7 +64,9 @@ fn json(value: toml::Value) -> Value {
         toml::Value::Integer(number) => number.into(),
         toml::Value::Float(number) => number.into(),
         toml::Value::Boolean(flag) => flag.into(),
-        toml::Value::Datetime(time) => moment(&time.to_string()).map_or_else(|_| time.to_string().into(), Value::from),
+        toml::Value::Datetime(time) => {
+            cresset_cli::period::start(&time.to_string()).map_or_else(|_| time.to_string().into(), |time| time.0.into())
+        }
         toml::Value::Array(members) => members.into_iter().map(json).collect(),
         toml::Value::Table(table) => Value::Object(table.into_iter().map(|(key, value)| (key, json(value))).collect()),
     }

@@ -35,10 +35,10 @@ pub(super) struct Conditions {
     /// Only objects whose strictest label is one of these, such as `green,amber`.
     #[arg(long, value_delimiter = ',')]
     tlp: Vec<String>,
-    /// Only objects stored since then: a duration (24h, 7d), a day (2026-12-01) or a time (2026-12-01T08:00:00Z).
+    /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "WHEN")]
     since: Option<String>,
-    /// Only objects stored until then. A day counts to its end.
+    /// Only objects stored until then. A year, month or day counts in full.
     #[arg(long, value_name = "WHEN")]
     until: Option<String>,
     /// The order of the objects: `newest`, `oldest` or `title` [default: newest].

@@ -27,8 +27,8 @@ const DIRECTION: [(&str, &[&str]); 40] = [
     ("crates/lake", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/siem", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/alerts", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/analysis", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/constituents", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "analysis"]),
+    ("crates/analysis", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/constituents", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "analysis"]),
     ("crates/report", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"]),
     ("crates/federation", &["protocol", "crypto"]),
     (
