@@ -1,6 +1,16 @@
 //! Cells of CSV: safe to open in a spreadsheet, and with lists in them.
 
 pub use cresset_protocol::csv::quote;
+use unicode_normalization::UnicodeNormalization;
+
+use crate::observable::is_invisible;
+
+/// A name without the differences that a reader cannot see: kinds and runs of spaces, invisible characters, and Unicode
+/// composition (NFKC).
+pub fn name_key(name: &str) -> String {
+    let composed: String = name.chars().filter(|c| !is_invisible(*c)).nfkc().collect();
+    composed.split_whitespace().collect::<Vec<_>>().join(" ")
+}
 
 /// A heading without case, spaces and punctuation: `E-Mail` and `e_mail` are `email`.
 pub fn heading_key(heading: &str) -> String {

@@ -1,5 +1,7 @@
 //! Reads the rows of a table whose headings the caller knows.
 
+use cresset_protocol::csv::unguard;
+
 use super::record::Separator;
 use super::workbook;
 use crate::extract::windows_1252;
@@ -54,13 +56,13 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
         }
         let record = Separator::Character(separator).record(rest, line, width)?;
         done += record.lines;
-        let mut cells: Vec<String> = record.cells.into_iter().map(without_guard).collect();
-        while cells.pop_if(|cell| cell.is_empty()).is_some() {}
+        let mut cells: Vec<String> = record.cells.iter().map(|cell| unguard(cell)).collect();
+        while cells.len() > width && cells.pop_if(|cell| cell.is_empty()).is_some() {}
         if cells.len() > width {
             let cause = format!("line {line} has {} cells, and the header {width}", cells.len());
             return Err(IntakeError::new(cause, "put quotation marks around a cell that holds a list"));
         }
-        if !cells.is_empty() {
+        if cells.iter().any(|cell| !cell.is_empty()) {
             rows.push(Row { line, cells });
         }
     }
@@ -103,12 +105,4 @@ fn find_header<'t>(
         most = most.max(1);
     }
     best
-}
-
-/// Undoes what keeps a spreadsheet from running a cell as a formula.
-fn without_guard(cell: String) -> String {
-    match cell.strip_prefix('\'') {
-        Some(rest) if rest.starts_with(['=', '+', '-', '@']) => rest.to_owned(),
-        _ => cell,
-    }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use cresset_hub::access::AccountId;
 use cresset_interop::Row;
 use cresset_interop::assets::{Asset, Assets};
-use cresset_interop::spreadsheet::list_items;
+use cresset_interop::spreadsheet::{list_items, name_key};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
 
@@ -69,8 +69,8 @@ impl<'a> Plan<'a> {
 
     fn remember(&mut self, account: &Account) {
         let Organisation { uuid, name, .. } = &account.organisation;
-        self.organisations.entry(name.trim().to_owned()).or_default().insert(*uuid);
-        self.names.entry((*uuid, account.name.trim().to_owned())).or_default().insert(account.id);
+        self.organisations.entry(name_key(name)).or_default().insert(*uuid);
+        self.names.entry((*uuid, name_key(&account.name))).or_default().insert(account.id);
     }
 
     /// A further row of an account adds assets, and must not contradict the first.
@@ -118,7 +118,7 @@ impl<'a> Plan<'a> {
         let Some((name, organisation)) = name.or(organisation).zip(organisation.or(name)) else {
             return Err(of_row("the row has neither an organisation nor a name".to_owned()));
         };
-        let uuid = match (filled(Column::OrganisationUuid), self.organisations.get(organisation.text)) {
+        let uuid = match (filled(Column::OrganisationUuid), self.organisations.get(&name_key(organisation.text))) {
             (Some(cell), _) => organisation_uuid(cell.text).map_err(|error| cell.fault(error))?,
             (None, Some(known)) if known.len() > 1 => {
                 return Err(organisation.fault("several organisations have this name: give its `organisation_uuid`"));
@@ -129,8 +129,8 @@ impl<'a> Plan<'a> {
             }
         };
         // An earlier row may have renamed one.
-        let named = self.names.get(&(uuid, name.text.to_owned())).into_iter().flatten().filter_map(stored);
-        let mut named = named.filter(|account| account.name.trim() == name.text);
+        let named = self.names.get(&(uuid, name_key(name.text))).into_iter().flatten().filter_map(stored);
+        let mut named = named.filter(|account| name_key(&account.name) == name_key(name.text));
         match (named.next(), named.next()) {
             (Some(account), None) => Ok(account),
             (Some(_), Some(_)) => Err(name.fault("several accounts of the organisation have this name: give the `id`")),
@@ -152,9 +152,9 @@ impl<'a> Plan<'a> {
         match cell.column {
             Column::Id | Column::Assets(_) => {}
             Column::Name | Column::Organisation | Column::OrganisationUuid | Column::Disabled if stated.is_none() => {}
-            Column::Name if account.name.trim() == text => {}
+            Column::Name if name_key(&account.name) == name_key(text) => {}
             Column::Name => text.clone_into(&mut account.name),
-            Column::Organisation if account.organisation.name.trim() == text => {}
+            Column::Organisation if name_key(&account.organisation.name) == name_key(text) => {}
             Column::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
             Column::Organisation | Column::OrganisationUuid => return Err(moved()),
             Column::Sector => {
