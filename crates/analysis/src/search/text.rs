@@ -38,6 +38,7 @@ impl Condition {
 
 /// The conditions of a text; none if it is blank.
 pub(super) fn read(text: &str) -> Result<Vec<Condition>, QueryError> {
+    let text = &*cresset_interop::observable::join_defanged(text);
     let fault = |at: usize, reason: String| {
         let position = text.char_indices().take_while(|(start, _)| *start < at).count() + 1;
         QueryError { field: "text", position: Some(position), reason }

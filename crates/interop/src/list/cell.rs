@@ -1,8 +1,9 @@
 //! The values that a cell or a line begins with.
 
-use super::entry::{Entry, refang, takes_text};
+use super::entry::{Entry, takes_text};
 use super::hint::Hint;
 use super::range;
+use crate::observable::refanged;
 
 /// Values of one cell or line. With more, it is not understood.
 const VALUES_MAX: usize = 100_000;
@@ -94,7 +95,7 @@ fn next(text: &str, hint: Hint) -> Option<(Vec<Entry>, &str)> {
     if let Some(inside) = after.strip_prefix([',', ';', '|']) {
         let following = piece(inside).0;
         let is_port = after.starts_with('|') && following.parse::<u16>().is_ok();
-        let is_in_url = refang(word).contains("://") && !following.is_empty() && Entry::of(following, hint).is_none();
+        let is_in_url = refanged(word).contains("://") && !following.is_empty() && Entry::of(following, hint).is_none();
         if is_port || is_in_url {
             let end = if is_port { word.len() + 1 + following.len() } else { text.find(' ').unwrap_or(text.len()) };
             let (whole, rest) = text.split_at_checked(end)?;

@@ -2,7 +2,7 @@
 
 use super::hint::{Hint, is_in};
 use crate::misp::server::indicator;
-use crate::observable::{DomainName, plain_value, refanged};
+use crate::observable::{DomainName, plain_value, refanged, unwrapped};
 
 /// Longest value.
 const VALUE_BYTES_MAX: usize = 8 << 10;
@@ -71,7 +71,7 @@ impl Entry {
         if let Some(type_name) = token_type(word, hint) {
             return Some(Self::new(type_name, word.to_owned()));
         }
-        let plain = refang(word);
+        let plain = refanged(word);
         let is_defanged = plain != word;
         let (wildcard, name) = plain.strip_prefix("*.").map_or(("", &*plain), |name| ("*.", name));
         let entry = match DomainName::read(name) {
@@ -94,7 +94,7 @@ impl Entry {
             Hint::Name => ("text", text.to_owned()),
             Hint::Url if text.starts_with('/') => ("uri", text.to_owned()),
             Hint::Type(name) if takes_text(name) => (name, plain_value(name, text)?),
-            Hint::Host if !text.contains(' ') => ("hostname", DomainName::read(&refang(text))?.to_string()),
+            Hint::Host if !text.contains(' ') => ("hostname", DomainName::read(&refanged(text))?.to_string()),
             _ => return None,
         };
         Some(Self::new(type_name, value))
@@ -135,6 +135,8 @@ impl Entry {
         let titled = titled.filter(|(url, title)| hint != Hint::Url && !url.contains('?') && is_title(title));
         let found = indicator(titled.map_or(text, |(url, _)| url))?;
         let type_name = match (found.type_name, hint) {
+            // Only `of_name` judges names.
+            ("filename" | "domain" | "hostname", _) => return None,
             ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
             ("ip-dst", _) if found.value.parse().is_ok_and(is_sink) => return None,
             // Windows writes `https://+/path` for where a server listens.
@@ -224,27 +226,4 @@ fn token_type(word: &str, hint: Hint) -> Option<&'static str> {
         (32, _) if all(|c| (b'a'..=b'p').contains(&c)) => "chrome-extension-id",
         _ => return None,
     })
-}
-
-/// A word without the quotation marks, brackets, emphasis and punctuation around it.
-pub(super) fn unwrapped(word: &str) -> &str {
-    const MARKS: [char; 11] = ['"', '\'', '`', '<', '>', '“', '”', '‘', '’', '«', '»'];
-    let word =
-        if word.ends_with("::") { word } else { word.trim_end_matches([',', ';', ':', '.']) }.trim_matches(MARKS);
-    let pairs = [("**", "**"), ("++", "++"), ("(", ")"), ("[", "]"), ("*", "*")];
-    let inner = pairs.iter().find_map(|(open, close)| word.strip_prefix(open)?.strip_suffix(close));
-    let word = inner.unwrap_or(word).trim_matches(MARKS);
-    word.strip_prefix('\\').filter(|rest| rest.starts_with("http")).unwrap_or(word)
-}
-
-/// Undoes defanging, also in the sloppy forms that only lists have.
-pub(super) fn refang(word: &str) -> String {
-    let mut plain = refanged(word);
-    if plain.contains(['[', ']', '\\']) {
-        for (fanged, clean) in [("[/]", "/"), ("[//]", "//"), ("[s]:", "s:"), ("[.", "."), (".]", "."), ("\\.", ".")] {
-            plain = plain.replace(fanged, clean);
-        }
-        plain = refanged(&plain);
-    }
-    plain
 }

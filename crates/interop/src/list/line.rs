@@ -35,23 +35,8 @@ pub(super) fn without_bullet(line: &str) -> &str {
 
 /// Joins `evil [.] example`, and separates values that Markdown joins with `<br>`.
 pub(super) fn respaced(text: &str) -> Cow<'_, str> {
-    const FORMS: [(&str, &str); 8] = [
-        (" [.] ", "[.]"),
-        ("[.] ", "[.]"),
-        (" [.]", "[.]"),
-        (" [dot] ", "[.]"),
-        (" [at] ", "[@]"),
-        (" [@] ", "[@]"),
-        ("<br>", " "),
-        ("<br/>", " "),
-    ];
-    let mut text = Cow::Borrowed(text);
-    for (form, plain) in FORMS {
-        if text.contains(form) {
-            text = Cow::Owned(text.replace(form, plain));
-        }
-    }
-    text
+    let text = crate::observable::join_defanged(text);
+    if text.contains("<br") { text.replace("<br>", " ").replace("<br/>", " ").into() } else { text }
 }
 
 /// `Key: value`, where the key is a few words.

@@ -4,8 +4,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Net, Ipv4Subnets, Ipv6Subnets};
 
-use super::entry::{Entry, is_sink, refang, unwrapped};
+use super::entry::{Entry, is_sink};
 use super::hint::Hint;
+use crate::observable::{refanged, unwrapped};
 
 /// Longest address, defanged.
 const ADDRESS_BYTES_MAX: usize = 64;
@@ -49,7 +50,7 @@ fn entries(networks: Vec<IpNet>, hint: Hint) -> Vec<Entry> {
 }
 
 fn address(word: &str) -> Option<IpAddr> {
-    let word = refang(Some(unwrapped(word)).filter(|word| word.len() <= ADDRESS_BYTES_MAX)?);
+    let word = refanged(Some(unwrapped(word)).filter(|word| word.len() <= ADDRESS_BYTES_MAX)?);
     word.parse().ok().or_else(|| zero_padded(&word).map(IpAddr::V4)).filter(|address| {
         // `255.255.255.255` is a mask too.
         !is_sink(*address) || *address == Ipv4Addr::BROADCAST

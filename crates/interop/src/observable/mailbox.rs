@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use percent_encoding::percent_decode_str;
+
 use super::name::DomainName;
 use super::refang::visible;
 
@@ -28,6 +30,11 @@ impl Mailbox {
         let local = visible(&local.to_lowercase());
         let is_local = (1..=LOCAL_BYTES_MAX).contains(&local.len());
         if is_local { Some(Self { local, domain: DomainName::read(domain)? }) } else { None }
+    }
+
+    /// Reads an address as it stands in the query of a URL: `a%2Bb%40evil.example`.
+    pub(super) fn read_encoded(text: &str) -> Option<Self> {
+        text.contains("%40").then(|| Self::read(&percent_decode_str(text).decode_utf8().ok()?))?
     }
 
     /// Where it is.

@@ -43,7 +43,8 @@ pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
 pub use plain::plain_value;
 pub(crate) use plain::refanged;
-pub(crate) use refang::is_invisible;
+pub use refang::join_defanged;
+pub(crate) use refang::{is_invisible, unwrapped};
 pub use sought::{KeyRange, Sought};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
@@ -171,11 +172,16 @@ impl Display for Observable {
     }
 }
 
-/// Everything but texts, the most particular forms first.
+/// Everything but texts, also inside quotation marks or brackets, or before a comma.
 fn recognise(text: &str) -> Option<Observable> {
     if text.len() > RECOGNISED_BYTES_MAX {
         return None;
     }
+    recognise_bare(text).or_else(|| recognise_bare(refang::inner(text)?))
+}
+
+/// Tries the most particular forms first.
+fn recognise_bare(text: &str) -> Option<Observable> {
     let text = refang::refang(text);
     address::read(&text)
         .or_else(|| Digest::read(&text).map(Observable::Digest))
@@ -183,7 +189,7 @@ fn recognise(text: &str) -> Option<Observable> {
         .or_else(|| CveId::read(&text).map(Observable::Vulnerability))
         .or_else(|| identifier::autonomous_system(&text).map(Observable::AutonomousSystem))
         .or_else(|| WebAddress::read(&text).map(Observable::Url))
-        .or_else(|| Mailbox::read(&text).map(Observable::Mailbox))
+        .or_else(|| Mailbox::read(&text).or_else(|| Mailbox::read_encoded(&text)).map(Observable::Mailbox))
         .or_else(|| name::service(&text).map(|(host, port)| Observable::Service(host, port)))
         .or_else(|| Host::read(&text).map(Observable::from))
 }

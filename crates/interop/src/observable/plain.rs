@@ -1,7 +1,7 @@
 //! Values of attributes in the form that firewalls and sensors read.
 
 use super::name::service;
-use super::refang::{refang, visible};
+use super::refang::{inner, refang, visible};
 use super::unit::{split_composite, typed};
 use super::{DomainName, Host, Observable, WebAddress};
 
@@ -27,13 +27,14 @@ pub(crate) fn refanged(text: &str) -> String {
 
 fn plain_part(type_name: &str, value: &str) -> Option<String> {
     let read = || typed(type_name, value);
+    let bare = || inner(&visible(value)).map(refang);
     let plain = match type_name {
         "ip-src" | "ip-dst" | "ip" => {
             Some(read()).filter(|read| matches!(read, Observable::Address(_) | Observable::Network(_)))?.to_string()
         }
-        "domain" | "hostname" => name(&refanged(value))?,
+        "domain" | "hostname" => name(&refanged(value)).or_else(|| name(&bare()?))?,
         "port" => value.trim().parse::<u16>().ok()?.to_string(),
-        "url" | "link" => url(refanged(value)),
+        "url" | "link" => url(&refanged(value)).or_else(|| url(&bare()?)).unwrap_or_else(|| refanged(value)),
         "md5" | "sha1" | "sha224" | "sha256" | "sha384" | "sha512" | "imphash" | "ja3-fingerprint-md5" => {
             Some(read()).filter(|read| matches!(read, Observable::Digest(_)))?.to_string()
         }
@@ -54,14 +55,12 @@ fn name(text: &str) -> Option<String> {
 }
 
 /// Only scheme and host are rewritten: a sensor compares the path byte by byte.
-fn url(text: String) -> String {
-    if WebAddress::read(&text).is_none() {
-        return text;
-    }
+fn url(text: &str) -> Option<String> {
+    WebAddress::read(text)?;
     let has_scheme = |(scheme, _): &(&str, &str)| !scheme.contains(['/', '?']);
     let (scheme, rest) = match text.split_once("://").filter(has_scheme) {
         Some((scheme, rest)) => (format!("{}://", scheme.to_ascii_lowercase()), rest),
-        None => (String::new(), text.as_str()),
+        None => (String::new(), text),
     };
     let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     let authority = match (Host::read(authority), service(authority)) {
@@ -70,7 +69,7 @@ fn url(text: String) -> String {
         (None, Some((host, port))) => Observable::Service(host, port).to_string(),
         (None, None) => authority.to_owned(),
     };
-    format!("{scheme}{authority}{path}")
+    Some(format!("{scheme}{authority}{path}"))
 }
 
 #[cfg(test)]

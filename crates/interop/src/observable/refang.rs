@@ -1,9 +1,16 @@
 //! What people and programs do to a value so that nobody clicks on it, undone; and what nobody sees in it, dropped.
+//!
+//! These are the only rules for spellings, so that a value which can be published can also be found, guarded and erased.
+
+use std::borrow::Cow;
 
 /// How dots, colons and at signs are written in reports, by their last character. Square and curly brackets stand nowhere in a URL
 /// but around an IPv6 address (RFC 3986 3.2.2).
-const BRACKETED: [(&str, &str); 10] = [
+const BRACKETED: [(&str, &str); 13] = [
     ("[.]", "."),
+    (r"\[.\]", "."),
+    ("[/]", "/"),
+    ("[//]", "//"),
     ("[dot]", "."),
     ("[:]", ":"),
     ("[://]", "://"),
@@ -18,6 +25,9 @@ const BRACKETED: [(&str, &str); 10] = [
 /// Round ones may stand in a path, and are left there.
 const ROUND: [(&str, &str); 5] = [("(.)", "."), ("(dot)", "."), ("(:)", ":"), ("(@)", "@"), ("(at)", "@")];
 
+/// The characters with which a defanged symbol can start.
+const SYMBOL_STARTS: [char; 6] = ['[', '{', '(', '\\', '.', ' '];
+
 /// Schemes that stand for others, in any letters.
 const SCHEMES: [(&str, &str); 8] = [
     ("hxxp", "http"),
@@ -30,11 +40,50 @@ const SCHEMES: [(&str, &str); 8] = [
     ("fxps", "ftps"),
 ];
 
-/// Undoes defanging: `hxxp://evil[.]example`, `user(at)evil{dot}example`. A second pass changes nothing.
+/// Undoes defanging: `hxxp://evil[.]example`, `user (at) evil{dot}example`, `evil[.example`.
 pub(super) fn refang(text: &str) -> String {
+    let plain = match text.contains(['[', ']', '{', '(', '\\']) {
+        true => without_partial_forms(&without_brackets(&join_defanged(text))),
+        false => text.to_owned(),
+    };
+    let Some((scheme, rest)) = plain.split_once("://") else { return plain };
+    self::scheme(scheme).map(|scheme| format!("{scheme}://{rest}")).unwrap_or(plain)
+}
+
+/// Removes the spaces inside values such as `user [at] evil [.] example`, so that a text can be split into words.
+pub fn join_defanged(text: &str) -> Cow<'_, str> {
+    replace_all(text, |rest| {
+        let (_, length) = bracketed(rest)?;
+        let written = rest.get(..length)?;
+        written.contains(' ').then(|| (written.trim(), length))
+    })
+}
+
+fn without_partial_forms(text: &str) -> String {
+    // In `?file=..\.env` the backslash is meant, unless the host shows that the URL is a regular expression.
+    let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
+    let is_escaped = host.contains("\\.");
+    replace_all(text, |rest| partial(rest).filter(|_| is_escaped || !rest.starts_with('\\'))).into_owned()
+}
+
+/// `find` gives the replacement for the start of a text, and how many bytes it replaces.
+fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usize)>) -> Cow<'t, str> {
+    let mut replaced = String::new();
+    let mut done = 0;
+    for (at, _) in text.match_indices(SYMBOL_STARTS) {
+        if let Some(before) = text.get(done..at)
+            && let Some((plain, length)) = text.get(at..).and_then(&find)
+        {
+            replaced.extend([before, plain]);
+            done = at + length;
+        }
+    }
+    if done == 0 { text.into() } else { (replaced + text.get(done..).unwrap_or_default()).into() }
+}
+
+fn without_brackets(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    // Noted on the way: looking back for every bracket would take the square of the length. What replacements take away never changes
-    // it, since `[://]` alone holds slashes, and leaves them there.
+    // Noted on the way: looking back for every bracket would take the square of the length. Replacements keep their slashes.
     let (mut has_scheme, mut has_path) = (false, false);
     for c in text.chars() {
         out.push(c);
@@ -54,8 +103,7 @@ pub(super) fn refang(text: &str) -> String {
             out.push_str(plain);
         }
     }
-    let Some((scheme, rest)) = out.split_once("://") else { return out };
-    self::scheme(scheme).map(|plain| format!("{plain}://{rest}")).unwrap_or(out)
+    out
 }
 
 /// Where the text ends with one of these, and what it stands for.
@@ -68,8 +116,45 @@ fn at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static
 
 /// What the defanged symbol at the start of a text stands for, and its length.
 pub(super) fn at_start(text: &str) -> Option<(&'static str, usize)> {
-    let starts_with = |fanged: &str| text.get(..fanged.len()).is_some_and(|start| start.eq_ignore_ascii_case(fanged));
-    BRACKETED.iter().chain(&ROUND).find(|(fanged, _)| starts_with(fanged)).map(|(fanged, plain)| (*plain, fanged.len()))
+    text.starts_with(SYMBOL_STARTS).then(|| bracketed(text).or_else(|| partial(text)))?
+}
+
+/// A symbol in brackets, with the spaces around it.
+fn bracketed(text: &str) -> Option<(&'static str, usize)> {
+    let symbol = Some(text.strip_prefix(' ').unwrap_or(text)).filter(|it| it.starts_with(['[', '{', '(', '\\']))?;
+    let starts_with = |form: &str| symbol.get(..form.len()).is_some_and(|start| start.eq_ignore_ascii_case(form));
+    let (form, plain) = BRACKETED.iter().chain(&ROUND).find(|(form, _)| starts_with(form))?;
+    let is_spaced = symbol.len() < text.len();
+    // Tools that defang a whole text also bracket the full stop of a sentence, which a capital letter follows.
+    let continues = |next: &str| *plain == "." && next.starts_with(|c: char| c.is_lowercase() || c.is_ascii_digit());
+    let after = symbol.get(form.len()..)?;
+    let after = after.strip_prefix(' ').filter(|next| is_spaced || continues(next)).unwrap_or(after);
+    Some((plain, text.len() - after.len()))
+}
+
+/// A dot with one bracket or escaped as in a regular expression, and the `[s]` of `hxxp[s]://`.
+fn partial(text: &str) -> Option<(&'static str, usize)> {
+    if text.starts_with("[s]:") || text.starts_with("[s][:") {
+        return Some(("s", "[s]".len()));
+    }
+    let after = text.strip_prefix("[.").or_else(|| text.strip_prefix(".]"));
+    (text.starts_with("\\.") || after?.starts_with(char::is_alphanumeric)).then_some((".", 2))
+}
+
+/// A word without the quotation marks, brackets, emphasis and punctuation around it.
+pub(crate) fn unwrapped(word: &str) -> &str {
+    const MARKS: [char; 11] = ['"', '\'', '`', '<', '>', '“', '”', '‘', '’', '«', '»'];
+    let word =
+        if word.ends_with("::") { word } else { word.trim_end_matches([',', ';', ':', '.']) }.trim_matches(MARKS);
+    let pairs = [("**", "**"), ("++", "++"), ("(", ")"), ("[", "]"), ("*", "*")];
+    let inner = pairs.iter().find_map(|(open, close)| word.strip_prefix(open)?.strip_suffix(close));
+    let word = inner.unwrap_or(word).trim_matches(MARKS);
+    word.strip_prefix('\\').filter(|rest| rest.starts_with("http")).unwrap_or(word)
+}
+
+/// As [`unwrapped`], where an asterisk is a wildcard and not emphasis. `None` if nothing is around the value.
+pub(super) fn inner(text: &str) -> Option<&str> {
+    Some(unwrapped(text)).filter(|inner| inner.len() < text.len() && !text.contains('*'))
 }
 
 /// The scheme that a defanged one stands for.
@@ -130,6 +215,9 @@ mod tests {
         check("http[://]evil(dot)example/f(dot)html", "http://evil.example/f(dot)html");
         check("evil(.)example?f(.)html", "evil.example?f(.)html");
         check("http://[2001:db8::1]/", "http://[2001:db8::1]/");
+        check(r"hxxp://evil[.]example/?f=..\.env", r"http://evil.example/?f=..\.env");
+        check(r"http://evil\.example/a\.php", "http://evil.example/a.php");
+        check("evil[.]example[.] Then [...] more", "evil.example. Then [...] more");
         check("hxxp and [dot", "hxxp and [dot");
     }
 

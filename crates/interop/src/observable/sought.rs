@@ -4,6 +4,7 @@ use ipnet::IpNet;
 
 use super::index::{self, IndexKey};
 use super::key::{DOMAIN, inside, network_key};
+use super::unit::as_written;
 use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
 /// A value that is looked for, in every sense that it can have.
@@ -39,14 +40,17 @@ impl Sought {
         if let Some(domain) = names_below(&refang::visible(text)) {
             return Self { first: Aim::Below(domain), others: Vec::new() };
         }
-        match Observable::read_value(text) {
-            Observable::Network(network) => Self { first: Aim::Network(network), others: Vec::new() },
-            other => {
-                let system = identifier::as_number(text.trim()).map(Observable::AutonomousSystem);
-                let others = system.into_iter().chain([Observable::file_name(text)]).collect();
-                Self { first: Aim::Exactly(other), others }
-            }
+        let value = Observable::read_value(text);
+        let mut others = Vec::from_iter(as_written(text, &value));
+        if let Observable::Network(network) = value {
+            return Self { first: Aim::Network(network), others };
         }
+        others.extend(identifier::as_number(text.trim()).map(Observable::AutonomousSystem));
+        others.push(Observable::file_name(text));
+        // A URL can end with a comma or a full stop, but more often the sentence around it does.
+        let bare = Some(refang::unwrapped(text.trim())).filter(|bare| *bare != text.trim()).map(Observable::read);
+        others.extend(bare.filter(|bare| *bare != value && !matches!(bare, Observable::Text(_))));
+        Self { first: Aim::Exactly(value), others }
     }
 
     /// What the value was read as, in words.

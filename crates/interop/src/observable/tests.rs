@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::{KeyRange, Observable, Sought, of_value};
+use super::{KeyRange, Observable, Sought, in_text, of_value, plain_value, tokens};
 
 /// The first text is the one form of all others.
 fn same(kind: &str, texts: &[&str]) {
@@ -61,6 +61,42 @@ fn spellings_of_one_thing_are_one() {
     same("vulnerability", &["CVE-2026-0001", "cve-2026-0001", "CVE\u{2011}2026\u{2011}0001"]);
     same("autonomous system", &["AS64500", "as64500", "ASN 64500"]);
     same("text", &["some mutex", "Some Mutex ", "some\tmutex"]);
+}
+
+#[test]
+fn a_spelling_is_read_alike_for_searches_exports_prose_and_erasure() {
+    let names = [
+        "a[.bad[.example",
+        "a.]bad.]example",
+        "a [.] bad [.] example",
+        "a (dot) bad (dot) example",
+        "a[.] bad[.] example",
+        "<a.bad.example>",
+        "\"a.bad.example\"",
+        "a.bad.example,",
+        r"a\.bad\.example",
+        r"a\[.\]bad\[.\]example",
+    ];
+    let urls = ["hxxp[s]://a.bad.example/a", "https://a.bad.example[/]a", "<https:[//]a.bad.example/a>"];
+    let mailboxes = ["a [at] bad.example", "a%40bad.example", "<a@bad[.example>,"];
+    for (type_name, plain, spellings) in [
+        ("domain", "a.bad.example", &names[..]),
+        ("url", "https://a.bad.example/a", &urls[..]),
+        ("email-src", "a@bad.example", &mailboxes[..]),
+    ] {
+        for spelling in spellings {
+            assert_eq!(Observable::read(spelling).to_string(), plain, "{spelling}");
+            assert!(finds(spelling, type_name, plain) && finds(plain, type_name, spelling), "{spelling}");
+            assert_eq!(plain_value(type_name, spelling).as_deref(), Some(plain), "{spelling}");
+            let sentence = format!("We saw {spelling} twice");
+            assert_eq!(in_text(&sentence).next(), Some(Observable::read(plain)), "{spelling}");
+            assert!(tokens(&sentence).map(|token| token.text).collect::<String>().contains(plain), "{spelling}");
+            let earlier_key = Observable::Text((*spelling).to_owned()).index_key();
+            assert!(Sought::read(spelling).index_keys().contains(&earlier_key), "{spelling}");
+        }
+    }
+    assert!(finds("https://a.bad.example/a,", "url", "https://a.bad.example/a"));
+    assert_eq!(Observable::read("*bad.example*").kind(), "text");
 }
 
 #[test]

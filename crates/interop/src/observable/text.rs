@@ -1,9 +1,11 @@
 //! Indicators that a text mentions.
 
+use std::borrow::Cow;
+
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
 
-use super::Observable;
+use super::{Observable, join_defanged};
 use crate::fields::texts;
 
 /// The shortest digest, MD5, in hexadecimal digits.
@@ -11,6 +13,13 @@ const DIGEST_CHARS_MIN: usize = 32;
 
 /// The indicators that a text mentions, defanged or not, each followed by its parts, such as the host of a URL.
 pub fn in_text(text: &str) -> impl Iterator<Item = Observable> {
+    match join_defanged(text) {
+        Cow::Borrowed(text) => in_words(text).chain(Vec::new()),
+        Cow::Owned(joined) => in_words("").chain(Vec::from_iter(in_words(&joined))),
+    }
+}
+
+fn in_words(text: &str) -> impl Iterator<Item = Observable> {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control() || ",;<>\"`|“”‘’".contains(c));
     let words = words.flat_map(|word| word.split("](")).map(trimmed).filter(|word| may_be_indicator(word));
     let found = words.map(Observable::read).filter(|found| match found {

@@ -184,11 +184,8 @@ impl Iterator for Tokens<'_> {
 fn first_character(text: &str) -> Option<(char, usize)> {
     let first = text.chars().next()?;
     let decoded = match first {
-        '[' | '{' | '(' => refang::at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
         '%' => percent_encoded(text),
-        // As in a regular expression.
-        '\\' if text.starts_with("\\.") => Some(('.', 2)),
-        _ => None,
+        _ => refang::at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
     };
     Some(decoded.unwrap_or((first, first.len_utf8())))
 }

@@ -7,7 +7,7 @@ use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::{MispSchema, Schema, UnitRole, ValueKind, ValueType};
 
-use super::{Observable, identifier};
+use super::{Observable, identifier, refang};
 use crate::fields::text;
 
 /// Forms that are served in place of a value, other than its pseudonym.
@@ -76,7 +76,15 @@ pub fn spellings(type_name: &str, value: &str) -> Vec<String> {
 /// The inverse of [`spellings`]: a value that is spelled like `text` has one of these observables, whatever its type.
 pub fn readings(text: &str) -> impl Iterator<Item = Observable> + use<> {
     let system = identifier::as_number(text.trim()).map(Observable::AutonomousSystem);
-    [Observable::read_value(text), Observable::file_name(text)].into_iter().chain(system)
+    let value = Observable::read_value(text);
+    let written = as_written(text, &value);
+    [value, Observable::file_name(text)].into_iter().chain(system).chain(written)
+}
+
+/// An unusual spelling of `value` as a text. That is its key in the index of a release which did not know the spelling.
+pub(super) fn as_written(text: &str, value: &Observable) -> Option<Observable> {
+    let written = refang::visible(text).to_lowercase();
+    (!written.eq_ignore_ascii_case(&value.to_string())).then_some(Observable::Text(written))
 }
 
 /// The two parts of a composite value, each with its type.
