@@ -122,11 +122,15 @@ pub(crate) fn wait_until_witnessed(
     directory: &Path,
     consortium: &str,
     until: u64,
+    partner_roster: Option<&Path>,
 ) -> Result<Vec<PathBuf>> {
     const DEADLINE: Duration = Duration::from_secs(240);
     /// Exports are expensive, and heartbeats come once a minute.
     const PAUSE: Duration = Duration::from_secs(10);
     let bundles: Vec<PathBuf> = network.hubs().map(|hub| directory.join(hub.site.country.to_lowercase())).collect();
+    let until = format!("--until={until}");
+    let partner = partner_roster.map(|file| format!("--partner-roster={}", file.display()));
+    let options = Vec::from_iter(["--confirmed-by=any", until.as_str()].into_iter().chain(partner.as_deref()));
     eventually("the verdict WITNESSED", DEADLINE, || {
         std::thread::sleep(PAUSE);
         if directory.exists() {
@@ -134,7 +138,7 @@ pub(crate) fn wait_until_witnessed(
         }
         std::fs::create_dir(directory)?;
         network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
-        let replay = replay(programs, &bundles, consortium, Some(until))?;
+        let replay = replay_with(programs, &bundles, consortium, &options)?;
         if replay.code != 0 {
             bail!("it is {}:{}", replay.verdict, replay.findings());
         }

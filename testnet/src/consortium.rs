@@ -44,6 +44,11 @@ impl<'a> Consortium<'a> {
     /// Founds it and starts its hubs.
     pub(crate) fn start(name: &'static str, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
         let id = founding::found(&Story::silent(), programs, topology, None)?.consortium;
+        Self::start_founded(name, id, programs, topology)
+    }
+
+    /// Starts the hubs of a consortium that has its first roster.
+    pub(crate) fn start_founded(name: &'static str, id: String, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
         let mut network = Network::start(programs, topology, Lifetime::Story)?;
         network.wait_until_connected()?;
         Ok(Self { name, id, network, programs, topology, version: 1 })

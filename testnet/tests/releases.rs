@@ -53,6 +53,7 @@ transcripts! {
     the_pki_files_still_work: "pki",
     cursors_connectors_and_the_lake_continue: "positions",
     the_https_api_and_the_console_keep_their_answers: "gateways",
+    transfers_matching_and_attachments_continue: "exchange",
     the_postgresql_dump_opens_whole: "postgres",
 }
 

@@ -31,6 +31,7 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
         ["start", "signing"] => workspace.start(true).map(nothing),
         ["stop"] => workspace.stop().map(nothing),
         ["remove", directory] => Ok(std::fs::remove_dir_all(workspace.root.join(directory)).map(nothing)?),
+        ["move", from, to] => Ok(std::fs::rename(workspace.root.join(from), workspace.root.join(to)).map(nothing)?),
         ["postgres", dump] => workspace.move_to_postgres(Some(dump)).map(nothing),
         ["lake", directory] => lake::facts(&workspace.root.join(directory), &pinned),
         ["seen", target] => Ok(facts::of_json(&workspace.partners()?.seen(target), &pinned)),

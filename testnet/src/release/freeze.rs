@@ -10,7 +10,8 @@ use cresset_test_support::timestamps::{OpensslAuthority, P384};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use super::history;
+use super::{bridge, history};
+use crate::consortium::{self, Consortium};
 use super::http::https;
 use super::partners::Partners;
 use super::workspace::{ARCHIVE, Frozen, MANIFEST, OFFICERS, ROOT_PLACEHOLDER, Workspace, replace_in_toml};
@@ -18,7 +19,7 @@ use crate::founding::{self, GroupPlan};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Lifetime, Programs, run};
+use crate::process::{Programs, run};
 use crate::story::Story;
 use crate::topology::Topology;
 use crate::{audit, fixture};
@@ -29,6 +30,8 @@ const GROUP: GroupPlan<'_> = GroupPlan { name: "Beacon", members: &["AT", "LU"] 
 /// Receipts and opening backups are written every ten minutes; the clock skips one such slot.
 const SLOT_SECONDS: i64 = 610;
 const DEADLINE: Duration = Duration::from_secs(120);
+/// A hub stores where its backups are, so the backup is made at a path that is the same on every machine.
+const BACKUP: &str = "/var/tmp/cresset-backup";
 /// The hub in PostgreSQL, as `pg_dump` writes it.
 const DUMP: &str = "postgres.dump";
 /// Makes Luxembourg's copies of the samples other objects, with other values.
@@ -67,8 +70,13 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
     std::fs::copy(authority.root(), root.join("time-stamp-authority.pem"))?;
 
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut west = Consortium::start_founded("west", founded.consortium.clone(), &programs, &topology)?;
+    let partner_topology = consortium::lay_out(scratch, "north", &["FI", "SE"])?;
+    let mut north = Consortium::start("north", &programs, &partner_topology)?;
+    story.step("Connect a partner", || bridge::connect(&mut west, &mut north, root))?;
+    topology.hubs[LUXEMBOURG].append_config("[matching]")?;
+    west.reconfigure(LUXEMBOURG)?;
+    let mut network = west.network;
     let variables = story.step("Publish and add accounts", || {
         publish(&mut network, &inputs, &group)?;
         add_accounts(&network.hub(AUSTRIA))
@@ -80,23 +88,35 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     network.wait_until_connected()?;
     let frozen = Frozen { time: jiff::Timestamp::now().as_second(), variables };
     let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
-    story.step("Run the history", || history::run(&mut workspace, &topology, &recipe.join("history.calls")))?;
+    let sites = [topology.hubs.as_slice(), &partner_topology.hubs].concat();
+    story.step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;
     let until = story.step("Export the bundles", || {
         let published = network.hub(AUSTRIA).status()?.size;
         clock.set_to(clock.now()? + SLOT_SECONDS)?;
         network.wait(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.status()?.backed_up >= published).then_some(())))?;
         let until = clock.now()?.unsigned_abs();
-        audit::wait_until_witnessed(&programs, &network, &root.join("bundles"), &founded.consortium, until)?;
+        let partner = root.join(bridge::PARTNER_ROSTER);
+        audit::wait_until_witnessed(
+            &programs,
+            &network,
+            &root.join("bundles"),
+            &founded.consortium,
+            until,
+            Some(&partner),
+        )?;
         for hub in network.hubs() {
             hub.export(&root.join(format!("bundles/{}.tar", hub.site.country.to_lowercase())))?;
         }
         Ok(until)
     })?;
-    network.hub(AUSTRIA).backup(&root.join("backup"))?;
+    ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
+    network.hub(AUSTRIA).backup(Path::new(BACKUP))?;
+    run(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
     // What follows the backup stays in the database's write-ahead log.
     network.hub(AUSTRIA).publish(&fixture::write_small(&inputs, "after-backup")?.1, &[])?;
     network.stop_all()?;
-    founding::revoke(&programs, &topology, &founded.consortium, 1, "EE")?;
+    workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
+    founding::revoke(&programs, &topology, &founded.consortium, 2, "EE")?;
 
     workspace
         .frozen
@@ -155,7 +175,7 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
     luxembourg.publish(Path::new(&input("layers.json")), &["--to", "AT", "--group", GROUP.name])?;
     luxembourg.publish(&fixture::write_small(inputs, "received")?.1, &[])?;
     network.hub(2).publish(&fixture::write_small(inputs, "in-review")?.1, &[])?;
-    for name in ["new", "kept", "destroyed", "mistake", "at-misp", "after-cursors", "by-misp"] {
+    for name in ["new", "kept", "destroyed", "mistake", "at-misp", "after-cursors", "by-misp", "imported"] {
         fixture::write_small(inputs, name)?;
     }
     network.wait_until_equal()?;

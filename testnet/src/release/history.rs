@@ -8,17 +8,17 @@ use super::call;
 use super::transcript::{Facts, Transcript};
 use super::workspace::Workspace;
 use crate::eventually::eventually;
-use crate::topology::Topology;
+use crate::topology::HubSite;
 
 /// Facts of a call that succeeded.
 const SUCCESSES: [&str; 3] = ["exit 0", "status 200", "status 202"];
 
 /// Runs each call at the hub whose country stands before it. A call must succeed and give the facts below it; `PATH = {name}`
 /// instead keeps the value as a variable.
-pub(super) fn run(workspace: &mut Workspace, topology: &Topology, file: &Path) -> Result<()> {
+pub(super) fn run(workspace: &mut Workspace, sites: &[HubSite], file: &Path) -> Result<()> {
     for (line, expected) in Transcript::parse(&std::fs::read_to_string(file)?)?.steps {
         let (country, call) = line.split_once(' ').unwrap_or_default();
-        let site = topology.hubs.iter().find(|site| site.country == country);
+        let site = sites.iter().find(|site| site.country == country);
         workspace.site = site.with_context(|| format!("`{line}` names no hub"))?.clone();
         let done = if call.starts_with(call::EVENTUALLY) {
             eventually("its facts", call::DEADLINE, || step(workspace, call, &expected).map(Some))
@@ -33,7 +33,8 @@ pub(super) fn run(workspace: &mut Workspace, topology: &Topology, file: &Path) -
 fn step(workspace: &mut Workspace, call: &str, expected: &Facts) -> Result<()> {
     let facts = call::run(workspace, call)?;
     let is_outcome = |fact: &&String| fact.starts_with("exit ") || fact.starts_with("status ");
-    if let Some(outcome) = facts.iter().find(is_outcome).filter(|outcome| !SUCCESSES.contains(&outcome.as_str())) {
+    let is_failure = |outcome: &&String| !SUCCESSES.contains(&outcome.as_str()) && !expected.contains(*outcome);
+    if let Some(outcome) = facts.iter().find(is_outcome).filter(is_failure) {
         bail!("it ended with {outcome}");
     }
     for fact in expected {

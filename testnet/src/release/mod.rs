@@ -3,6 +3,7 @@
 //! A release is frozen once, with its own programs: an archive of the files they wrote, and transcripts of what they answer about
 //! those files. Checking runs the same calls with today's programs, which must still give every recorded fact.
 
+mod bridge;
 mod call;
 mod facts;
 mod freeze;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 
+pub(crate) use self::bridge::PARTNER_ROSTER;
 use self::transcript::{Facts, Transcript, holds};
 pub(crate) use self::workspace::Unpacked;
 use self::workspace::Workspace;

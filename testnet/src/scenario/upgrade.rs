@@ -94,7 +94,7 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         partners::keep_working(&story, &current, &old, &directory.join("partners"))
     })?;
     story.step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
-        audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until)?;
+        audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until, None)?;
         story.say("WITNESSED.");
         Ok(())
     })?;

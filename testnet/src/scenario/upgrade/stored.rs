@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use crate::crash::{self, Promises};
-use crate::founding::{Office, keyholder};
+use crate::founding::{change_roster, roster_file};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, run};
-use crate::release::Unpacked;
+use crate::process::{Lifetime, Programs};
+use crate::release::{PARTNER_ROSTER, Unpacked};
 use crate::story::Story;
 use crate::topology::Topology;
 use crate::{audit, fixture};
@@ -51,7 +51,15 @@ pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Pa
         let clock = programs.clock.as_ref().context("the programs have no clock")?;
         let until = clock.now()?;
         clock.set_to(until + CONFIRMATION_SECONDS)?;
-        audit::wait_until_witnessed(&programs, &network, &bundles, consortium, until.unsigned_abs())?;
+        let partner = Some(root.join(PARTNER_ROSTER)).filter(|file| file.exists());
+        audit::wait_until_witnessed(
+            &programs,
+            &network,
+            &bundles,
+            consortium,
+            until.unsigned_abs(),
+            partner.as_deref(),
+        )?;
         story.say("From the first leaf: WITNESSED.");
     }
     network.stop_all()
@@ -59,15 +67,10 @@ pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Pa
 
 /// The archived officers sign a roster with the hubs' ports on this machine; gives its file.
 fn list_new_endpoints(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
-    let (office, body) = (Office { programs, topology }, topology.root.join("roster-2.body.cbor"));
-    let mut next = programs.command("cresset-pki");
-    next.args(["roster", "next", "--out"]).arg(&body);
-    // An officer's key opens the sharing groups, which the next version carries over.
-    next.arg("--officer").arg(keyholder(&topology.officers[0]));
-    for site in &topology.hubs {
-        next.arg("--endpoints").arg(format!("{}={}:{}@{}", site.country, site.address(), site.port, site.network));
-    }
-    run(office.with_chain(&mut next, 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, 2, consortium)?;
-    Ok(office.roster(2))
+    let archived = (1..).take_while(|version| roster_file(topology, *version).exists()).last();
+    let version = archived.context("the archive has no roster")? + 1;
+    let endpoints = Vec::from_iter(topology.hubs.iter().map(|site| {
+        format!("--endpoints={}={}:{}@{}", site.country, site.address(), site.port, site.network)
+    }));
+    change_roster(programs, topology, consortium, version, &Vec::from_iter(endpoints.iter().map(String::as_str)))
 }

@@ -1,0 +1,50 @@
+//! Gives the hub that is frozen a partner consortium, so that the archive has imports, a ledger and transfer files.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::consortium::{self, BRIDGE_ACCOUNT, Consortium, DEADLINE, MEMBER};
+use crate::fixture;
+
+/// What an auditor needs to verify the imports.
+pub(crate) const PARTNER_ROSTER: &str = "partner-roster.cbor";
+/// The directories and the key file that `recipe/inputs/connectors.toml` names.
+const INCOMING: &str = "from-north";
+const OUTGOING: &str = "to-north";
+const PARTNER_KEY: &str = "inputs/north.key";
+/// Transfer files that the release wrote, and that a later one imports.
+const UNDELIVERED: &str = "undelivered";
+
+/// Makes the first hubs of both consortia bridges to each other. The western one still has to read its connectors.
+pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, root: &Path) -> Result<()> {
+    let mut options = west.partner((north.name, &north.id), MEMBER, "green")?;
+    options.extend(["--roles=AT=bridge,matching", "--roles=LU=matching"].map(str::to_owned));
+    west.change_roster(&options)?;
+    let mut options = north.partner((west.name, &west.id), MEMBER, "green")?;
+    options.push("--roles=FI=bridge".to_owned());
+    north.change_roster(&options)?;
+    std::fs::copy(north.roster(), root.join(PARTNER_ROSTER))?;
+
+    let partner = north.hub(MEMBER);
+    std::fs::copy(consortium::receive_from(partner, west.name, &root.join(OUTGOING))?, root.join(PARTNER_KEY))?;
+    let key = partner.site.directory.join("west.key");
+    west.hub(MEMBER).run(&["transfer", "key", "--out", &key.to_string_lossy()], &[0])?;
+    consortium::add_account(partner, BRIDGE_ACCOUNT, "--kind organisation")?;
+    consortium::send_to(partner, west.name, BRIDGE_ACCOUNT, &key, &root.join(INCOMING))?;
+    north.reconfigure(MEMBER)
+}
+
+/// Lets the partner send one more event after the frozen hub has stopped, and sets its files aside. Gives the event's UUID.
+pub(super) fn leave_undelivered(north: &mut Consortium<'_>, root: &Path) -> Result<String> {
+    let sent = consortium::outgoing(north.hub(MEMBER), "west")?["sent"].take();
+    let (uuid, event) = fixture::write_small(&root.join("inputs"), UNDELIVERED)?;
+    north.hub(MEMBER).publish(&event, &[])?;
+    north.network.wait(MEMBER, "a transfer file", DEADLINE, |hub| {
+        Ok((consortium::outgoing(hub, "west")?["sent"] != sent).then_some(()))
+    })?;
+    north.network.stop_all()?;
+    std::fs::rename(root.join(INCOMING), root.join(UNDELIVERED))?;
+    std::fs::create_dir(root.join(INCOMING))?;
+    Ok(uuid)
+}
