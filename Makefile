@@ -12,7 +12,7 @@ WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs optimised softtoken demo console package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
+.PHONY: help setup build programs optimised softtoken demo console package install test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -72,10 +72,19 @@ test-monitoring: ## the alert rules, also on a hub whose connectors lose their p
 	@$(MAKE) --no-print-directory programs
 	python3 -B testnet/clients/connector_outages.py
 
-test: $(if $(P),setup,build softtoken) ## all tests, the demo and one scenario in rotation; P=hub tests one crate, T=TEXT the tests so named
-	@$(if $(P),./.ci/test-crate "$(P)" $(T),$(WITH_TOKEN) ./.ci/test)
+# What the tests call: a mail server, GnuPG and curl.
+TEST_PACKAGES := python3-aiosmtpd gpg gpg-agent curl
+
+test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tests of one crate, T=TEXT those so named
+	@./.ci/setup $(TEST_PACKAGES)
+	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
+
+test-system: build softtoken ## the slow tests, the second verifier, the simulator, torture, scenarios and the console in a browser
+	@./.ci/setup $(TEST_PACKAGES) postgresql chromium $$(command -v npm >/dev/null || echo npm)
+	@$(WITH_TOKEN) ./.ci/test-system
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
+	@./.ci/setup $(TEST_PACKAGES)
 	@$(WITH_TOKEN) ./.ci/test-long
 
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI)

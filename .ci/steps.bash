@@ -15,30 +15,35 @@ fi
 
 # step NAME COMMAND...: a failure is remembered, and later steps still run.
 step() {
-  local start=$SECONDS status=0
+  local start=$SECONDS status=0 skips
+  skips=$(mktemp)
   echo "== $1"
-  "${@:2}" || status=$?
-  record_step "$1" $status $((SECONDS - start))
+  CRESSET_SKIPS=$skips "${@:2}" || status=$?
+  record_step "$1" $status $((SECONDS - start)) "$skips"
 }
 
 # step_beside NAME COMMAND...: the same in the background, for a step that mostly waits. `finish` prints its output.
 step_beside() {
   local log
   log=$(mktemp)
+  : >"$log.skips"
   (
     start=$SECONDS status=0
-    "${@:2}" >"$log" 2>&1 </dev/null || status=$?
+    CRESSET_SKIPS=$log.skips "${@:2}" >"$log" 2>&1 </dev/null || status=$?
     echo $((SECONDS - start)) >"$log.seconds"
     exit $status
   ) &
   beside+=("$! $log $1")
 }
 
-record_step() { # NAME STATUS SECONDS
+record_step() { # NAME STATUS SECONDS FILE_OF_SKIPS
   local outcome=ok
+  [ ! -s "$4" ] || outcome="$(sort -u "$4" | wc -l) skipped"
+  cat "$4" >>"$CRESSET_SKIPS"
+  rm -f "$4"
   [ "$2" -eq 0 ] || { outcome=FAILED; failed+=("$1"); }
   echo "== $1: $outcome, $3 s"
-  times+=("$(printf '%6d s  %-6s  %s' "$3" $outcome "$1")")
+  times+=("$(printf '%6d s  %-10s  %s' "$3" "$outcome" "$1")")
   [ "$2" -eq 0 ]
 }
 
@@ -50,7 +55,7 @@ wait_for_steps() {
     wait "$pid" || status=$?
     echo "== $name (beside the other steps)"
     cat "$log"
-    record_step "$name" $status "$(cat "$log.seconds")" || true
+    record_step "$name" $status "$(cat "$log.seconds")" "$log.skips" || true
     rm -f "$log" "$log.seconds"
   done
   beside=()

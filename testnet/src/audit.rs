@@ -105,7 +105,9 @@ pub(crate) fn rows(answer: &str, columns: &[&str]) -> Result<Vec<String>> {
 
 /// Where the tests provide the Python verifier, it must come to the same verdict.
 fn compare_with_second_verifier(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
-    let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON") else { return Ok(()) };
+    let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON").filter(|path| !path.is_empty()) else {
+        return Ok(());
+    };
     let second = output(Command::new(python).args(["-m", "cresset_verify"]).args(arguments))?;
     if second.status.code() != Some(code) {
         let said = [second.stdout, second.stderr].concat();

@@ -29,6 +29,10 @@ fn python(module: &str) -> Option<Command> {
         cresset_test_support::skip("verifier", "the Python verifier (CRESSET_VERIFIER_PYTHON)");
         return None;
     };
+    // `make test` leaves the comparison to `make test-system`, which runs these tests again.
+    if python.is_empty() {
+        return None;
+    }
     let mut command = Command::new(python);
     command.args(["-m", module]).env("PYTHONPATH", cresset_test_support::repository().join("audit/python"));
     Some(command)

@@ -11,6 +11,6 @@ mod issuing_path;
 mod openings;
 mod partners;
 mod roster_life;
+mod softtoken;
 mod support;
-mod tokens;
 mod workdir;
