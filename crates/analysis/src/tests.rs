@@ -112,6 +112,7 @@ async fn words_values_topics_and_filters_select_objects_of_every_format() {
         (json!({ "countries": ["EE"] }), &[]),
         (json!({ "until": "2020-01-01" }), &[]),
         (json!({ "since": "24h", "formats": ["misp"] }), &[3, 2, 1]),
+        (json!({ "since": "2020-12", "until": "2999", "formats": ["misp"] }), &[3, 2, 1]),
         (json!({ "sort": "title" }), &[3, 4, 5, 1, 2]),
     ];
     for (request, expected) in cases {

@@ -345,6 +345,23 @@ mod tests {
     }
 
     #[test]
+    fn every_since_takes_the_same_forms() {
+        let mut commands = vec![Cli::command()];
+        let mut options = 0;
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            let Some(since) = command.get_arguments().find(|it| it.get_long() == Some("since")) else { continue };
+            let alone =
+                clap::Command::new("test").arg(clap::Arg::new("since").value_parser(since.get_value_parser().clone()));
+            for form in ["7d", "2026", "2026-12", "2026-12-01", "2026-12-01T08:00:00Z", "1790000000"] {
+                assert!(alone.clone().try_get_matches_from(["test", form]).is_ok(), "{} {form}", command.get_name());
+            }
+            options += 1;
+        }
+        assert!(options >= 6);
+    }
+
+    #[test]
     fn every_command_has_a_group_and_an_example_that_parses() {
         assert_eq!(HELP.problems(&Cli::command()), [""; 0]);
     }

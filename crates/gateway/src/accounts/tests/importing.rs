@@ -41,7 +41,8 @@ async fn an_import_creates_working_accounts_and_changes_nothing_when_it_is_repea
     let utf16: Vec<u8> = format!("\u{feff}{saved}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let windows: Vec<u8> = saved.chars().map(|c| u8::try_from(c).unwrap()).collect();
     let exported = admin(&hub).export(None).into_bytes();
-    for file in [TABLE.into(), format!("\u{feff}{saved}").into_bytes(), utf16, windows, exported] {
+    let pasted = TABLE.replace("Österreich Grid", "O\u{308}sterreich\u{a0}Grid\u{200b}").into_bytes();
+    for file in [TABLE.into(), pasted, format!("\u{feff}{saved}").into_bytes(), utf16, windows, exported] {
         let again = import(&hub, file).unwrap();
         assert_eq!((counts(&again), again.keys), ([0, 0, 3], 0));
     }
