@@ -93,13 +93,6 @@ fn sign_again(store: &dyn KeyStore) {
 }
 
 #[test]
-fn softtoken_faults_are_outlived() {
-    let Some(module) = softtoken() else { return };
-    let faults = Faults::before(module);
-    faults.are_outlived_by(&faults.module.open(&faults.token()));
-}
-
-#[test]
 fn softhsm_faults_are_outlived() {
     let Some(module) = softhsm() else { return };
     let faults = Faults::before(module);
@@ -107,25 +100,10 @@ fn softhsm_faults_are_outlived() {
 }
 
 #[test]
-fn an_isolated_store_passes_the_suite() {
-    let Some(module) = softtoken() else { return };
-    let store = isolated(&module.token("hub"));
-    crate::support::suite(&store);
-    crate::support::signs_concurrently(&store);
-    crate::support::print_rates(&store);
-}
-
-#[test]
 fn an_isolated_softhsm_passes_the_suite() {
     let Some(module) = softhsm() else { return };
     let config = Pkcs11Config { software_keys: Some(module.directory.join("keys")), ..module.token("hub") };
     crate::support::suite(&isolated(&config));
-}
-
-#[test]
-fn isolated_softtoken_faults_and_crashes_are_outlived() {
-    let Some(module) = softtoken() else { return };
-    crashes_are_outlived(&Faults::before(module));
 }
 
 #[test]
@@ -144,55 +122,6 @@ fn crashes_are_outlived(faults: &Faults) {
     }
 }
 
-/// The store in this process keeps what the other one learned: a new one does not get to try the PIN again.
-#[test]
-fn an_isolated_store_tries_a_refused_pin_once() {
-    let Some(module) = softtoken() else { return };
-    let config = module.token("hub");
-    let refused = IsolatedKeyStore::open(&config, pin("wrong pin"), signer).map(drop);
-    assert!(matches!(refused, Err(KeyStoreError::PinRefused)), "{refused:?}");
-    let other = Pkcs11Config { token: TokenSelector::Label("other".into()), ..config };
-    let absent = IsolatedKeyStore::open(&other, pin(USER_PIN), signer).map(drop);
-    assert!(matches!(absent, Err(KeyStoreError::NoToken { .. })), "{absent:?}");
-}
-
-/// The token may have counted a try: whoever starts the hub again by itself must not cost it the next one.
-#[test]
-fn a_login_without_an_answer_is_no_reason_to_try_again() {
-    let Some(module) = softtoken() else { return };
-    let faults = Faults::before(module);
-    let config = faults.token();
-    faults.begin("crash-pin");
-    let unanswered = IsolatedKeyStore::open(&config, pin(USER_PIN), signer).map(drop);
-    assert!(unanswered.as_ref().is_err_and(KeyStoreError::forbids_login), "{unanswered:?}");
-    assert!(!faults.file.exists(), "the module has crashed");
-}
-
-#[test]
-fn a_program_that_is_no_signer_is_an_error() {
-    let Some(module) = softtoken() else { return };
-    let result = IsolatedKeyStore::open(&module.token("hub"), pin(USER_PIN), || Command::new("true")).map(drop);
-    assert!(matches!(result, Err(KeyStoreError::Signer { .. })), "{result:?}");
-}
-
-#[test]
-fn an_examination_finds_a_whole_token_and_leaves_nothing() {
-    let Some(module) = softtoken() else { return };
-    let empty = Examination::begin(&module.path, None, None).unwrap().look().unwrap();
-    assert!(empty.iter().any(|check| check.check == "token" && check.verdict == Verdict::Fail), "{empty:?}");
-    let store = module.open(&module.token("hub"));
-    let examination = Examination::begin(&module.path, None, None).unwrap();
-    let said = examination.look().unwrap();
-    let did = examination.try_out(pin(USER_PIN));
-    assert!(said.iter().chain(&did).all(|check| check.verdict == Verdict::Ok), "{said:?} {did:?}");
-    assert!(matches!(store.p384(&name("doctor-p384")), Err(KeyStoreError::NotFound { .. })));
-    module.token("second");
-    assert!(matches!(
-        Examination::begin(&module.path, None, None).map(drop),
-        Err(KeyStoreError::AmbiguousToken { .. })
-    ));
-}
-
 #[test]
 fn an_examination_says_where_ml_dsa_keys_would_live() {
     let Some(module) = softhsm() else { return };
@@ -204,16 +133,91 @@ fn an_examination_says_where_ml_dsa_keys_would_live() {
     assert_eq!(wanting, ["ml-dsa"], "{checks:?}");
 }
 
-#[test]
-fn an_examination_tries_a_pin_once_and_sees_the_faulty_signature() {
-    let Some(module) = softtoken() else { return };
-    let faults = Faults::before(module);
-    faults.token();
-    let examination = Examination::begin(&faults.module.path, None, None).unwrap();
-    let refused = examination.try_out(pin("wrong pin"));
-    assert_eq!(refused.len(), 1, "{refused:?}");
-    faults.begin("flip");
-    let checks = examination.try_out(pin(USER_PIN));
-    let failed = checks.iter().find(|check| check.check == "p-384 keys").unwrap();
-    assert_eq!(failed.verdict, Verdict::Fail, "{checks:?}");
+mod softtoken {
+    use super::*;
+
+    #[test]
+    fn softtoken_faults_are_outlived() {
+        let Some(module) = softtoken() else { return };
+        let faults = Faults::before(module);
+        faults.are_outlived_by(&faults.module.open(&faults.token()));
+    }
+
+    #[test]
+    fn an_isolated_store_passes_the_suite() {
+        let Some(module) = softtoken() else { return };
+        let store = isolated(&module.token("hub"));
+        crate::support::suite(&store);
+        crate::support::signs_concurrently(&store);
+        crate::support::print_rates(&store);
+    }
+
+    #[test]
+    fn isolated_softtoken_faults_and_crashes_are_outlived() {
+        let Some(module) = softtoken() else { return };
+        crashes_are_outlived(&Faults::before(module));
+    }
+
+    /// The store in this process keeps what the other one learned: a new one does not get to try the PIN again.
+    #[test]
+    fn an_isolated_store_tries_a_refused_pin_once() {
+        let Some(module) = softtoken() else { return };
+        let config = module.token("hub");
+        let refused = IsolatedKeyStore::open(&config, pin("wrong pin"), signer).map(drop);
+        assert!(matches!(refused, Err(KeyStoreError::PinRefused)), "{refused:?}");
+        let other = Pkcs11Config { token: TokenSelector::Label("other".into()), ..config };
+        let absent = IsolatedKeyStore::open(&other, pin(USER_PIN), signer).map(drop);
+        assert!(matches!(absent, Err(KeyStoreError::NoToken { .. })), "{absent:?}");
+    }
+
+    /// The token may have counted a try: whoever starts the hub again by itself must not cost it the next one.
+    #[test]
+    fn a_login_without_an_answer_is_no_reason_to_try_again() {
+        let Some(module) = softtoken() else { return };
+        let faults = Faults::before(module);
+        let config = faults.token();
+        faults.begin("crash-pin");
+        let unanswered = IsolatedKeyStore::open(&config, pin(USER_PIN), signer).map(drop);
+        assert!(unanswered.as_ref().is_err_and(KeyStoreError::forbids_login), "{unanswered:?}");
+        assert!(!faults.file.exists(), "the module has crashed");
+    }
+
+    #[test]
+    fn a_program_that_is_no_signer_is_an_error() {
+        let Some(module) = softtoken() else { return };
+        let result = IsolatedKeyStore::open(&module.token("hub"), pin(USER_PIN), || Command::new("true")).map(drop);
+        assert!(matches!(result, Err(KeyStoreError::Signer { .. })), "{result:?}");
+    }
+
+    #[test]
+    fn an_examination_finds_a_whole_token_and_leaves_nothing() {
+        let Some(module) = softtoken() else { return };
+        let empty = Examination::begin(&module.path, None, None).unwrap().look().unwrap();
+        assert!(empty.iter().any(|check| check.check == "token" && check.verdict == Verdict::Fail), "{empty:?}");
+        let store = module.open(&module.token("hub"));
+        let examination = Examination::begin(&module.path, None, None).unwrap();
+        let said = examination.look().unwrap();
+        let did = examination.try_out(pin(USER_PIN));
+        assert!(said.iter().chain(&did).all(|check| check.verdict == Verdict::Ok), "{said:?} {did:?}");
+        assert!(matches!(store.p384(&name("doctor-p384")), Err(KeyStoreError::NotFound { .. })));
+        module.token("second");
+        assert!(matches!(
+            Examination::begin(&module.path, None, None).map(drop),
+            Err(KeyStoreError::AmbiguousToken { .. })
+        ));
+    }
+
+    #[test]
+    fn an_examination_tries_a_pin_once_and_sees_the_faulty_signature() {
+        let Some(module) = softtoken() else { return };
+        let faults = Faults::before(module);
+        faults.token();
+        let examination = Examination::begin(&faults.module.path, None, None).unwrap();
+        let refused = examination.try_out(pin("wrong pin"));
+        assert_eq!(refused.len(), 1, "{refused:?}");
+        faults.begin("flip");
+        let checks = examination.try_out(pin(USER_PIN));
+        let failed = checks.iter().find(|check| check.check == "p-384 keys").unwrap();
+        assert_eq!(failed.verdict, Verdict::Fail, "{checks:?}");
+    }
 }

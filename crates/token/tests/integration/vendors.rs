@@ -28,47 +28,6 @@ fn wrapping_advice(module: &TestModule) -> Option<&'static str> {
 }
 
 #[test]
-fn wrapped_keys_survive_a_firmware_that_gains_ml_dsa() {
-    let Some(module) = softtoken() else { return };
-    let (module, config) = token(module);
-    imitate(&module, "old-firmware");
-    let public = module.open(&config).generate_ml_dsa_65(&name("old")).unwrap();
-
-    imitate(&module, "");
-    let store = module.open(&config);
-    assert_eq!(store.ml_dsa_65(&name("old")).unwrap(), public);
-    store.sign_ml_dsa_65(&name("old"), b"message").unwrap();
-    assert!(matches!(store.generate_ml_dsa_65(&name("old")), Err(KeyStoreError::AlreadyExists { .. })));
-    store.generate_ml_dsa_65(&name("new")).unwrap();
-    store.sign_ml_dsa_65(&name("new"), b"message").unwrap();
-    assert!(!module.directory.join("keys/new.ml-dsa-65.key").exists(), "new keys are made on the token");
-    assert_eq!(store.pq_custody(), PqCustody::Software);
-
-    let other_token = Pkcs11Config { token: module.token("other").token, ..config.clone() };
-    assert_eq!(module.open(&other_token).pq_custody(), PqCustody::Token, "the files are not this token's");
-    store.destroy(&name("old")).unwrap();
-    assert_eq!(module.open(&config).pq_custody(), PqCustody::Token);
-}
-
-#[test]
-fn a_profile_names_the_vendors_ml_dsa_mechanisms() {
-    let Some(module) = softtoken() else { return };
-    let (module, config) = token(module);
-    let path = module.directory.join("acme.toml");
-    let generic = include_str!("../../src/pkcs11/profiles/generic.toml");
-    std::fs::write(&path, format!("{generic}[mechanisms]\nml_dsa = 0x80000101\nml_dsa_key_pair_gen = 0x80000100\n"))
-        .unwrap();
-    let own = with_profile(&config, path.to_str().unwrap());
-    assert_eq!(module.open(&own).pq_custody(), PqCustody::Software, "the token does not have these numbers");
-
-    imitate(&module, "own-numbers");
-    assert_eq!(module.open(&config).pq_custody(), PqCustody::Software, "the token has only these numbers");
-    let store = module.open(&own);
-    assert_eq!(store.pq_custody(), PqCustody::Token);
-    crate::support::suite(&store);
-}
-
-#[test]
 fn cloudhsm_refuses_public_objects_and_chooses_the_nonce() {
     let Some(module) = softhsm() else { return };
     let (module, config) = token(module);
@@ -110,4 +69,52 @@ fn nethsm_wraps_without_gcm() {
     // A firmware that gains AES-GCM.
     imitate(&module, "");
     assert_eq!(module.open(&config).unwrap(&key, b"context", &earlier).unwrap().as_slice(), b"secret");
+}
+
+mod softtoken {
+    use super::*;
+
+    #[test]
+    fn wrapped_keys_survive_a_firmware_that_gains_ml_dsa() {
+        let Some(module) = softtoken() else { return };
+        let (module, config) = token(module);
+        imitate(&module, "old-firmware");
+        let public = module.open(&config).generate_ml_dsa_65(&name("old")).unwrap();
+
+        imitate(&module, "");
+        let store = module.open(&config);
+        assert_eq!(store.ml_dsa_65(&name("old")).unwrap(), public);
+        store.sign_ml_dsa_65(&name("old"), b"message").unwrap();
+        assert!(matches!(store.generate_ml_dsa_65(&name("old")), Err(KeyStoreError::AlreadyExists { .. })));
+        store.generate_ml_dsa_65(&name("new")).unwrap();
+        store.sign_ml_dsa_65(&name("new"), b"message").unwrap();
+        assert!(!module.directory.join("keys/new.ml-dsa-65.key").exists(), "new keys are made on the token");
+        assert_eq!(store.pq_custody(), PqCustody::Software);
+
+        let other_token = Pkcs11Config { token: module.token("other").token, ..config.clone() };
+        assert_eq!(module.open(&other_token).pq_custody(), PqCustody::Token, "the files are not this token's");
+        store.destroy(&name("old")).unwrap();
+        assert_eq!(module.open(&config).pq_custody(), PqCustody::Token);
+    }
+
+    #[test]
+    fn a_profile_names_the_vendors_ml_dsa_mechanisms() {
+        let Some(module) = softtoken() else { return };
+        let (module, config) = token(module);
+        let path = module.directory.join("acme.toml");
+        let generic = include_str!("../../src/pkcs11/profiles/generic.toml");
+        std::fs::write(
+            &path,
+            format!("{generic}[mechanisms]\nml_dsa = 0x80000101\nml_dsa_key_pair_gen = 0x80000100\n"),
+        )
+        .unwrap();
+        let own = with_profile(&config, path.to_str().unwrap());
+        assert_eq!(module.open(&own).pq_custody(), PqCustody::Software, "the token does not have these numbers");
+
+        imitate(&module, "own-numbers");
+        assert_eq!(module.open(&config).pq_custody(), PqCustody::Software, "the token has only these numbers");
+        let store = module.open(&own);
+        assert_eq!(store.pq_custody(), PqCustody::Token);
+        crate::support::suite(&store);
+    }
 }
