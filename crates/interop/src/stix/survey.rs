@@ -13,7 +13,7 @@ use super::anonymous::{Placeholder, placeholder};
 use super::document::{Document, not_stix, strings};
 use super::inheritance::{self, Node};
 use super::lattice::{restriction, strictest, unrestricted, widest, with};
-use super::links::{self, Link};
+use super::links::{self, Link, Relation};
 use super::meanings::Definitions;
 use super::object_markings::{ObjectMarkings, restricting};
 use super::selector::{Selector, Step};
@@ -185,8 +185,9 @@ impl<'a> Survey<'a> {
         let (widest, strictest, creators) = (Marking::unlabelled(), Marking::unlabelled(), BTreeMap::new());
         let mut survey =
             Self { objects: reader.objects, own, by_id, creators, widest, strictest, unreadable, warnings };
-        let versions = survey.versions();
-        survey.inherit(&versions, &mut reader.markings)?;
+        let versions = survey.versions(&HashSet::new());
+        let heirs = (!outside.objects.is_empty()).then(|| survey.versions(&survey.heirs()));
+        survey.inherit(heirs.as_ref().unwrap_or(&versions), &mut reader.markings)?;
         survey.impose();
         survey.release_skipped(outside);
         versions.share(&mut survey.objects, |facts| &mut facts.marking);
@@ -217,11 +218,27 @@ impl<'a> Survey<'a> {
             || targets.any(is_stricter)
     }
 
-    fn versions(&self) -> Versions {
+    /// The members and creators in the document that have no label of their own. They inherit there, whatever their stored versions state.
+    fn heirs(&self) -> HashSet<&str> {
+        let links = self.own().iter().flat_map(|facts| &facts.links);
+        let links = links.filter(|link| matches!(link.relation, Relation::Member | Relation::Creator));
+        let named: HashSet<&str> = links.map(|link| &*link.target).collect();
+        let open = self.own().iter().filter(|facts| !facts.has_own_label);
+        open.map(|facts| &*facts.id).filter(|id| named.contains(id)).collect()
+    }
+
+    /// The stored versions of `heirs` that state a label are kept apart from the others.
+    fn versions(&self, heirs: &HashSet<&str>) -> Versions {
         let version = |at: &usize| {
             self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label && !facts.is_foreign))
         };
-        Versions::of(self.objects.len(), self.by_id.values().map(|all| all.iter().filter_map(version).collect()))
+        let groups = self.by_id.iter().flat_map(|(id, all)| {
+            let versions = all.iter().filter_map(version);
+            let (apart, others): (Vec<_>, Vec<_>) =
+                versions.partition(|(at, _, has_label)| *has_label && *at >= self.own && heirs.contains(&**id));
+            [apart, others]
+        });
+        Versions::of(self.objects.len(), groups)
     }
 
     /// Gives objects without a label of their own what follows from the objects that name them.

@@ -1,6 +1,6 @@
 //! The stored objects around a document, and what they do to its markings.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::mem::take;
 
 use cresset_protocol::ids::ObjectUuid;
@@ -8,14 +8,16 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
-use super::node::{digest_of, is_value, stated};
-use super::{Class, Graph, Node};
+use super::node::{digest_of, is_value, json_of, stated};
+use super::scope::{Ignored, Scope};
+use super::{Class, Graph, Link, Node};
+use crate::fields::text;
 use crate::format::{ParseError, Parsed, Warning};
-use crate::json;
 use crate::stix::definition::id_of_colour;
-use crate::stix::document::{OBJECTS, header_of};
+use crate::stix::document::header_of;
 use crate::stix::lattice::{restriction, strictest};
 use crate::stix::units::REFERENCE;
+use crate::stix::validate::split_id;
 use crate::stix::{StixFormat, Stored, StoredObject, references, skipped};
 
 /// How far a stored object counts for a document.
@@ -34,8 +36,9 @@ pub enum Standing {
 pub struct Context<'g> {
     own: &'g Graph,
     stored: Stored,
-    /// The digests and markings of what is in `stored`.
-    seen: HashSet<(u64, Option<Marking>)>,
+    scope: Scope<'g>,
+    /// The digests, markings and ignored references of what is in `stored`.
+    seen: HashSet<(u64, Option<Marking>, BTreeSet<ObjectUuid>)>,
     /// The units of restricted objects, whose values the document must not repeat.
     restricted: Vec<Unit>,
     /// The markings of properties that are stricter than their object in another version, by id and digest of the field.
@@ -48,7 +51,7 @@ impl<'g> Context<'g> {
     /// An empty context for a document that was parsed by itself.
     pub fn new(own: &'g Graph) -> Self {
         let (seen, parts, corrected) = Default::default();
-        Self { own, stored: Stored::default(), seen, restricted: Vec::new(), parts, corrected }
+        Self { own, stored: Stored::default(), scope: Scope::new(own), seen, restricted: Vec::new(), parts, corrected }
     }
 
     /// Adds a reviewer's answer about a marking definition.
@@ -56,19 +59,62 @@ impl<'g> Context<'g> {
         self.stored.answers.insert(format!("marking-definition--{}", definition.hyphenated()), tlp);
     }
 
-    /// Adds an object of a stored document, with the units of that document.
+    /// Lets other copies of the document's objects count only by what they state. Copies that one cause has restricted would
+    /// otherwise keep each other restricted.
+    pub fn reassess(&mut self) {
+        self.scope.is_reassessing = true;
+    }
+
+    /// Whether the trusted documents with this link must be [observed](Self::observe).
+    pub fn compares(&self, link: Link) -> bool {
+        self.scope.compares(link)
+    }
+
+    /// Notes how widely a trusted document has released an id. Call it for all of them before any object is added.
+    pub fn observe(&mut self, graph: &Graph, link: Link) {
+        if self.scope.compares(link) {
+            self.scope.observe(graph, link);
+        }
+    }
+
+    /// Adds an object of another document, without what it says only about the copies there.
+    pub fn add_from(&mut self, graph: &Graph, node: &Node, units: &Units, standing: Standing) {
+        match self.scope.ignored(graph, node, units) {
+            Some(ignored) => self.add_without(node, units, standing, ignored),
+            None if standing == Standing::Trusted => self.add_corrections(node),
+            None => {}
+        }
+    }
+
+    /// As [`Self::add_outline`], unless the marking belongs to the copy in that document.
+    pub fn add_outline_from(&mut self, graph: &Graph, node: &Node, units: &Units) {
+        if !self.scope.ignores_copy(graph, node, units) {
+            self.add_outline(node);
+        }
+    }
+
+    /// Adds an object of a stored document, with the units of that document. All of its stored marking counts.
     pub fn add(&mut self, node: &Node, units: &Units, standing: Standing) {
+        self.add_without(node, units, standing, Ignored::default());
+    }
+
+    fn add_corrections(&mut self, node: &Node) {
+        let corrected = self.own.versions(&node.uuid).filter(|version| node.corrects(version));
+        self.corrected.extend(corrected.map(|version| version.digest));
+    }
+
+    fn add_without(&mut self, node: &Node, units: &Units, standing: Standing, ignored: Ignored) {
         let (own, class) = (self.own, Class::of(&node.marking));
         let earlier = || own.versions(&node.uuid).filter(|version| version.modified <= node.modified);
         let is_version = own.versions(&node.uuid).next().is_some();
         let is_superseded = is_version && earlier().next().is_none();
         let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
-        if is_version && !is_superseded && !node.is_definition() && standing != Standing::Foreign {
+        if is_version && !is_superseded && !node.is_definition() && standing != Standing::Foreign && !ignored.marking {
             self.add_parts(node, units_of_node(), standing);
         }
         let counts = match standing {
             Standing::Trusted => {
-                self.corrected.extend(earlier().filter(|version| node.corrects(version)).map(|version| version.digest));
+                self.add_corrections(node);
                 true
             }
             Standing::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
@@ -84,21 +130,16 @@ impl<'g> Context<'g> {
             true => earlier().any(|version| version.modified < node.modified),
             false => own.namers.contains_key(&node.uuid),
         };
-        let floor =
-            Some(node.marking.clone()).filter(|_| !node.is_definition() && (class != Class::Open || is_upstream));
-        if !counts || !self.seen.insert((node.digest, floor.clone())) {
+        let floor = Some(node.marking.clone())
+            .filter(|_| !ignored.marking && !node.is_definition() && (class != Class::Open || is_upstream));
+        if !counts || !self.seen.insert((node.digest, floor.clone(), ignored.references.clone())) {
             return;
         }
         if standing == Standing::Trusted && floor.is_some() && !is_superseded && node.class().is_restricted() {
             let has_values = |unit: &Unit| unit.kind != UnitKind::Tag && unit.type_name != REFERENCE;
             self.restricted.extend(units_of_node().filter(has_values));
         }
-        let mut json = None;
-        let rebuilt = json::each_member(&Units::from_iter(units_of_node()), &[OBJECTS], |member| {
-            json = Some(member.json);
-            Ok(())
-        });
-        match json.filter(|_| rebuilt.is_ok()) {
+        match json_of(units_of_node().map(|unit| without_references(unit, &ignored.references))) {
             Some(json) => self.stored.objects.push(StoredObject {
                 json,
                 floor,
@@ -224,4 +265,14 @@ impl<'g> Context<'g> {
         }
         StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
     }
+}
+
+/// Blanks the references to some ids. They keep their place, because granular markings select list members by position.
+fn without_references(mut unit: Unit, ids: &BTreeSet<ObjectUuid>) -> Unit {
+    for field in unit.attributes.iter_mut().filter(|_| !ids.is_empty()) {
+        if text(field).is_some_and(|text| split_id(&text).is_some_and(|(_, id)| ids.contains(&id))) {
+            field.value = crate::json::quoted("");
+        }
+    }
+    unit
 }

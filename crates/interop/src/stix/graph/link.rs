@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
 
 use super::{Graph, Node};
-use crate::stix::lattice::{with, with_fixed_deadline};
+use crate::stix::lattice::{restriction, with, with_fixed_deadline};
 
 /// What the index knows of a marking. Ordered so that a mix of markings has the greatest of their classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -168,6 +168,18 @@ impl Graph {
         self.linked(link).map(|node| node.variant(link)).collect()
     }
 
+    /// Whether the stored objects with a link may be stricter than this document's copy of the id, or its references to it.
+    pub fn may_be_tightened_by(&self, link: Link) -> bool {
+        match link.relation {
+            Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => {
+                let own = self.versions(&link.id).map(|node| Class::of(&node.marking)).min();
+                class.may_tighten(own.unwrap_or(Class::Plain(Tlp::Clear)))
+            }
+            Relation::Received => true,
+            Relation::Targets => false,
+        }
+    }
+
     /// The links to stored objects on which the markings of this document may depend, but for marking definitions.
     pub fn dependencies(&self) -> BTreeSet<Link> {
         let mut links = BTreeSet::new();
@@ -215,6 +227,12 @@ impl Node {
             }
         }
         links
+    }
+
+    /// Whether it may restrict, by more than terms of use, the objects that it names and that have this link.
+    pub fn may_restrict(&self, link: Link) -> bool {
+        restriction(&self.marking).is_some()
+            || matches!(link.relation, Relation::Has(Class::Plain(tlp)) if tlp < self.marking.tlp)
     }
 
     /// Whether this object may change the marking or the values of one that [`Node::dependents`] found.

@@ -8,8 +8,11 @@ mod floors;
 mod link;
 mod node;
 mod restate;
+mod scope;
+mod statement;
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::OnceLock;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{PathStep, Unit};
@@ -21,12 +24,13 @@ pub use floors::keep_markings;
 pub use link::{Class, Link, Relation, Variant};
 pub use node::Node;
 pub use restate::{
-    Identity, as_tightening, documents, identities, is_tightening, may_have_label, renamed, renumbered, restated,
-    restated_for, self_marked, uuid_and_version,
+    Identity, as_tightening, documents, identities, is_reassessed, is_tightening, may_have_label, reassessed, renamed,
+    renumbered, restated, restated_for, self_marked, uuid_and_version, without_inherited,
 };
 
 use super::document::{LABELLED, OBJECTS, header_of, strings};
 use super::lattice::with_fixed_deadline;
+use crate::json::keys;
 
 /// The STIX objects of one document.
 #[derive(Default)]
@@ -37,6 +41,8 @@ pub struct Graph {
     /// The nodes that have an id, and those that name it.
     versions: HashMap<ObjectUuid, Vec<usize>>,
     namers: HashMap<ObjectUuid, Vec<usize>>,
+    has_bundle_marking: bool,
+    roles: OnceLock<scope::Roles>,
 }
 
 /// How a document has changed that was marked again.
@@ -57,7 +63,11 @@ impl Graph {
     pub fn of(units: &Units) -> Self {
         let mut graph = Self::default();
         for (number, unit) in units.iter().enumerate() {
-            let Some(step) = member_of(&unit) else { continue };
+            let Some(step) = member_of(&unit) else {
+                let mut properties = unit.attributes.iter().filter_map(|field| keys(field).next());
+                graph.has_bundle_marking |= properties.any(|key| key.contains("marking") || key == "labels");
+                continue;
+            };
             let position = *graph.members.entry(step.clone()).or_insert(graph.nodes.len());
             if position == graph.nodes.len() {
                 graph.nodes.push(Node::new(unit.marking.clone()));
@@ -130,6 +140,14 @@ impl Graph {
     /// Whether another document has the same objects in the same order, however they are marked and cut into units.
     pub fn has_objects_of(&self, other: &Self) -> bool {
         self.nodes.iter().map(|node| node.digest).eq(other.nodes.iter().map(|node| node.digest))
+    }
+
+    /// The ids of the objects that are marked differently than in an earlier version with the same content.
+    pub fn changed_ids(&self, earlier: &Self) -> BTreeSet<String> {
+        let markings = |node: &Node| (node.digest, node.marking.clone(), node.strictest.clone());
+        let before = BTreeSet::from_iter(earlier.nodes().map(markings));
+        let changed = self.nodes().filter(|node| !node.is_definition() && !before.contains(&markings(node)));
+        changed.map(|node| node.id.clone()).collect()
     }
 
     fn at<'g>(&'g self, positions: Option<&'g Vec<usize>>) -> impl Iterator<Item = &'g Node> + use<'g> {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
@@ -11,9 +11,11 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use jiff::Timestamp;
 
 use super::Class;
+use super::statement::Statement;
 use crate::fields::text;
-use crate::json::{is_derived, keys};
+use crate::json::{self, is_derived, keys};
 use crate::stix::definition::id_of_colour;
+use crate::stix::document::OBJECTS;
 use crate::stix::references::each_id;
 use crate::stix::units::REFERENCE;
 use crate::stix::validate::{UUID_CHARS, is_observable, split_id};
@@ -21,6 +23,10 @@ use crate::stix::{colour_of, is_well_known};
 
 const DEFINITION: &str = "marking-definition--";
 const EXTENSION: &str = "extension-definition--";
+/// Types whose objects come from public catalogs, such as ATT&CK and CVE.
+const CATALOG_TYPES: [&str; 2] = ["attack-pattern", "vulnerability"];
+/// Further types that unrelated reports have in common.
+const KNOWLEDGE_TYPES: [&str; 6] = ["campaign", "course-of-action", "intrusion-set", "malware", "threat-actor", "tool"];
 
 /// One version of a STIX object.
 pub struct Node {
@@ -49,6 +55,10 @@ pub struct Node {
     /// The colour of its last marking, if that is spelled like a publisher's label.
     pub(super) last_colour: Option<Tlp>,
     pub(super) has_publisher_label: bool,
+    /// Read on demand.
+    pub(super) statement: OnceLock<Statement>,
+    /// Whether it is a sector, a country or a region.
+    is_category: bool,
     has_colour: bool,
     detection: Option<Detection>,
 }
@@ -79,6 +89,8 @@ impl Node {
             has_values: false,
             last_colour: None,
             has_publisher_label: false,
+            statement: OnceLock::new(),
+            is_category: false,
             has_colour: false,
             detection: None,
         }
@@ -105,6 +117,13 @@ impl Node {
     fn read_properties(&mut self, unit: &Unit) {
         let time = |key| property(unit, key)?.parse::<Timestamp>().ok();
         self.modified = time("modified");
+        self.is_category = match self.type_name() {
+            "identity" => property(unit, "identity_class").as_deref() == Some("class"),
+            "location" => {
+                ["city", "street_address", "postal_code", "latitude"].iter().all(|key| field(unit, key).is_none())
+            }
+            _ => false,
+        };
         if matches!(property(unit, "relationship_type").as_deref(), Some("targets" | "compromises")) {
             self.victim = property(unit, "target_ref").and_then(|id| Some(split_id(&id)?.1));
             self.governs.extend(self.victim);
@@ -164,9 +183,9 @@ impl Node {
         self.marking.held.is_some()
     }
 
-    /// Whether another version has the same marking.
+    /// Whether another version has the same marking, and both or neither state it.
     pub fn has_marking_of(&self, other: &Self) -> bool {
-        self.marking == other.marking
+        self.marking == other.marking && self.states_colour() == other.states_colour()
     }
 
     /// Whether another copy says the same under the same marking. That of a definition follows its users, and does not count.
@@ -179,9 +198,33 @@ impl Node {
         Class::of(&self.strictest)
     }
 
+    /// Whether its producer has given it a standard TLP marking.
+    pub(super) fn states_colour(&self) -> bool {
+        self.has_colour && !self.has_publisher_label
+    }
+
+    /// Whether it has a TLP from any source.
+    pub(super) fn is_labelled(&self) -> bool {
+        !self.marking.tlp_is_default
+    }
+
+    /// Whether it is a report, a grouping or a case.
+    pub(super) fn is_report(&self) -> bool {
+        !self.governs.is_empty() && !self.is_shared() && !matches!(self.type_name(), "observed-data" | "relationship")
+    }
+
+    pub(super) fn is_catalog_entry(&self) -> bool {
+        self.is_category || CATALOG_TYPES.contains(&self.type_name())
+    }
+
+    /// Whether it is background knowledge, as opposed to the evidence of one case.
+    pub(super) fn is_knowledge(&self) -> bool {
+        self.is_catalog_entry() || KNOWLEDGE_TYPES.contains(&self.type_name())
+    }
+
     /// Whether its marking depends on the objects that name it.
     pub(super) fn follows_others(&self) -> bool {
-        !self.has_colour || self.has_publisher_label || Class::of(&self.marking) == Class::Open
+        !self.states_colour() || Class::of(&self.marking) == Class::Open
     }
 
     /// Whether somebody has restricted it, as opposed to leaving it unlabelled.
@@ -197,7 +240,8 @@ impl Node {
         self.modified > earlier.modified && self.detection.zip(earlier.detection).is_some_and(differs)
     }
 
-    pub(super) fn is_indicator(&self) -> bool {
+    /// Whether it has a pattern.
+    pub fn is_indicator(&self) -> bool {
         self.detection.is_some()
     }
 
@@ -213,6 +257,16 @@ pub(super) fn digest_of(field: &Attribute) -> u64 {
     let mut hasher = HASHER.build_hasher();
     keys(field).chain([field.value.as_str()]).for_each(|text| text.hash(&mut hasher));
     hasher.finish()
+}
+
+/// The text of the object that has these units.
+pub(super) fn json_of(units: impl Iterator<Item = Unit>) -> Option<String> {
+    let mut text = None;
+    let rebuilt = json::each_member(&units.collect(), &[OBJECTS], |member| {
+        text = Some(member.json);
+        Ok(())
+    });
+    rebuilt.ok().and(text)
 }
 
 /// The fields of a unit that are in the text of its object.

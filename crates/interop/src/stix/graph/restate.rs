@@ -9,7 +9,7 @@ use super::Graph;
 use crate::format::{Format, ParseError, RebuildError};
 use crate::json;
 use crate::json::quoted;
-use crate::stix::document::{Document, Header, LABELLED, header_of, strings};
+use crate::stix::document::{Document, Edited, Header, LABELLED, header_of, strings};
 use crate::stix::intake::NO_SECRET;
 use crate::stix::validate::{split_id, text};
 use crate::stix::{StixFormat, colour_of};
@@ -18,6 +18,8 @@ use crate::stix::{StixFormat, colour_of};
 const RESTATED: &str = "restated";
 /// The member that names a version which must release nothing new. A reviewer's answer makes another version, which may.
 const TIGHTENING: &str = "tightening";
+/// The member of a version that an operator has had marked from scratch.
+const REASSESSED: &str = "reassessed";
 
 /// What tells a new version of a bundle from another bundle with the same id.
 pub struct Identity {
@@ -75,15 +77,57 @@ pub fn restated(
     version: ObjectVersion,
     cause: &ObjectUuid,
 ) -> Result<Vec<u8>, RebuildError> {
+    next_version(view, graph, version, vec![(RESTATED.to_owned(), quoted(&cause.hyphenated()))])
+}
+
+/// The same, to be marked like a new document: the restrictions of the stored version are not kept.
+///
+/// # Errors
+/// As [`Format::rebuild`].
+pub fn reassessed(view: &VerifiedView, graph: &Graph, version: ObjectVersion) -> Result<Vec<u8>, RebuildError> {
+    next_version(view, graph, version, vec![(REASSESSED.to_owned(), "true".to_owned())])
+}
+
+/// Whether [`reassessed`] made a document.
+pub fn is_reassessed(document: &[u8]) -> bool {
+    header_of(document).is_some_and(|header| header.get(REASSESSED).is_some())
+}
+
+fn next_version(
+    view: &VerifiedView,
+    graph: &Graph,
+    version: ObjectVersion,
+    other: Vec<(String, String)>,
+) -> Result<Vec<u8>, RebuildError> {
     let content = String::from_utf8(StixFormat.rebuild(view)?).map_err(|_| RebuildError::Conflict)?;
     let header = Header {
         labelled: graph.nodes.iter().filter(|node| node.has_publisher_label).map(|node| node.id.clone()).collect(),
-        other: vec![(RESTATED.to_owned(), quoted(&cause.hyphenated()))],
+        other,
         ..Header::new(view.share().uuid, Some(version.0))
     };
     let mut out = Vec::with_capacity(content.len() + 256);
     header.write(&mut out, &content);
     Ok(out)
+}
+
+/// A rebuilt document without the TLP of some objects. Rebuilding writes inherited markings out, which would turn them into stated ones.
+///
+/// # Errors
+/// Not STIX.
+pub fn without_inherited(document: &[u8], inherits: impl Fn(&ObjectUuid) -> bool) -> Result<Vec<u8>, ParseError> {
+    let value = json::parse_large(document)?;
+    let edit = |_, object: &json::Value<'_>| {
+        split_id(&text(object, "id")?).filter(|(_, id)| inherits(id))?;
+        let mut kept = strings(object, "object_marking_refs");
+        kept.retain(|id| colour_of(id).is_none());
+        let mut edited = Edited::of(object);
+        match kept.is_empty() {
+            true => edited.remove("object_marking_refs"),
+            false => edited.set("object_marking_refs", serde_json::json!(kept).to_string()),
+        }
+        Some(edited.finish())
+    };
+    Ok(Document::of(&value)?.rewritten(edit, None).into_bytes())
 }
 
 /// The cause that [`restated`] wrote into a document.

@@ -1,0 +1,199 @@
+//! How far an inherited marking reaches. Producers repeat their identity and the same techniques in every bundle, and mark only the
+//! report. What a copy inherits in one document must therefore not reach the copy that another document marks by itself.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
+
+use super::statement::Statement;
+use super::{Class, Graph, Link, Node, Relation};
+
+/// What the references in a document say about ids, whether it has their objects or not.
+#[derive(Default)]
+pub(super) struct Roles {
+    /// The members and authors of its reports, and what those contain.
+    reported: HashSet<ObjectUuid>,
+    creators: HashSet<ObjectUuid>,
+    /// Named by objects that may quote them, such as notes.
+    discussed: HashSet<ObjectUuid>,
+    translated: HashSet<ObjectUuid>,
+    /// See [`Graph::independent_ids`].
+    independent: HashSet<ObjectUuid>,
+}
+
+impl Roles {
+    fn of(graph: &Graph) -> Self {
+        let mut roles = Self::default();
+        for node in graph.nodes() {
+            roles.creators.extend(node.creator);
+            if !node.is_report() && node.type_name() != "relationship" {
+                roles.discussed.extend(node.names.keys());
+            }
+            if node.type_name() == "language-content" {
+                roles.translated.extend(node.names.keys());
+            }
+        }
+        let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report()));
+        while let Some(container) = containers.pop() {
+            for id in container.governs.iter().filter(|id| container.victim != Some(**id)) {
+                if roles.reported.insert(*id) {
+                    containers.extend(graph.versions(id));
+                }
+            }
+        }
+        let is_independent = |node: &Node| {
+            let is_reusable = node.is_knowledge() || roles.creators.contains(&node.uuid);
+            if roles.reported.contains(&node.uuid) {
+                return is_reusable || node.is_labelled();
+            }
+            // A poll labels whatever arrives, and that may be the next version of a restricted report's indicator or malware.
+            is_reusable && node.is_labelled() && (node.is_catalog_entry() || graph.namers.contains_key(&node.uuid))
+        };
+        let independent = graph.versions.keys().filter(|id| graph.versions(id).all(is_independent)).copied().collect();
+        Self { independent, ..roles }
+    }
+}
+
+impl Graph {
+    /// The objects that this document marks by itself. What their copies in other documents inherit does not reach them.
+    pub fn independent_ids(&self) -> &HashSet<ObjectUuid> {
+        &self.roles().independent
+    }
+
+    /// Whether the document has an object, and all that it says about its marking is for that copy alone. `units` are those that the
+    /// graph was read from.
+    pub fn marks_locally(&self, id: &ObjectUuid, units: &Units) -> bool {
+        self.versions.contains_key(id) && self.versions(id).all(|node| self.only_inherits(node, units))
+    }
+
+    /// All objects that it [marks locally](Self::marks_locally).
+    pub fn local_ids(&self, units: &Units) -> HashSet<ObjectUuid> {
+        self.versions.keys().filter(|id| self.marks_locally(id, units)).copied().collect()
+    }
+
+    /// Whether unrelated documents are expected to repeat an object.
+    pub(super) fn is_reusable(&self, node: &Node) -> bool {
+        node.is_knowledge() || self.roles().creators.contains(&node.uuid)
+    }
+
+    fn roles(&self) -> &Roles {
+        self.roles.get_or_init(|| Roles::of(self))
+    }
+}
+
+/// Decides what counts of stored objects for one document.
+pub(super) struct Scope<'g> {
+    own: &'g Graph,
+    /// For ids that the document does not mark by itself, the widest marking under which another one has released them.
+    widest: HashMap<ObjectUuid, Marking>,
+    /// See [`Context::reassess`](super::Context::reassess).
+    pub(super) is_reassessing: bool,
+}
+
+/// What does not count of a stored object.
+#[derive(Default)]
+pub(super) struct Ignored {
+    /// Its stored marking; the one in its text still counts.
+    pub(super) marking: bool,
+    /// Its references to these ids.
+    pub(super) references: BTreeSet<ObjectUuid>,
+}
+
+impl<'g> Scope<'g> {
+    pub(super) fn new(own: &'g Graph) -> Self {
+        Self { own, widest: HashMap::new(), is_reassessing: false }
+    }
+
+    /// Whether [`Self::observe`] can learn anything from the documents with this link.
+    pub(super) fn compares(&self, link: Link) -> bool {
+        let roles = self.own.roles();
+        match (link.relation, self.own.versions(&link.id).next()) {
+            (Relation::Has(_), None) => !roles.translated.contains(&link.id),
+            (Relation::Governs(_), Some(own)) => {
+                !roles.reported.contains(&link.id) && (own.is_knowledge() || own.type_name() == "identity")
+            }
+            _ => false,
+        }
+    }
+
+    /// Notes the copies of an object that the document only names, and the reports that list one of its reusable objects.
+    pub(super) fn observe(&mut self, graph: &Graph, link: Link) {
+        let own = self.own.versions(&link.id).next();
+        let releases = |node: &&Node| {
+            own.is_none_or(|own| node.is_report() && (own.is_knowledge() || node.creator == Some(link.id)))
+                && Class::of(&node.marking) != Class::Open
+                && node.marking.groups.is_none()
+        };
+        let rank = |marking: &Marking| (marking.tlp, Class::of(marking));
+        for node in graph.linked(link).filter(releases) {
+            if self.widest.get(&link.id).is_none_or(|widest| rank(&node.marking) < rank(widest)) {
+                self.widest.insert(link.id, node.marking.clone());
+            }
+        }
+    }
+
+    /// For an object of a stored document; `None` if nothing of it counts.
+    pub(super) fn ignored(&self, graph: &Graph, node: &Node, units: &Units) -> Option<Ignored> {
+        if self.ignores_copy(graph, node, units) {
+            return None;
+        }
+        if self.own.versions.contains_key(&node.uuid) {
+            // A relationship is as strict as the copies of its ends, whatever it states.
+            let is_independent = (graph.is_reusable(node) || node.type_name() == "relationship")
+                && self.own.independent_ids().contains(&node.uuid);
+            let marking = (is_independent
+                || (self.is_reassessing && !graph.has_bundle_marking && !node.is_definition()))
+                && matches!(graph.statement(node, units), Statement::Tlp(stated) if stated < node.marking.tlp);
+            return Some(Ignored { marking, ..Ignored::default() });
+        }
+        let references =
+            BTreeSet::from_iter(node.names.keys().copied().filter(|id| self.ignores_reference(graph, node, id)));
+        let is_related = node.is_definition()
+            || self.own.namers.contains_key(&node.uuid)
+            || node.names.keys().any(|id| self.own.versions.contains_key(id) && !references.contains(id));
+        (is_related || references.is_empty()).then_some(Ignored { marking: false, references })
+    }
+
+    /// Whether a stored copy only inherits its marking, and the document has a better source for one.
+    pub(super) fn ignores_copy(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
+        let roles = self.own.roles();
+        let id = &node.uuid;
+        let has_other_source = if self.own.versions.contains_key(id) {
+            let has_only_label = node.has_publisher_label && node.last_colour == Some(node.marking.tlp);
+            roles.independent.contains(id)
+                || self
+                    .own
+                    .versions(id)
+                    .all(|own| own.states_colour() || ((has_only_label || self.is_reassessing) && own.is_labelled()))
+        } else if self.own.namers.contains_key(id) {
+            let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));
+            (is_listed && !roles.discussed.contains(id))
+                || (roles.creators.contains(id) && graph.roles().creators.contains(id))
+        } else {
+            false
+        };
+        (has_other_source || self.is_released_more_widely(id, node)) && graph.only_inherits(node, units)
+    }
+
+    fn ignores_reference(&self, graph: &Graph, node: &Node, id: &ObjectUuid) -> bool {
+        let has_copy = graph.versions.contains_key(id);
+        let Some(own) = self.own.versions(id).next() else {
+            return has_copy && node.victim != Some(*id) && self.is_released_more_widely(id, node);
+        };
+        // Who was attacked is a fact about the object, and not a marking of one copy.
+        if node.victim == Some(*id) && !own.is_knowledge() {
+            return false;
+        }
+        let roles = self.own.roles();
+        // A reference means the copy beside it. Without one it means all copies, but for those that reports have in common.
+        (has_copy && roles.independent.contains(id))
+            || (roles.reported.contains(id) && own.is_labelled() && self.own.is_reusable(own))
+            || self.is_released_more_widely(id, node)
+    }
+
+    fn is_released_more_widely(&self, id: &ObjectUuid, than: &Node) -> bool {
+        self.widest.get(id).is_some_and(|widest| !widest.at_least_as_strict_as(&than.marking))
+    }
+}

@@ -1,0 +1,113 @@
+//! What a stored copy of an object states by itself. Its stored marking also has what it inherits, so its text is read again.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::units::{UnitRef, Units};
+
+use super::node::json_of;
+use super::{Graph, Node};
+use crate::format::{Parsed, Warning};
+use crate::labelling::Stated;
+use crate::stix::document::{Edited, strings};
+use crate::stix::meanings::Definitions;
+use crate::stix::object_markings::ObjectMarkings;
+use crate::stix::survey::stated_role;
+use crate::stix::validate::split_id;
+use crate::stix::{STIX_MEDIA_TYPE, StixFormat};
+use crate::{json, signs};
+
+/// What the text of an object says about its handling, apart from terms of use and the publisher's label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Statement {
+    Nothing,
+    /// A TLP for the whole object, and nothing else.
+    Tlp(Tlp),
+    /// Any other restriction, a sign of one, or something unreadable.
+    Other,
+}
+
+impl Statement {
+    fn of(mut stated: Stated) -> Self {
+        let tlp = stated.tlp.take();
+        stated.terms.clear();
+        stated.pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
+        if stated == Stated::default() { tlp.map_or(Self::Nothing, Self::Tlp) } else { Self::Other }
+    }
+}
+
+impl Graph {
+    /// `units` are those that the graph was read from.
+    pub(super) fn statement(&self, node: &Node, units: &Units) -> Statement {
+        *node.statement.get_or_init(|| self.read_statement(node, units).unwrap_or(Statement::Other))
+    }
+
+    /// Whether a copy has all of its marking from other objects or from the publisher.
+    pub(super) fn only_inherits(&self, node: &Node, units: &Units) -> bool {
+        // A producer that marks a bundle speaks for its content, but not for what all bundles repeat.
+        let is_marked_by_bundle = self.has_bundle_marking && !self.is_reusable(node);
+        let is_victim =
+            node.marking.identifier_role == Some(IdentifierRole::Victim) && node.type_name() != "relationship";
+        !node.is_definition()
+            && !node.states_colour()
+            && !is_marked_by_bundle
+            && !is_victim
+            && self.statement(node, units) == Statement::Nothing
+    }
+
+    fn read_statement(&self, node: &Node, units: &Units) -> Option<Statement> {
+        let own = Vec::from_iter(units.at(node.units.iter().copied()).map(UnitRef::into_owned));
+        let text = json_of(own.iter().cloned())?;
+        let object = json::parse_large(text.as_bytes()).ok()?;
+        let mut definitions = Definitions::default();
+        if node.is_definition() {
+            definitions.add(&object, &mut Vec::new());
+            return Some(Statement::of(definitions.resolve(&node.id, &mut Vec::new())));
+        }
+        let mut references = strings(&object, "object_marking_refs");
+        let mut edited = Edited::of(&object);
+        if !references.is_empty() {
+            references.truncate(references.len() - usize::from(node.has_publisher_label));
+            references.retain(|id| !split_id(id).is_some_and(|(_, uuid)| self.defines_only_terms(&uuid, units)));
+            edited.set("object_marking_refs", serde_json::json!(references).to_string());
+        }
+        let edited = edited.finish();
+        let object = json::parse_large(edited.as_bytes()).ok()?;
+        let markings = ObjectMarkings::of(&object, "", &mut definitions, &mut Vec::new());
+        let tlp = markings.whole.tlp.unwrap_or(Tlp::Clear);
+        let states_more = markings
+            .parts
+            .into_values()
+            .any(|part| !matches!(Statement::of(part), Statement::Nothing | Statement::Tlp(Tlp::Clear)))
+            || stated_role(&object) > Some(IdentifierRole::Attacker)
+            || has_sign(units.first()?.into_owned(), own, tlp)?;
+        Some(if states_more { Statement::Other } else { Statement::of(markings.whole) })
+    }
+
+    fn defines_only_terms(&self, id: &ObjectUuid, units: &Units) -> bool {
+        let mut versions = self.versions(id);
+        let only = versions.next().filter(|node| node.is_definition() && versions.next().is_none());
+        only.is_some_and(|node| self.statement(node, units) == Statement::Nothing)
+    }
+}
+
+/// Whether signs of restriction would tighten the units of an object if it had this TLP.
+fn has_sign(container: Unit, units: Vec<Unit>, tlp: Tlp) -> Option<bool> {
+    let marking = Marking::new(tlp);
+    let units = std::iter::once(Unit { attributes: Vec::new(), ..container }).chain(units);
+    let object = CtiObject {
+        uuid: ObjectUuid([0; 16]),
+        version: ObjectVersion(0),
+        media_type: STIX_MEDIA_TYPE.to_owned(),
+        kind: ObjectKind::Intelligence,
+        source: None,
+        units: units.map(|unit| Unit { marking: marking.clone(), ..unit }).collect(),
+        marking,
+        native_digest: [0; 32],
+    };
+    let mut parsed = Parsed { object, warnings: Vec::new() };
+    signs::restrict(&StixFormat, &mut parsed, &BTreeMap::new()).ok()?;
+    Some(parsed.warnings.iter().any(|warning| matches!(warning, Warning::Sign { .. })))
+}
