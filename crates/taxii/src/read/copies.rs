@@ -6,13 +6,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_hub::access::{Memo, ObjectHandle, Query, Reader, Term};
-use cresset_hub::catalog::ownership::{Owner, Seniority};
+use cresset_hub::catalog::ownership::{Owner, Seniority, content_hash};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::Library;
-use super::document::{Document, term_of, uuid_of};
+use super::collection::Collection;
+use super::document::{Document, Object, term_of, uuid_of};
 use super::filter::Versions;
 use super::timeline::Slot;
 
@@ -131,13 +132,14 @@ impl<'a> Session<'a> {
         Ok(holders)
     }
 
-    /// Whether the object at a position is a version that was asked for, and the newest copy of it. Only its owner's versions count:
+    /// Whether the object at a position is a version that was asked for, and the widest and newest copy of it. Only its owner's versions count:
     /// nobody can hide or supersede another's object by publishing its id.
     pub(super) fn is_selected(
         &mut self,
         (holder, document, position): (&Holder, &Arc<Document>, usize),
         others: &[Rc<Holder>],
         versions: &Versions,
+        collection: &Collection,
     ) -> Result<bool, StoreError> {
         let Some(object) = document.objects.get(position) else { return Ok(false) };
         let added = holder.slot.added(position);
@@ -150,13 +152,23 @@ impl<'a> Session<'a> {
         for other in compared {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open(other)? };
             if let Some(opened) = &opened {
-                let last_copy = opened.with_version(&object.id, object.time).next_back();
-                if last_copy.is_some_and(|(position, _)| other.slot.added(position) > added) {
-                    return Ok(false);
+                // A copy in a stricter report has that report's marking, which says nothing about this one.
+                let is_stricter = |copy: &Object| !std::ptr::eq(other, holder) && copy.marking.tlp > object.marking.tlp;
+                let counts =
+                    |(_, copy): &(usize, &Object)| std::ptr::eq(other, holder) || collection.includes(&copy.marking);
+                if let Some((position, copy)) = opened.with_version(&object.id, object.time).next_back().filter(counts)
+                {
+                    let is_later = other.slot.added(position) > added && !is_stricter(copy);
+                    let is_wider =
+                        copy.marking.tlp < object.marking.tlp && content_hash(&copy.json) == content_hash(&object.json);
+                    if is_later || is_wider {
+                        return Ok(false);
+                    }
                 }
-                has_older |= opened.with_id(&object.id).next().is_some_and(|(_, oldest)| oldest.time < object.time);
-                has_newer |=
-                    opened.with_id(&object.id).next_back().is_some_and(|(_, newest)| newest.time > object.time);
+                let oldest = opened.with_id(&object.id).next().filter(counts);
+                let newest = opened.with_id(&object.id).next_back().filter(counts);
+                has_older |= oldest.is_some_and(|(_, oldest)| oldest.time < object.time);
+                has_newer |= newest.is_some_and(|(_, newest)| newest.time > object.time);
             }
             if !versions.select(version, has_older, has_newer) {
                 return Ok(false);

@@ -136,7 +136,10 @@ impl Session<'_> {
         for id in ids {
             let holders = self.holders(id)?;
             let mut holders = self.owners_first(id, holders)?;
-            holders.truncate(if is_history { HOLDERS_MAX } else { COMPARED_MAX });
+            holders.truncate(HOLDERS_MAX);
+            if !is_history {
+                holders = self.newest_in(search.collection, id, holders)?;
+            }
             by_date.extend(holders.iter().map(|holder| (holder.slot.last, holder.clone())));
             search.by_id.insert(id, holders);
         }
@@ -146,6 +149,20 @@ impl Session<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The first few documents, without those whose copies of an id are outside the collection.
+    fn newest_in(&mut self, collection: &Collection, id: &str, holders: Holders) -> Result<Holders, StoreError> {
+        let mut kept = Holders::new();
+        for holder in holders {
+            if kept.len() < COMPARED_MAX
+                && let Some(document) = self.open(&holder)?
+                && document.with_id(id).any(|(_, copy)| collection.includes(&copy.marking))
+            {
+                kept.push(holder);
+            }
+        }
+        Ok(kept)
     }
 
     /// Asks the index, so that a STIX document without any of the types is not opened.
@@ -190,7 +207,7 @@ impl Session<'_> {
             for (number, (position, object)) in batch.into_iter().enumerate() {
                 let others = looked_up.get(number).or_else(|| by_id.get(&*object.id)).map_or(&[][..], Vec::as_slice);
                 if page.next.is_none()
-                    && self.is_selected((holder, &document, position), others, &filter.versions)?
+                    && self.is_selected((holder, &document, position), others, &filter.versions, collection)?
                     && page.push(&document, position, slot.added(position), filter.limit)
                 {
                     is_red |= object.marking.tlp == Tlp::Red;

@@ -83,3 +83,46 @@ async fn a_revocation_takes_the_value_out_and_serves_nothing_else_again() {
     let view = context.publisher.local_version(&batch).unwrap().unwrap().1.unwrap();
     assert_eq!(view.units().iter().filter(|unit| unit.type_name == "domain").count(), 3);
 }
+
+fn green_report(contained: usize) -> Value {
+    let mut report = red_report(contained);
+    report["id"] = "report--8e2e2d2b-17d4-4cbf-938f-000000000009".into();
+    report["object_marking_refs"] = json!([GREEN]);
+    report
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_in_a_stricter_report_does_not_hide_the_released_one() {
+    let bench = Bench::start().await;
+    bench.publish(1, &[green_report(1), unmarked(1)]).await;
+    let mut report = red_report(1);
+    report["object_marking_refs"] = json!([AMBER]);
+    let mut copy = unmarked(1);
+    for modified in [1, 2] {
+        copy["modified"] = day(modified).into();
+        bench.publish(1 + usize::from(modified), &[report.clone(), copy.clone()]).await;
+        for (key, collection, latest) in
+            [(&bench.reader, "all", 1), (&bench.writer, "tlp-green", 1), (&bench.writer, "all", modified)]
+        {
+            for target in ["?match[type]=indicator".to_owned(), format!("{}/", id(1))] {
+                let url = format!("/taxii2/cti/collections/{collection}/objects/{target}");
+                let served = bench.hub.get(key, &url).await.json();
+                assert_eq!(column(&served["objects"], "modified"), [day(latest)], "{url}");
+            }
+        }
+        let as_green = bench.get(&bench.reader, &format!("objects/{}/", id(1))).await;
+        let first = bench.get(&bench.writer, &format!("objects/{}/?match[version]=first", id(1))).await;
+        assert_eq!(first["objects"], as_green["objects"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_report_withdraws_no_copy_from_another_report() {
+    let bench = Bench::start().await;
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    bench.add_as(key, &[green_report(1), unmarked(1)]).await;
+    bench.approve().await;
+    let status = bench.add_as(key, &[red_report(1), unmarked(1)]).await;
+    assert_eq!(status["pending_count"], 2, "{status}");
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([1]));
+}

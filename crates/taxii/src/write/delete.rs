@@ -8,8 +8,10 @@ use cresset_hub::access::{Query, Reader, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::stix::graph::Graph;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
 use super::envelope::Envelope;
@@ -40,7 +42,7 @@ impl Writer {
             let (has_older, has_newer) = (times.first() != Some(&object.time), times.last() != Some(&object.time));
             filter.accepts(object) && object.time.is_none_or(|time| filter.versions.select(time, has_older, has_newer))
         };
-        self.remove(by, &own, is_deleted, Class::Error, "an object was deleted over TAXII")
+        self.remove(by, &own, |_, object| is_deleted(object), Class::Error, "an object was deleted over TAXII")
     }
 
     /// Withdraws the organisation's earlier versions of objects to which a new document gives a stricter TLP, and of indicators that
@@ -66,12 +68,41 @@ impl Writer {
         let has_successor = |old: &Object, test: fn(&Object, &Object) -> bool| {
             added.contains(&*old.id) && marked.with_id(&old.id).any(|(_, new)| new.time >= old.time && test(old, new))
         };
-        let is_too_wide = |old: &Object| has_successor(old, |old, new| new.marking.tlp > old.marking.tlp);
-        let (class, reason) = match own.iter().flat_map(|own| &own.shown.objects).any(is_too_wide) {
+        let unaffected = self.unaffected_copies(new, &own)?;
+        let is_too_wide = |own: &Own, old: &Object| {
+            has_successor(old, |old, new| new.marking.tlp > old.marking.tlp)
+                && !uuid_of(&old.id).is_some_and(|id| unaffected.contains(&(own.uuid, id)))
+        };
+        let (class, reason) = match own.iter().any(|own| own.shown.objects.iter().any(|old| is_too_wide(own, old))) {
             true => (Class::SourceProtection, "an object got a stricter TLP over TAXII"),
             false => (Class::Error, "an indicator was revoked or corrected over TAXII"),
         };
-        self.remove(by, &own, |old| is_too_wide(old) || has_successor(old, is_corrected), class, reason).map(drop)
+        self.remove(by, &own, |own, old| is_too_wide(own, old) || has_successor(old, is_corrected), class, reason)
+            .map(drop)
+    }
+
+    /// By document and id, the earlier copies that keep their marking because the new copy only inherits its own.
+    fn unaffected_copies(
+        &self,
+        new: &Draft,
+        earlier: &[Own],
+    ) -> Result<BTreeSet<(ObjectUuid, ObjectUuid)>, ServiceError> {
+        let units = self.parse(new)?.units;
+        let local = Graph::of(&units).with_label_of(&new.native).local_ids(&units);
+        let mut copies = BTreeSet::new();
+        for own in earlier.iter().filter(|_| !local.is_empty()) {
+            let Some(view) = self.whole(own)? else { continue };
+            copies.extend(Graph::of(view.units()).independent_ids().intersection(&local).map(|id| (own.uuid, *id)));
+        }
+        Ok(copies)
+    }
+
+    /// All of a document, whatever the caller sees of it; never to be served.
+    fn whole(&self, own: &Own) -> Result<Option<VerifiedView>, ServiceError> {
+        match &own.pending {
+            Some((_, draft)) => self.view(draft, &[]).map(Some),
+            None => Ok(self.publisher.served_view(&own.uuid)?),
+        }
     }
 
     /// The published documents with one of `published`, and the waiting ones with one of `pending`.
@@ -109,15 +140,15 @@ impl Writer {
         &self,
         by: &Account,
         documents: &[Own],
-        is_removed: impl Fn(&Object) -> bool,
+        is_removed: impl Fn(&Own, &Object) -> bool,
         class: Class,
         reason: &str,
     ) -> Result<bool, ServiceError> {
-        let is_removed = |object: &Object| !object.is_derived && is_removed(object);
-        let affected = documents.iter().filter(|own| own.shown.objects.iter().any(is_removed));
+        let is_removed = |own: &Own, object: &Object| !object.is_derived && is_removed(own, object);
+        let affected = documents.iter().filter(|own| own.shown.objects.iter().any(|object| is_removed(own, object)));
         let (mut planned, withdrawn) = (Vec::new(), Vec::from_iter(affected.map(|own| own.uuid)));
         for own in documents {
-            let removed = own.shown.objects.iter().filter(|object| is_removed(object));
+            let removed = own.shown.objects.iter().filter(|object| is_removed(own, object));
             let removed: BTreeSet<_> = removed.map(|object| (&*object.id, object.version.as_deref())).collect();
             if !removed.is_empty() {
                 planned.push((own, self.remainder(own, &removed, &withdrawn)?));
@@ -157,10 +188,7 @@ impl Writer {
             created: Option<String>,
         }
         let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", own.uuid.hyphenated()));
-        let view = match &own.pending {
-            Some((_, draft)) => self.view(draft, &[])?,
-            None => self.publisher.served_view(&own.uuid)?.ok_or_else(unreadable)?,
-        };
+        let view = self.whole(own)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
         let is_removed = |json: &str| {
             let name = serde_json::from_str::<Name>(json);
