@@ -300,3 +300,21 @@ async fn the_plan_of_a_list_shows_its_columns_and_lines() {
     let refused = operator.post("/release", &[("text", list), ("columns", "Victim=indicator")]).await;
     assert!(refused.text().contains("names victims"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_names_the_stored_objects_that_it_withdraws() {
+    let bundle = |number: u8, tlp: &str| {
+        let time = format!("2026-03-0{number}T12:00:00.000Z");
+        let tool = json!({
+            "type": "tool", "spec_version": "2.1", "id": format!("tool--{}", uuid(9)), "name": "Ferry",
+            "created": "2026-03-01T12:00:00.000Z", "modified": time, "labels": [tlp],
+        });
+        json!({ "type": "bundle", "id": format!("bundle--{}", uuid(number)), "objects": [tool] }).to_string()
+    };
+    let bench = Bench::start().await;
+    bench.publish(bundle(1, "tlp:green"), 0).await;
+    let person = bench.person(&[Publishes]).await;
+    let plan = person.submit("/release", &[("text", &bundle(2, "tlp:amber"))]).await;
+    let page = person.get(&plan).await.text();
+    assert!(page.contains(&uuid(1)) && page.contains("earlier versions are withdrawn from"), "{page}");
+}

@@ -63,6 +63,8 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route("/v1/roster", post(roster::roster))
         .with_state(control.rosters.clone())
         .route("/v1/publish", post(publish::publish))
+        .route("/v1/publish/confirm", post(publish::confirm))
+        .route("/v1/publish/reassess", post(publish::reassess))
         .with_state(control.publishing.clone())
         .route("/v1/contacts", get(contacts::list).post(contacts::order))
         .route("/v1/contacts/copy", get(contacts::copy))

@@ -38,6 +38,7 @@ pub mod orders;
 pub mod pivot;
 pub mod plans;
 pub mod policy;
+pub mod publish;
 pub mod reading;
 pub mod recovery;
 pub mod renewal;

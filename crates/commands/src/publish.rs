@@ -7,9 +7,10 @@ use clap::{Args, Subcommand};
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
 use cresset_api::holds::UndoRequest;
+use cresset_api::publish::{ConfirmWithdrawalsRequest, ReassessRequest};
 use cresset_hub::duration;
 use cresset_hub::inputs::Inputs;
-use cresset_hub::publish::response::{HoldAnswer, LeafState, PublishAnswer};
+use cresset_hub::publish::response::{HoldAnswer, LeafState, PublishAnswer, Reassessment};
 use cresset_policy::Source;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
@@ -65,6 +66,9 @@ pub struct PublishArguments {
     /// An object that this is derived from, as UUID or UUID@VERSION, or a file that lists them. Repeatable. The hub withdraws it when one of them is withdrawn. FILE.inputs beside a file adds inputs for that file. A new version keeps its inputs, unless you name others or `none`.
     #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
     pub(crate) derived_from: Vec<String>,
+    /// If it restricts more than five stored STIX files, withdraw their earlier versions without waiting for `cresset publish confirm`.
+    #[arg(long)]
+    pub(crate) confirm_withdrawals: bool,
     /// Send only if the result still matches this plan file.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
     pub(crate) plan: Option<PathBuf>,
@@ -85,6 +89,10 @@ pub enum PublishCommand {
     Waiting,
     /// Cancel a publish that is on hold.
     Undo(UndoRequest),
+    /// Carry out the withdrawals that wait because one publish restricted many stored STIX files.
+    Confirm(ConfirmWithdrawalsRequest),
+    /// Publish stored STIX files again without the restrictions that no stored object explains any more.
+    Reassess(ReassessRequest),
 }
 
 pub fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {
@@ -92,6 +100,14 @@ pub fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Out
         Some(PublishCommand::Waiting) => output.finish(&client.get("/v1/holds")?, output::holds::holds),
         Some(PublishCommand::Undo(request)) => {
             output.finish(&client.post("/v1/holds/undo", request)?, output::holds::undone)
+        }
+        Some(PublishCommand::Confirm(request)) => {
+            output.finish(&client.post("/v1/publish/confirm", request)?, output::affected::confirmed)
+        }
+        Some(PublishCommand::Reassess(request)) => {
+            let result: Reassessment = client.post("/v1/publish/reassess", request)?;
+            output.print(&result, output::affected::reassessed);
+            Ok(if result.failed.is_empty() { ExitCode::Ok } else { ExitCode::Failure })
         }
         None => publish(client, arguments, output),
     }
@@ -278,6 +294,7 @@ impl Sender<'_> {
             .with("retention", arguments.retention.as_ref())
             .with("matchable", arguments.matchable.then_some(true))
             .with("lane", Some(lane))
+            .with("confirm_withdrawals", arguments.confirm_withdrawals.then_some(true))
             .with("dry_run", Some(dry_run))
     }
 }
@@ -367,6 +384,7 @@ mod tests {
                 overridden: None,
                 not_released: None,
                 earlier: Vec::new(),
+                affected: Vec::new(),
                 inputs: None,
             }],
             plan: None,

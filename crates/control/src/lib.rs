@@ -169,7 +169,12 @@ impl Control {
             list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
             export: Export { lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
             rosters: Rosters { log: log(), uploads: uploads.clone(), policies: policies.clone() },
-            publishing: Publishing { publisher: publisher(), uploads: uploads.clone() },
+            publishing: Publishing {
+                publisher: publisher(),
+                uploads: uploads.clone(),
+                withdrawals: recalls.withdrawals.clone(),
+                orders: orders.clone(),
+            },
             explainer: Explainer { log: log(), policy: policy(), publisher: publisher(), uploads: uploads.clone() },
             submissions: Submissions {
                 log: log(),

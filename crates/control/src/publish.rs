@@ -5,23 +5,31 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use cresset_api::publish::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::{PublishAnswer, Reassessment};
+use cresset_hub::withdrawal::Withdrawals;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use tokio::task::block_in_place;
 
-use crate::http::{Answer, Asked, Uploads, asked, read};
+use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, Uploads, asked, read, read_json};
+use crate::orders::Orders;
 use crate::socket::Caller;
+use crate::withdrawals::parse_uuid;
 
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Publishing {
     pub(super) publisher: Arc<Publisher>,
     pub(super) uploads: Uploads,
+    pub(super) withdrawals: Arc<Withdrawals>,
+    pub(super) orders: Orders,
 }
 
 pub async fn publish(
@@ -39,6 +47,41 @@ pub async fn publish(
     let body =
         read(body, document_bytes_max.saturating_add(plan_bytes_max + policy_bytes_max + list_bytes_max)).await?;
     Ok(Json(control.publish(caller, body, query).await?))
+}
+
+/// Carries out the withdrawals that wait because one publish caused many.
+pub async fn confirm(
+    State(control): State<Publishing>,
+    caller: Caller,
+    body: Body,
+) -> Answer<ConfirmWithdrawalsResponse> {
+    let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    let withdrawals = &control.withdrawals;
+    let objects = block_in_place(|| if dry_run { withdrawals.unconfirmed() } else { withdrawals.confirm_too_wide() })?;
+    if !dry_run && !objects.is_empty() {
+        let order = format!("confirm the withdrawal of earlier versions of {} objects", objects.len());
+        block_in_place(|| control.orders.note(uid, order, String::new()));
+    }
+    Ok(Json(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() }))
+}
+
+/// Lifts restrictions of stored STIX documents that no stored object explains.
+pub async fn reassess(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<Reassessment> {
+    let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    if all != objects.is_empty() {
+        return Err(ServiceError::usage("give either `objects` or `all`").into());
+    }
+    let uuids = objects.iter().map(|text| parse_uuid(text)).collect::<Result<Vec<_>, _>>()?;
+    let result = block_in_place(|| {
+        if !dry_run {
+            let named = if all { "all STIX objects".to_owned() } else { format!("{} STIX objects", uuids.len()) };
+            control.orders.note(uid, format!("reassess {named}"), String::new());
+        }
+        control.publisher.reassess(uid, (!all).then_some(uuids), dry_run)
+    });
+    Ok(Json(result?))
 }
 
 impl Publishing {

@@ -176,7 +176,12 @@ impl Recalls {
             (overdue, "own withdrawals that a recipient has not honoured in time"),
         ];
         let warnings = warnings.into_iter().filter(|(count, _)| *count > 0);
-        warnings.map(|(count, what)| format!("{what}: {count}; see `cresset withdrawals`")).collect()
+        let unconfirmed = match self.withdrawals.unconfirmed().map(|objects| objects.len()) {
+            Ok(0) => None,
+            Ok(count) => Some(format!("own withdrawals that wait for `cresset publish confirm`: {count}")),
+            Err(error) => Some(error.to_string()),
+        };
+        warnings.map(|(count, what)| format!("{what}: {count}; see `cresset withdrawals`")).chain(unconfirmed).collect()
     }
 
     fn is_overdue(&self, recall: &Recall) -> bool {

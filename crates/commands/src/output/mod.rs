@@ -1,5 +1,6 @@
 //! What people and scripts read: text or one JSON document on stdout.
 
+pub(crate) mod affected;
 pub mod contributions;
 pub mod disk;
 pub mod explain;

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::holds::on_hold;
 use super::table::Table;
-use super::{bytes, counted, quality};
+use super::{affected, bytes, counted, quality};
 use crate::CommandError;
 use crate::output::table::ranges;
 
@@ -74,6 +74,7 @@ pub(crate) fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> Strin
         out.extend(file.hint.iter().map(|hint| format!("  hint: {}\n", clean(hint))));
     }
     out.push_str(&totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
+    out.push_str(&affected::unconfirmed(&answer.objects));
     out + &answer.hold.as_ref().map(on_hold).unwrap_or_default()
 }
 
@@ -116,6 +117,7 @@ pub fn object(object: &PublishedObject) -> String {
         (None, _) => "not released: this is the plan",
     };
     let mut out = format!("{title}  {outcome}\n{}", consequences(object));
+    out.push_str(&affected::list(&object.affected));
     let mut warnings = Table::new(2);
     object.warnings.iter().for_each(|warning| warnings.row(["warning", warning]));
     out.push_str(&warnings.render());
@@ -352,6 +354,7 @@ mod tests {
             overridden: None,
             not_released: None,
             earlier: Vec::new(),
+            affected: Vec::new(),
             inputs: None,
         };
         PublishAnswer { objects: vec![object], plan: None, hold: None }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::AffectedObject;
 use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::ids::UnixSeconds;
@@ -35,6 +36,8 @@ pub(crate) struct PendingPlan {
     pub(crate) terms: Terms,
     /// Each object as it was planned, with why nothing of it is released and its warnings.
     pub(crate) objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
+    /// For each of them, the stored objects that it changes.
+    pub(crate) affected: Vec<Vec<AffectedObject>>,
 }
 
 /// A document to be planned.

@@ -10,14 +10,14 @@ use cresset_hub::config::SecondPerson;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::{Lane, PublishQuery};
-use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
+use cresset_hub::publish::response::{AffectedObject, PublishAnswer, PublishedObject};
 use cresset_hub::publish::submit::options;
 use cresset_hub::review::Case;
 use cresset_hub::text::time;
 use cresset_policy::Engine;
 use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use data_encoding::BASE64;
 
 use super::documents::{Documents, absent, block_on, caller, user, user_name, user_number};
@@ -70,10 +70,13 @@ impl Planner {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy.current();
         let (mut objects, mut second_person, mut is_author_only) = (Vec::new(), Vec::new(), false);
-        for ((whole, not_released, warnings), planned) in plan.objects.iter().zip(&plan.plan.objects) {
+        for (((whole, not_released, warnings), planned), affected) in
+            plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected)
+        {
             let Some(view) = self.plans.object(&plan, whole).open(reader, whole.clone())? else { return Ok(None) };
             is_author_only |= !reader.draft_grant(view.handle(), whole).is_some_and(|grant| grant.shows_all());
-            let (not_released, warnings) = (not_released.clone(), warnings.clone());
+            let not_released = not_released.clone();
+            let warnings = [visible_changes(reader, affected)?, warnings.clone()].concat();
             objects.push(PlannedObject { view, hubs: self.hubs(&engine, &planned.table), not_released, warnings });
             second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
         }
@@ -242,12 +245,22 @@ impl Planner {
         let plan = publisher.read_plan(&file)?;
         let [a, b, c, d, e, f, ..] = plan.digest().0;
         let (mut notes, name) = (input.notes.clone(), (maker, user_name(&self.documents.accounts, maker)));
+        let affected = answer.objects.iter().map(|object| object.affected.clone()).collect();
         let objects = views.into_iter().zip(answer.objects).map(|(view, object)| {
             let warnings = std::mem::take(&mut notes).into_iter().chain(warnings(&object, &name)).collect();
             (view, object.not_released.map(|why| why.reason), warnings)
         });
         let objects = objects.collect();
-        Ok(PendingPlan { id: u64::from_be_bytes([0, 0, a, b, c, d, e, f]), plan, file, maker, input, terms, objects })
+        Ok(PendingPlan {
+            id: u64::from_be_bytes([0, 0, a, b, c, d, e, f]),
+            plan,
+            file,
+            maker,
+            input,
+            terms,
+            objects,
+            affected,
+        })
     }
 
     /// A new version takes the place of all of the stored one, so its publisher must see all of that.
@@ -300,7 +313,12 @@ impl Planner {
             return block_on(self.queues.submissions.publish_planned(caller(reader), id, plan.file.clone()));
         }
         let (PlanQuery { plan_bytes, .. }, body) = request(plan);
-        let query = PublishQuery { plan_bytes, hold_s: plan.terms.hold_s, ..PublishQuery::default() };
+        // Releasing a plan confirms the withdrawals in it, if the person was shown them all.
+        let affected = plan.affected.concat();
+        let confirm_withdrawals = affected.iter().any(|object| object.needs_confirmation)
+            && visible_changes(reader, &affected)?.len() == affected.len();
+        let query =
+            PublishQuery { plan_bytes, hold_s: plan.terms.hold_s, confirm_withdrawals, ..PublishQuery::default() };
         block_on(self.documents.publisher.publish(Some(user(reader)), body, query))
     }
 
@@ -321,6 +339,25 @@ impl Planner {
 fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
     let query = PlanQuery { plan_bytes: Some(plan.file.len() as u64), reason: REASON.to_owned() };
     (query, [plan.file.as_slice(), &plan.input.document].concat())
+}
+
+/// A sentence for each affected object that the reader may know of.
+fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<Vec<String>, ServiceError> {
+    let is_visible = |uuid: &str| -> Result<bool, ServiceError> {
+        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(ServiceError::internal)?;
+        let Some(stored) = reader.current(&uuid)? else { return Ok(false) };
+        Ok(matches!(reader.visibility(&stored)?, Visibility::Visible(_)))
+    };
+    let mut sentences = Vec::new();
+    for object in affected {
+        let mut shown = object.clone();
+        shown.derived.clear();
+        for uuid in &object.derived {
+            shown.derived.extend(is_visible(uuid)?.then(|| uuid.clone()));
+        }
+        sentences.extend(is_visible(&object.uuid)?.then(|| shown.summary()));
+    }
+    Ok(sentences)
 }
 
 fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<String> {

@@ -1,5 +1,6 @@
 //! Publishing: a document is parsed into units, policy plans who gets which, and each view is encrypted and logged.
 
+mod affected;
 mod again;
 pub mod approvals;
 mod attachment;
@@ -19,6 +20,7 @@ mod make;
 mod marks;
 mod matchable;
 mod minted;
+pub(crate) mod narrowing;
 mod obstacle;
 mod owners;
 pub(crate) mod related;
@@ -32,6 +34,7 @@ pub(crate) mod revise;
 mod rounds;
 pub mod submit;
 mod supersede;
+pub mod unconfirmed;
 mod under_way;
 
 use std::collections::BTreeMap;
@@ -275,8 +278,20 @@ fn plan_document(
     native: &[u8],
     order: &PublishOrder,
 ) -> Result<Vec<Planned>, PublishError> {
+    let objects = read(service, engine, service.format(order.media_type.as_deref()), native)?;
+    plan_objects(service, snapshot, engine, native, objects, order)
+}
+
+/// Plans the objects that were read from a document.
+fn plan_objects(
+    service: &Publisher,
+    snapshot: &Snapshot,
+    engine: &Engine,
+    native: &[u8],
+    mut objects: Vec<Parsed>,
+    order: &PublishOrder,
+) -> Result<Vec<Planned>, PublishError> {
     let format = service.format(order.media_type.as_deref());
-    let mut objects = read(service, engine, format, native)?;
     objects.iter_mut().try_for_each(|parsed| destroy_by::apply(service, &mut parsed.object, order))?;
     for parsed in objects.iter_mut().filter(|parsed| matchable::is_asked(&parsed.object, order)) {
         matchable::mark(&mut parsed.object)?;

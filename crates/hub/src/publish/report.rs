@@ -80,6 +80,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
         overridden: planned.interventions().map(|interventions| interventions.to_string()),
         not_released,
         earlier: earlier.collect(),
+        affected: Vec::new(),
         inputs: planned.derivation.sources().map(|sources| sources.len()).filter(|count| *count > 0),
     }
 }
@@ -250,6 +251,6 @@ pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish)
     }
 }
 
-fn countries<'h>(snapshot: &Snapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {
+pub(super) fn countries<'h>(snapshot: &Snapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {
     hubs.into_iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.country.to_string())).collect()
 }

@@ -48,6 +48,9 @@ pub struct PublishQuery {
     /// For `publish_file`: the body starts with this many bytes of further inputs, ahead of policies. A URL has no room for a long list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub derived_from_bytes: Option<u64>,
+    /// Withdraw the copies of other objects that it makes too wide at once, however many there are.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub confirm_withdrawals: bool,
     /// Decide and explain, release nothing.
     pub dry_run: bool,
     /// With `dry_run`: the body starts with this many bytes of Cedar text, used in place of the national policies.

@@ -1,5 +1,6 @@
 //! The result of a publish, as it is serialised for clients.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -87,9 +88,85 @@ pub struct PublishedObject {
     /// Hubs that hold an earlier version and get nothing of this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierVersion>,
+    /// The stored objects that it changes. A dry run also lists the object itself if that withdraws anything.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub affected: Vec<AffectedObject>,
     /// The number of its inputs, if it is a derived object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inputs: Option<usize>,
+}
+
+/// A stored object that gets a new version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AffectedObject {
+    /// Hyphenated UUID.
+    pub uuid: String,
+    /// The new version.
+    pub version: u64,
+    /// How it differs from the stored one.
+    pub effect: Effect,
+    /// The ids of the STIX objects in it whose markings change.
+    pub objects: Vec<String>,
+    /// Countries of the hubs from which its earlier versions are withdrawn.
+    pub withdrawn_from: Vec<String>,
+    /// Whether that withdrawal waits for `cresset publish confirm`.
+    pub needs_confirmation: bool,
+    /// Hyphenated UUIDs of this hub's derived objects that are withdrawn because of it.
+    pub derived: Vec<String>,
+    /// Whether every holder of an earlier version gets the new one, or a notice.
+    #[serde(skip)]
+    pub(super) reaches_all_holders: bool,
+}
+
+impl AffectedObject {
+    /// What happens to it, as a sentence without a full stop.
+    pub fn summary(&self) -> String {
+        let effect = match self.effect {
+            Effect::Restricted => "is published again with less in it or stricter markings",
+            Effect::Released => "is published again with wider markings",
+            Effect::Changed => "is published again with some markings stricter and some wider",
+            Effect::Recalled => "is recalled whole, because its next version cannot be released now",
+            Effect::Replaced => "is replaced by this version",
+        };
+        let mut clauses = vec![format!("Stored object {} {effect}", self.uuid)];
+        if !self.withdrawn_from.is_empty() {
+            let when = if self.needs_confirmation { " once that is confirmed" } else { "" };
+            clauses.push(format!("its earlier versions are withdrawn from {}{when}", self.withdrawn_from.join(", ")));
+        }
+        if !self.derived.is_empty() {
+            clauses.push(format!("derived objects are withdrawn: {}", self.derived.join(", ")));
+        }
+        clauses.join("; ")
+    }
+}
+
+crate::states! {
+    /// How the new version of a stored object differs.
+    Effect {
+        /// Something is restricted, or an indicator loses its values.
+        Restricted = "restricted",
+        /// Something may go further.
+        Released = "released",
+        /// Both.
+        Changed = "changed",
+        /// It goes to no hub, because it needs a second person or releases are stopped.
+        Recalled = "recalled",
+        /// It is the published object itself.
+        Replaced = "replaced",
+    }
+}
+
+/// The response to `POST /v1/publish/reassess`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Reassessment {
+    /// Whether nothing was published.
+    pub dry_run: bool,
+    /// The number of objects that were examined.
+    pub examined: usize,
+    /// Those of which more may be shared.
+    pub affected: Vec<AffectedObject>,
+    /// Why others could not be published again, by hyphenated UUID.
+    pub failed: BTreeMap<String, String>,
 }
 
 /// Why no other hub gets any part of an object.

@@ -22,7 +22,7 @@ use super::history::{Published, Release};
 use super::intake::{self, Options, VERSION_STEP};
 use super::response::PublishedObject;
 use super::submit::{self, Request, Terms};
-use super::{PublishError, Publisher};
+use super::{PublishError, Publisher, related};
 use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
@@ -82,7 +82,22 @@ pub(crate) fn prepare(
     // An excerpt is rebuilt with the version of its share.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
     let (document, floors) = rebuild(format, object, &edited)?;
+    // If the edit has removed the report that they inherit from, STIX objects need their markings written out.
+    let inheriting = related::without_inherited(service, uuid, &document)?;
+    let revised =
+        inheriting.and_then(|document| checked(service, (uuid, version), document, order.clone(), &floors).ok());
+    revised.map_or_else(|| checked(service, (uuid, version), document, order, &floors), Ok)
+}
 
+/// Passes the document that follows a version through the intake, and checks its plan.
+fn checked(
+    service: &Publisher,
+    (uuid, version): (&ObjectUuid, ObjectVersion),
+    document: Vec<u8>,
+    order: PublishOrder,
+    floors: &Floors,
+) -> Result<Revised, ServiceError> {
+    let format = service.format(order.media_type.as_deref());
     // Not every format keeps the operator's label in its units.
     let overrides = own_overrides(service, uuid)?;
     let options = Options { label: overrides.label, matchable: order.matchable, ..Options::default() };

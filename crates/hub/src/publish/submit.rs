@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{DiskTrouble, StoreError};
 use data_encoding::BASE64;
 
-use super::{Document, Publisher, derived, destroy_by, related, returning};
+use super::{Document, Publisher, affected, derived, destroy_by, related, returning, unconfirmed};
 use crate::error::ServiceError;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
@@ -19,7 +19,7 @@ use crate::publish::hold::{self, HOLD_SECONDS_MAX};
 use crate::publish::intake::{self, Options};
 use crate::publish::report::{hold_answer, outcome_answer, plan_answer, planned_answer};
 use crate::publish::request::{Lane, PublishQuery};
-use crate::publish::response::{PlanOut, PublishAnswer, PublishedObject};
+use crate::publish::response::{AffectedObject, Effect, PlanOut, PublishAnswer, PublishedObject};
 use crate::publish::{self, ApprovedPlan, Planned};
 use crate::{parallel, review};
 
@@ -49,6 +49,15 @@ pub struct Request {
     pub hold_s: Option<u64>,
     /// Store what no other hub may get, instead of only saying why.
     pub keep_at_home: bool,
+}
+
+/// Who sends a request.
+#[derive(Clone, Copy)]
+enum Sender {
+    /// A person or their script. The response names the stored objects that change, and many withdrawals need a confirmation.
+    Operator { confirms: bool },
+    /// A gateway, a connector or the hub itself. Nobody is there to confirm, and the source's restriction is obeyed in full.
+    Service,
 }
 
 impl Request {
@@ -101,10 +110,11 @@ impl Publisher {
             }
         };
         match terms {
-            Terms::Order(order) if query.dry_run => self.plan_only(native, order, user, query.plan_out).await,
+            Terms::Order(order) if query.dry_run => self.plan_only(native, order, user, query).await,
             terms => {
                 let (native, hold_s) = (native.into(), query.hold_s);
-                self.release(Request { native, terms, publisher: user, hold_s, keep_at_home: false }).await
+                let request = Request { native, terms, publisher: user, hold_s, keep_at_home: false };
+                self.release_for(request, Sender::Operator { confirms: query.confirm_withdrawals }).await
             }
         }
     }
@@ -140,7 +150,7 @@ impl Publisher {
         native: Vec<u8>,
         order: PublishOrder,
         user: Option<u32>,
-        plan_out: bool,
+        PublishQuery { plan_out, confirm_withdrawals, .. }: PublishQuery,
     ) -> Result<PublishAnswer, ServiceError> {
         self.blocking(move |service| {
             let mut plans = publish::plan(service, &native, &order)?;
@@ -149,7 +159,14 @@ impl Publisher {
                 plans.iter().try_for_each(returning::check)?;
             }
             plans.iter_mut().try_for_each(|planned| publish::preview(service, planned, &order))?;
-            let objects = plans.iter().map(|planned| planned_answer(service, planned, Vec::new(), None)).collect();
+            let mut others = forecast(service, &native, &plans, &order, confirm_withdrawals)?.into_iter();
+            let mut objects = Vec::with_capacity(plans.len());
+            for planned in &plans {
+                let itself = Some(affected::describe(service, planned, Effect::Replaced)?);
+                let itself = itself.filter(|it| !it.withdrawn_from.is_empty() || !it.derived.is_empty());
+                let affected = itself.into_iter().chain(others.next().unwrap_or_default()).collect();
+                objects.push(PublishedObject { affected, ..planned_answer(service, planned, Vec::new(), None) });
+            }
             let plan = if plan_out { Some(write_down(service, &plans, &order)?) } else { None };
             Ok(PublishAnswer { objects, plan, hold: None })
         })
@@ -174,12 +191,16 @@ impl Publisher {
 
     /// Publishes a document now, or puts it on hold.
     pub async fn release(self: &Arc<Self>, request: Request) -> Result<PublishAnswer, ServiceError> {
+        self.release_for(request, Sender::Service).await
+    }
+
+    async fn release_for(self: &Arc<Self>, request: Request, sender: Sender) -> Result<PublishAnswer, ServiceError> {
         self.blocking(move |service| {
             if !related::applies_to(request.format(service)) {
                 return release(service, &request);
             }
             let before = service.catalog.head()?;
-            let mut answer = release(service, &request)?;
+            let mut answer = release_for(service, &request, sender)?;
             related::after_release(service, before, &mut answer);
             Ok(answer)
         })
@@ -297,7 +318,29 @@ impl Draft {
     }
 }
 
+/// For each plan, the other stored objects that it changes. Empty for formats whose documents do not depend on each other.
+fn forecast(
+    service: &Publisher,
+    native: &[u8],
+    plans: &[Planned],
+    order: &PublishOrder,
+    is_confirmed: bool,
+) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
+    if !related::applies_to(service.format(order.media_type.as_deref())) {
+        return Ok(Vec::new());
+    }
+    let mut affected = related::forecast(service, native, plans)?;
+    if !is_confirmed {
+        unconfirmed::flag(&mut affected);
+    }
+    Ok(affected)
+}
+
 pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishAnswer, ServiceError> {
+    release_for(service, request, Sender::Service)
+}
+
+fn release_for(service: &Publisher, request: &Request, sender: Sender) -> Result<PublishAnswer, ServiceError> {
     service.first_contact.check(service.log.now())?;
     service.log.leaving.check()?;
     service.disk_takes_writes()?;
@@ -305,7 +348,17 @@ pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishA
         related::note_self_marked(&service.store, &request.native.bytes())?;
     }
     let is_urgent = matches!(&request.terms, Terms::Order(order) if order.urgent);
-    parallel::with_urgency(is_urgent, || carry_out(service, request, Draft::of(service, request)?))
+    parallel::with_urgency(is_urgent, || {
+        let draft = Draft::of(service, request)?;
+        let Sender::Operator { confirms } = sender else { return carry_out(service, request, draft) };
+        let affected = forecast(service, &request.native.bytes(), &draft.plans, &draft.order, confirms)?;
+        unconfirmed::note(service, &draft.plans, &affected)?;
+        let mut answer = carry_out(service, request, draft)?;
+        for (object, affected) in answer.objects.iter_mut().zip(affected).filter(|(it, _)| it.refused.is_none()) {
+            object.affected = affected;
+        }
+        Ok(answer)
+    })
 }
 
 fn carry_out(service: &Publisher, request: &Request, mut draft: Draft) -> Result<PublishAnswer, ServiceError> {

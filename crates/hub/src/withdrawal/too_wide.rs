@@ -1,13 +1,9 @@
 //! A new version with a stricter marking withdraws the copies of earlier versions that are now too wide.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_policy::ReleaseAudit;
-use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::withdrawal::Update;
 
@@ -17,6 +13,8 @@ use crate::catalog::lineage::Source;
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::catalog::views::in_planned_order;
 use crate::error::ServiceError;
+use crate::publish::narrowing;
+use crate::publish::unconfirmed::Unconfirmed;
 
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/stricter-feed";
@@ -46,7 +44,7 @@ pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
 
 impl Withdrawals {
     /// Returns whether there are more.
-    pub(super) fn examine_new_versions(&self) -> Result<bool, ServiceError> {
+    pub(crate) fn examine_new_versions(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
         // What was published before the upgrade is not withdrawn behind the operator's back.
         let Some(after) = self.feed_position(FEED)? else {
@@ -57,24 +55,50 @@ impl Withdrawals {
         let stored = page.items.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
         let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
-        own.try_for_each(|record| self.examine(record))?;
+        own.try_for_each(|record| self.examine(record, false))?;
         if page.next != after {
             self.set_feed_position(FEED, page.next)?;
         }
         Ok(page.more)
     }
 
-    fn examine(&self, new: &ObjectRecord) -> Result<(), ServiceError> {
+    /// Carries out the withdrawals that wait for a confirmation, and returns their objects.
+    pub fn confirm_too_wide(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
+        let objects = self.publisher.unconfirmed_withdrawals()?;
+        for uuid in &objects {
+            self.publisher.catalog.current(uuid)?.live().map_or(Ok(()), |record| self.examine(&record, true))?;
+        }
+        Ok(objects)
+    }
+
+    /// See [`Publisher::unconfirmed_withdrawals`](crate::publish::Publisher::unconfirmed_withdrawals).
+    pub fn unconfirmed(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
+        Ok(self.publisher.unconfirmed_withdrawals()?)
+    }
+
+    fn examine(&self, new: &ObjectRecord, is_confirmed: bool) -> Result<(), ServiceError> {
         let (uuid, version) = (new.object.uuid, new.object.version);
         let mut earlier = own_versions(&self.publisher.catalog, &uuid)?;
         earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
-        let previous = earlier.last().map(|record| record.object.version);
-        let mut hubs = BTreeSet::new();
-        for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
-            hubs.extend(self.too_wide(old, new)?);
-        }
-        if hubs.is_empty() {
+        if earlier.is_empty() {
             return Ok(());
+        }
+        let catalog = &self.publisher.catalog;
+        let Some(table) = release_table(catalog, new)? else { return Ok(()) };
+        let units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
+        let mut hubs = narrowing::hubs(catalog, &earlier, &table, units)?;
+        let unconfirmed = Unconfirmed::of(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
+        // A further version settles a withdrawal that waits: it either gives the units back, or they are withdrawn now.
+        if let Some(waiting) = unconfirmed.as_ref().filter(|waiting| waiting.version < version) {
+            let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
+            hubs.extend(narrowing::hubs(catalog, &before, &table, units)?);
+        }
+        let waits = unconfirmed.as_ref().is_some_and(|waiting| waiting.version == version)
+            && !is_confirmed
+            && self.publisher.membership.snapshot().stopped.is_none();
+        let settle = || Ok(unconfirmed.map_or(Ok(()), |waiting| waiting.remove(&self.publisher))?);
+        if hubs.is_empty() {
+            return settle();
         }
         let mut views = self.publisher.catalog.views_of_all(&earlier)?;
         views.retain(|view| !view.hubs.is_disjoint(&hubs));
@@ -86,61 +110,13 @@ impl Withdrawals {
         }
         self.store.update(update)?;
         self.cascading.notify_one();
+        if waits {
+            tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
+            return Ok(());
+        }
         let reason = format!("version {version} has a stricter marking");
         let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };
-        self.withdraw_views(&order, &views, &[]).map(drop)
+        self.withdraw_views(&order, &views, &[])?;
+        settle()
     }
-
-    /// The hubs that were given a unit which now has another marking, and is withheld from them.
-    fn too_wide(&self, old: &ObjectRecord, new: &ObjectRecord) -> Result<BTreeSet<HubId>, ServiceError> {
-        let catalog = &self.publisher.catalog;
-        let (Some(before), Some(now)) = (release_table(catalog, old)?, release_table(catalog, new)?) else {
-            return Ok(BTreeSet::new());
-        };
-        let (given, given_now) = (classes_by_hub(&before), classes_by_hub(&now));
-        let is_withheld = |hub: &HubId, class: &u32| given_now.get(hub).is_none_or(|classes| !classes.contains(class));
-        let classes = (0u32..).take(now.classes.len());
-        if !given.keys().any(|hub| classes.clone().any(|class| is_withheld(hub, &class))) {
-            return Ok(BTreeSet::new());
-        }
-        // One version at a time, since either may be large.
-        let mut old_classes = BTreeSet::new();
-        if let Some(view) = catalog.open_if_readable(&old.object)? {
-            for (unit, class) in in_planned_order(view.units()).iter().zip(before.unit_classes()) {
-                old_classes.insert((identity(&unit), class));
-            }
-        }
-        let mut changed = BTreeSet::new();
-        if let Some(view) = catalog.open_if_readable(&new.object)? {
-            for (unit, class) in in_planned_order(view.units()).iter().zip(now.unit_classes()) {
-                let identity = identity(&unit);
-                let was: Vec<u32> = old_classes.range((identity, 0)..=(identity, u32::MAX)).map(|was| was.1).collect();
-                // Equal units may have different markings in both versions.
-                if was.iter().all(|was| before.classes.get(*was as usize) != now.classes.get(class as usize)) {
-                    changed.extend(was.into_iter().map(|was| (was, class)));
-                }
-            }
-        }
-        let is_too_wide = |(hub, classes): &(HubId, BTreeSet<u32>)| {
-            changed.iter().any(|(was, class)| classes.contains(was) && is_withheld(hub, class))
-        };
-        Ok(given.into_iter().filter(is_too_wide).map(|(hub, _)| hub).collect())
-    }
-}
-
-/// The classes of units that each recipient got.
-fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
-    let released = table.recipients.iter().enumerate().map(|(at, hub)| (hub.hub, table.released_classes(at)));
-    released.filter(|(_, classes)| !classes.is_empty()).collect()
-}
-
-/// What a unit is recognised by in another version: its UUID, or else its values. Paths shift when a marking changes.
-fn identity(unit: &Unit) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    match (unit.kind, unit.uuid) {
-        (UnitKind::Container, _) => {}
-        (_, Some(ObjectUuid(uuid))) => uuid.hash(&mut hasher),
-        (_, None) => unit.attributes.iter().for_each(|field| field.value.hash(&mut hasher)),
-    }
-    hasher.finish()
 }

@@ -3,37 +3,27 @@
 //! A request does this before it answers. A background task follows the change feed, and does it for what left a hold window or was
 //! interrupted.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::rc::Rc;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_interop::stix::graph::{self, Change, Graph, Link, Node};
-use cresset_policy::{Addressing, Overrides};
+use cresset_interop::stix::graph::{self, Change, Link};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
-use super::lookup::{Age, Content, Holder, Lookup, Visit, open, with_label};
-use crate::catalog::ownership::Owner;
+use super::dependents::{self, Changed};
+use super::lookup::{Lookup, Visit, is_own_stix};
+use super::next::{self, NextVersion};
 use crate::catalog::{self, ChangeKind, Cursor, Follower};
 use crate::error::{ErrorKind, ServiceError};
-use crate::order::{Amended, PublishOrder};
-use crate::publish::history::Published;
-use crate::publish::intake::VERSION_STEP;
+use crate::order::PublishOrder;
+use crate::publish::Publisher;
 use crate::publish::response::PublishAnswer;
 use crate::publish::submit::{self, Request, Terms};
-use crate::publish::{Publisher, plan, revise};
 use crate::review;
 
 /// Versions that are remembered as done. Forgetting one only repeats its lookups.
 const DONE_MAX: usize = 100_000;
-/// Earlier copies of an object that are compared, in each class, to see whether it says anything new.
-const COMPARED_MAX: usize = 2;
-/// Documents that are examined for having an object that a new one names. Their copies pass a change on to the others.
-const NAMED_COPIES_MAX: usize = 16;
-/// Versions of one id in a document that are compared with others in pairs. Marking a document again is linear, and settles the rest.
-const PAIRED_MAX: usize = 64;
 /// Changes that are searched for concurrent requests.
 const CONCURRENT_MAX: usize = 256;
 /// Documents that a response names.
@@ -73,6 +63,7 @@ pub(crate) async fn run(service: Arc<Publisher>) {
     let handle = |changes: &[catalog::Change]| -> Result<(), ServiceError> {
         if changes.iter().any(|change| change.kind != ChangeKind::Stored) {
             service.related.opened.clear();
+            changes.iter().for_each(|change| service.related.id_sets.forget(change.record.object));
         }
         // What was published before the upgrade is not recalled behind the operator's back.
         let since = service.catalog.link_earlier_documents(service.log.now())?;
@@ -128,10 +119,6 @@ pub(super) fn after_answer(
     work_off(service, queue).map(drop)
 }
 
-fn is_own_stix(record: &ObjectRecord) -> bool {
-    record.standing == ObjectStatus::Own && record.format == STIX_MEDIA_TYPE
-}
-
 fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
     let mut names = Vec::from_iter(documents.iter().take(LISTED_MAX).map(ObjectUuid::hyphenated));
     names.extend((documents.len() > LISTED_MAX).then(|| format!("and {} more", documents.len() - LISTED_MAX)));
@@ -181,7 +168,7 @@ fn work_off(service: &Publisher, mut queue: VecDeque<Task>) -> Result<BTreeSet<O
                 }
                 queue.extend(is_partial.then_some((document, cause, index)));
             }
-            Err(error) if matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity) => {
+            Err(error) if next::is_permanent(&error) => {
                 let object = document.hyphenated();
                 tracing::error!(object, %error, "a stored STIX document cannot follow a later object; check it, and withdraw it if necessary");
             }
@@ -211,134 +198,25 @@ fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option
     Ok(marked)
 }
 
-/// The live own documents whose markings or values a stored version may change.
+/// The documents that a stored version may change, and that have not seen it.
 fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let (uuid, mut lookup) = (record.object.uuid, Lookup::new(service)?);
-    let indexed = service.catalog.take_graph(record).map(|graph| with_label(service, record, graph)).transpose()?;
-    let opened = if indexed.is_none() { open(service, record)? } else { None };
-    let Some(new) = indexed.as_ref().or(opened.as_ref().map(|content| &content.graph)) else {
-        return Ok(BTreeSet::new());
-    };
-    let (owner, since) = lookup.standing(&uuid)?;
-    let known = known_objects(&mut lookup, record, new, (owner, since))?;
-    let mut sources = BTreeMap::<Link, Vec<&Node>>::new();
-    for (node, known) in new.nodes().zip(&known).filter(|(_, known)| !known.is_copy) {
-        for link in node.dependents(known.has_same_marking == Some(true)) {
-            sources.entry(link).or_default().push(node);
-        }
-    }
-    let (mut found, mut counts) = (Found::new(), HashMap::<Link, usize>::new());
-    lookup.each_holder(&BTreeSet::from_iter(sources.keys().copied()), &uuid, |link, holder| {
-        let is_own_id = sources.get(&link).is_some_and(|nodes| nodes.iter().any(|node| node.uuid == link.id));
-        // Whether somebody else's document has to follow is decided when it is marked.
-        if owner.may_change(holder.owner) || (is_own_id && !matches!(holder.owner, Owner::Hub(_))) {
-            note(&mut found, link, holder);
-            *counts.entry(link).or_default() += usize::from(!is_own_id);
-        }
-        if counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX) { Visit::Stop } else { Visit::Next }
-    })?;
-    let mut affected = BTreeSet::new();
-    found.retain(|document, _| !service.related.progress.lock().has_seen(document, record.object.index.0));
-    for (holder, links) in found.into_values() {
-        let Some(old) = lookup.open(&holder)? else { continue };
-        let may_change = |link: &Link| {
-            let nodes = sources.get(link).map_or(&[][..], Vec::as_slice);
-            (nodes.len() > PAIRED_MAX && old.graph.linked(*link).nth(PAIRED_MAX).is_some())
-                || old.graph.linked(*link).any(|other| nodes.iter().any(|node| node.may_change(other)))
-        };
-        affected.extend(links.iter().any(may_change).then_some(holder.uuid));
-    }
-    Ok(affected)
-}
-
-/// Documents with the links that they were found by.
-type Found = BTreeMap<ObjectUuid, (Rc<Holder>, Vec<Link>)>;
-
-fn note(found: &mut Found, link: Link, holder: &Rc<Holder>) {
-    found.entry(holder.uuid).or_insert_with(|| (holder.clone(), Vec::new())).1.push(link);
-}
-
-/// What earlier documents of its owner have said about an object already, and passed on.
-#[derive(Clone, Copy, Default)]
-struct Known {
-    is_copy: bool,
-    /// `None` if the id is new.
-    has_same_marking: Option<bool>,
-}
-
-/// For each node of a version. A producer's identity is in each of its documents, and must not send every request through all others.
-fn known_objects(
-    lookup: &mut Lookup<'_>,
-    record: &ObjectRecord,
-    new: &Graph,
-    (owner, since): (Owner, Age),
-) -> Result<Vec<Known>, StoreError> {
-    let (service, uuid) = (lookup.service, record.object.uuid);
-    let mut by_id = HashMap::<ObjectUuid, Vec<(usize, &Node)>>::new();
-    new.nodes().enumerate().for_each(|(at, node)| by_id.entry(node.uuid).or_default().push((at, node)));
-    let mut known = vec![Known::default(); new.nodes().count()];
-    let mut compare = |old: &Content, id: &ObjectUuid| {
-        for (at, node) in by_id.get(id).into_iter().flatten() {
-            let Some(known) = known.get_mut(*at) else { continue };
-            if old.graph.versions(id).nth(PAIRED_MAX).is_some() {
-                known.has_same_marking = Some(false);
-                continue;
-            }
-            for copy in old.graph.versions(id) {
-                known.is_copy |= node.is_copy_of(copy);
-                known.has_same_marking = Some(known.has_same_marking != Some(false) && node.has_marking_of(copy));
-            }
-        }
-    };
-    let earlier = service.catalog.versions(&uuid)?.into_iter().rfind(|it| it.object.version < record.object.version);
-    if let Some(previous) = earlier.filter(is_own_stix).map_or(Ok(None), |earlier| open(service, &earlier))? {
-        by_id.keys().for_each(|id| compare(&previous, id));
-    }
-    let (mut found, mut counts) = (Found::new(), HashMap::<Link, usize>::new());
-    lookup.each_holder(
-        &BTreeSet::from_iter(by_id.keys().copied().flat_map(Link::to_versions)),
-        &uuid,
-        |link, holder| {
-            let count = counts.entry(link).or_default();
-            if holder.owner == owner && holder.since < since {
-                note(&mut found, link, holder);
-                *count += 1;
-            }
-            if *count >= COMPARED_MAX { Visit::Stop } else { Visit::Next }
-        },
-    )?;
-    for (holder, links) in found.into_values() {
-        let Some(old) = lookup.open(&holder)? else { continue };
-        links.iter().for_each(|link| compare(&old, &link.id));
-    }
-    Ok(known)
+    let has_seen = |document: &ObjectUuid| service.related.progress.lock().has_seen(document, record.object.index.0);
+    dependents::of(service, Changed::Stored(record), has_seen)
 }
 
 /// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
 fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Result<Option<Marked>, ServiceError> {
     let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
-    if service.catalog.is_imported(uuid)? {
-        return Ok(None);
-    }
     let (current, progress) = (record.object.version, &service.related.progress);
     if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
         return Err(ServiceError::not_yet("the previous change is not signed yet"));
     }
     progress.lock().issued.remove(uuid);
-    let (Some(stored), Some((_, Some(view)))) = (open(service, &record)?, service.local_version(uuid)?) else {
-        return Err(ServiceError::integrity("it cannot be read"));
-    };
-    let version = ObjectVersion(current.0.saturating_add(VERSION_STEP));
-    let native = graph::restated(&view, &stored.graph, version, cause);
-    let mut native = native.map_err(ServiceError::integrity)?;
-    drop(view);
-    let order = next_order(service, uuid, (current, version))?;
-    let planned = plan(service, &native, &order)?.pop().ok_or_else(|| ServiceError::integrity("it has no plan"))?;
-    let change = graph::compare(&stored.units, &planned.parsed.object.units);
+    let next = NextVersion::plan(&mut Lookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
+    let Some(NextVersion { mut native, order, planned, change, is_kept, .. }) = next else { return Ok(None) };
+    let version = planned.plan.version;
     let has_hold_window = !order.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
-    // A reviewer has decided to keep its held parts at this hub. That also holds for the version that is made here.
-    let is_kept = review::is_settled(&service.review, uuid, current)?;
     // A restriction must not wait, and must not take along what has to.
     let is_partial = change == Change::Mixed && (has_hold_window || is_kept);
     if is_partial {
@@ -357,16 +235,14 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
     };
     let recall_whole = |cause: &dyn std::fmt::Display| {
         tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is recalled whole; publish it again");
-        let addressing = Addressing { only: true, ..Addressing::default() };
-        release(PublishOrder { addressing, ..order.clone() }, Some(0))
+        release(next::to_nobody(&order), Some(0))
     };
-    if is_kept && change >= Change::Stricter {
+    // The reviewer's decision also holds for the version that is made here.
+    if is_kept {
         review::settle(&service.review, uuid, version)?;
     }
     let answer = match change {
-        Change::None => return Ok(None),
-        Change::Wider if is_kept => return Ok(None),
-        Change::Wider => release(order.clone(), None)?,
+        Change::None | Change::Wider => release(order.clone(), None)?,
         Change::Stricter | Change::Mixed => match release(order.clone(), Some(0)) {
             // Nobody is there to approve it. The restriction must not wait, so the rest of the document does.
             Err(error) if error.kind == ErrorKind::Invalid || service.membership.snapshot().stopped.is_some() => {
@@ -381,18 +257,4 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
         progress.lock().issued.insert(*uuid, version);
     }
     Ok(next.map(|record| Marked { record, is_partial }))
-}
-
-/// To the same recipients, and with the same label in the release record.
-fn next_order(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    (current, next): (ObjectVersion, ObjectVersion),
-) -> Result<PublishOrder, ServiceError> {
-    let (_, mut order) = revise::current(service, uuid)?;
-    let before = Published::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
-    let overrides =
-        before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });
-    order.amendments.insert((*uuid, next), Amended { overrides, ..Amended::default() });
-    Ok(order)
 }

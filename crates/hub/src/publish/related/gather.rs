@@ -4,18 +4,18 @@
 //! first, or with what they said about an object before its owner published it. So nobody can recall what another has published by
 //! repeating its id.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
 use cresset_interop::stix::graph::{Context, Graph, Link, Node, Relation, Standing, Variant};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::lookup::{Age, Holder, Lookup, Visit, open};
+use super::lookup::{Age, Holder, IdSet, Lookup, Visit, open};
 use super::rows;
 use crate::catalog::ownership::Owner;
 
-/// Documents that are opened for one id in one class and variant. Their copies have passed their markings on to each other.
+/// Documents that are opened for one id in one class and variant.
 const COPIES_MAX: usize = 4;
 /// Documents, and objects in each, that are read for naming one id in one class and variant.
 const NAMERS_MAX: usize = 16;
@@ -28,6 +28,15 @@ type Found = BTreeMap<ObjectUuid, (Rc<Holder>, BTreeSet<Link>)>;
 struct Counts {
     trusted: usize,
     foreign: usize,
+    /// Of either kind, those whose marking of the id is for their own copy alone. They must not hide one that states a marking.
+    trusted_local: usize,
+    foreign_local: usize,
+}
+
+impl Counts {
+    fn greatest(&self) -> usize {
+        self.trusted.max(self.foreign).max(self.trusted_local).max(self.foreign_local)
+    }
 }
 
 struct Gathering<'a, 's, 'g> {
@@ -49,8 +58,12 @@ pub(super) fn context<'g>(
     uuid: ObjectUuid,
     graph: &'g Graph,
     cause: Option<ObjectUuid>,
+    is_reassessed: bool,
 ) -> Result<Context<'g>, StoreError> {
     let (service, mut context) = (lookup.service, Context::new(graph));
+    if is_reassessed {
+        context.reassess();
+    }
     if cause.is_some()
         && let Some(record) = service.catalog.current(&uuid)?.live()
         && let Some(previous) = open(service, &record)?
@@ -72,6 +85,7 @@ pub(super) fn context<'g>(
     let others: BTreeSet<Link> =
         versions.flat_map(|link| Link::to_versions(link.id)).filter(|link| !links.contains(link)).collect();
     gathering.find(&others, &mut found)?;
+    gathering.observe(&found)?;
     gathering.add(found)?;
 
     let mut found = Found::new();
@@ -92,14 +106,22 @@ impl Gathering<'_, '_, '_> {
             found.entry(holder.uuid).or_insert_with(|| (holder.clone(), BTreeSet::new())).1.insert(link);
         };
         let owner = self.owner;
+        let graph = self.graph;
+        let service = self.lookup.service;
         let mut visit = |counts: &mut Counts, link: Link, holder: &Rc<Holder>| {
             let (is_trusted, most) = (holder.owner.may_change(owner), documents_max(&link));
-            let count = if is_trusted { &mut counts.trusted } else { &mut counts.foreign };
+            let is_local = graph.may_be_tightened_by(link) && holder.has(service, IdSet::Local, &link.id);
+            let count = match (is_trusted, is_local) {
+                (true, false) => &mut counts.trusted,
+                (false, false) => &mut counts.foreign,
+                (true, true) => &mut counts.trusted_local,
+                (false, true) => &mut counts.foreign_local,
+            };
             *count += 1;
             if *count <= most {
                 note(link, holder);
             }
-            if *count >= most && (is_trusted || link.relation == Relation::Received) {
+            if *count >= most && !is_local && (is_trusted || link.relation == Relation::Received) {
                 Visit::Stop
             } else {
                 Visit::Next
@@ -109,7 +131,7 @@ impl Gathering<'_, '_, '_> {
         self.lookup
             .each_holder(links, &self.uuid, |link, holder| visit(by_link.entry(link).or_default(), link, holder))?;
         // Where some were left out, one of them may have other limits than all that were taken.
-        by_link.retain(|link, counts| link.has_variants() && counts.trusted.max(counts.foreign) >= documents_max(link));
+        by_link.retain(|link, counts| link.has_variants() && counts.greatest() >= documents_max(link));
         for link in by_link.into_keys() {
             let mut by_variant = HashMap::<usize, Counts>::new();
             self.lookup.each_holder_by_variant(link, &self.uuid, |variant, holder| {
@@ -123,6 +145,18 @@ impl Gathering<'_, '_, '_> {
                 .iter()
                 .filter(|link| content.graph.linked(**link).next().is_some())
                 .for_each(|link| note(*link, cause));
+        }
+        Ok(())
+    }
+
+    /// Shows the context how widely trusted documents have released the ids that this one does not mark by itself.
+    fn observe(&mut self, found: &Found) -> Result<(), StoreError> {
+        for (holder, links) in found.values().filter(|(holder, _)| holder.owner.may_change(self.owner)) {
+            if links.iter().any(|link| self.context.compares(*link))
+                && let Some(content) = self.lookup.open(holder)?
+            {
+                links.iter().for_each(|link| self.context.observe(&content.graph, *link));
+            }
         }
         Ok(())
     }
@@ -146,6 +180,8 @@ impl Gathering<'_, '_, '_> {
             });
             let Some(content) = (if links.is_empty() { None } else { self.lookup.open(&holder)? }) else { continue };
             let mut seen = BTreeSet::new();
+            // A report is found by each of its members.
+            let mut added = HashSet::new();
             for link in links.into_iter().filter(|link| !is_to_version(link) || seen.insert(link.id)) {
                 let mut counts = HashMap::<Variant, usize>::new();
                 let is_taken = |node: &&Node| {
@@ -154,13 +190,16 @@ impl Gathering<'_, '_, '_> {
                     is_to_version(&link) || *count <= NAMERS_MAX
                 };
                 for node in content.graph.linked(link).filter(is_taken) {
+                    if !added.insert((std::ptr::from_ref(node), is_to_version(&link))) {
+                        continue;
+                    }
                     match is_trusted {
-                        true => self.context.add(node, &content.units, Standing::Trusted),
+                        true => self.context.add_from(&content.graph, node, &content.units, Standing::Trusted),
                         false if !is_to_version(&link) || node.is_definition() => {
-                            self.context.add(node, &content.units, Standing::Foreign);
+                            self.context.add_from(&content.graph, node, &content.units, Standing::Foreign);
                         }
                         false if node.is_shared() => {}
-                        false => self.context.add_outline(node),
+                        false => self.context.add_outline_from(&content.graph, node, &content.units),
                     }
                     self.definitions.extend(&node.definitions);
                 }

@@ -10,7 +10,7 @@ use cresset_policy::Overrides;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::rows;
 use crate::catalog::ownership::Owner;
@@ -18,6 +18,7 @@ use crate::publish::Publisher;
 
 /// Memory of the opened documents that are kept between requests.
 const CACHE_BYTES_MAX: u64 = 64 << 20;
+const ID_CACHE_BYTES_MAX: u64 = 32 << 20;
 
 /// An opened document.
 pub(super) struct Content {
@@ -42,6 +43,33 @@ impl Cache {
     }
 }
 
+/// A set of ids that is kept of a document, so that the many documents with one author or technique need not be opened again.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum IdSet {
+    /// [`Graph::independent_ids`].
+    Independent,
+    /// [`Graph::local_ids`].
+    Local,
+}
+
+/// Like [`Cache`], for those sets.
+pub(super) struct IdCache(moka::sync::Cache<(ObjectRef, IdSet), Arc<HashSet<ObjectUuid>>>);
+
+impl Default for IdCache {
+    fn default() -> Self {
+        let bytes = |_: &(ObjectRef, IdSet), ids: &Arc<HashSet<ObjectUuid>>| {
+            (size_of::<ObjectRef>() + ids.capacity() * size_of::<ObjectUuid>()).try_into().unwrap_or(u32::MAX)
+        };
+        Self(moka::sync::Cache::builder().max_capacity(ID_CACHE_BYTES_MAX).weigher(bytes).build())
+    }
+}
+
+impl IdCache {
+    pub(super) fn forget(&self, object: ObjectRef) {
+        [IdSet::Independent, IdSet::Local].into_iter().for_each(|set| self.0.invalidate(&(object, set)));
+    }
+}
+
 /// When the first version of a document was stored.
 pub(super) type Age = (UnixSeconds, LeafIndex);
 
@@ -53,19 +81,41 @@ pub(super) struct Holder {
     source: Source,
 }
 
+impl Holder {
+    /// Whether an id is in one of its sets. A document that cannot be opened has none; the caller then opens it, and gets the error.
+    pub(super) fn has(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
+        let record = match (&self.source, set) {
+            (Source::Stored(record), _) => record,
+            (Source::Request(content), IdSet::Independent) => return content.graph.independent_ids().contains(id),
+            (Source::Request(content), IdSet::Local) => return content.graph.marks_locally(id, &content.units),
+        };
+        let read = || {
+            let content = open(service, record).ok()??;
+            Some(Arc::new(match set {
+                IdSet::Independent => content.graph.independent_ids().clone(),
+                IdSet::Local => content.graph.local_ids(&content.units),
+            }))
+        };
+        service.related.id_sets.0.optionally_get_with((record.object, set), read).is_some_and(|ids| ids.contains(id))
+    }
+}
+
 enum Source {
     Stored(Box<ObjectRecord>),
     Request(Arc<Content>),
 }
+
+/// Shared, so that they can be visited without a copy.
+type Documents = Rc<BTreeSet<ObjectUuid>>;
 
 /// The lookups of one request.
 pub(super) struct Lookup<'s> {
     pub(super) service: &'s Publisher,
     holders: HashMap<ObjectUuid, Option<Rc<Holder>>>,
     /// The links of the request's own documents.
-    unstored: HashMap<Link, BTreeSet<ObjectUuid>>,
+    unstored: HashMap<Link, Documents>,
     /// The same by variant.
-    unstored_variants: HashMap<Link, BTreeMap<Variant, BTreeSet<ObjectUuid>>>,
+    unstored_variants: HashMap<Link, BTreeMap<Variant, Documents>>,
     /// A document, and ids to which no other stored one has a link.
     unlinked: (Option<ObjectUuid>, HashSet<ObjectUuid>),
 }
@@ -92,9 +142,9 @@ impl<'s> Lookup<'s> {
     /// Adds a document of the request, in place of any stored version.
     pub(super) fn add_unstored(&mut self, uuid: ObjectUuid, content: Arc<Content>) -> Result<(), StoreError> {
         for link in content.graph.links() {
-            self.unstored.entry(link).or_default().insert(uuid);
+            Rc::make_mut(self.unstored.entry(link).or_default()).insert(uuid);
             for variant in content.graph.variants(link) {
-                self.unstored_variants.entry(link).or_default().entry(variant).or_default().insert(uuid);
+                Rc::make_mut(self.unstored_variants.entry(link).or_default().entry(variant).or_default()).insert(uuid);
             }
         }
         let (owner, since) = self.standing(&uuid)?;
@@ -153,9 +203,10 @@ impl<'s> Lookup<'s> {
                 Some(None) => (None, Some(catalog.linked_by(link)?)),
                 few => (few.flatten(), None),
             };
-            let unstored = Vec::from_iter(self.unstored.get(&link).into_iter().flatten().copied().take(UNSTORED_MAX));
+            let unstored = self.unstored.get(&link).cloned();
             let many = many.into_iter().flatten().map(|record| record.map(|record| record.object.uuid));
-            let documents = unstored.into_iter().chain(few.into_iter().flatten()).map(Ok).chain(many);
+            let documents =
+                unstored.as_deref().into_iter().flatten().copied().chain(few.into_iter().flatten()).map(Ok).chain(many);
             self.visit_each(documents, except, |holder| visit(link, holder))?;
         }
         Ok(())
@@ -171,7 +222,7 @@ impl<'s> Lookup<'s> {
         let service = self.service;
         let stored = service.catalog.variants_of(link)?;
         let unstored = self.unstored_variants.get(&link).into_iter().flat_map(|variants| variants.values());
-        let unstored = Vec::from_iter(unstored.map(|all| Vec::from_iter(all.iter().copied().take(UNSTORED_MAX))));
+        let unstored = Vec::from_iter(unstored.cloned());
         if stored.len() + unstored.len() < 2 {
             return Ok(());
         }
@@ -180,7 +231,7 @@ impl<'s> Lookup<'s> {
             self.visit_each(documents, except, |holder| visit(variant, holder))?;
         }
         for (variant, documents) in (stored.len()..).zip(unstored) {
-            self.visit_each(documents.into_iter().map(Ok), except, |holder| visit(variant, holder))?;
+            self.visit_each(documents.iter().copied().map(Ok), except, |holder| visit(variant, holder))?;
         }
         Ok(())
     }
@@ -209,8 +260,9 @@ impl<'s> Lookup<'s> {
     }
 }
 
-/// Documents of one request that are visited for one link.
-const UNSTORED_MAX: usize = 32;
+pub(super) fn is_own_stix(record: &ObjectRecord) -> bool {
+    record.standing == ObjectStatus::Own && record.format == STIX_MEDIA_TYPE
+}
 
 /// A stored version; `None` if it cannot be read.
 pub(super) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<Content>>, StoreError> {

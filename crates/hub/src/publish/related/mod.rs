@@ -7,10 +7,14 @@
 //! Both steps find their documents in the catalog's index, and nothing else is kept of them.
 
 mod answers;
+mod dependents;
 mod follow;
+mod forecast;
 mod gather;
 mod identity;
 mod lookup;
+mod next;
+mod reassess;
 mod resent;
 mod rows;
 #[cfg(test)]
@@ -29,6 +33,7 @@ use parking_lot::Mutex;
 pub use answers::MarkingAnswers;
 pub(super) use follow::after_release;
 pub(crate) use follow::run;
+pub(super) use forecast::forecast;
 pub(super) use identity::separate_reused_ids;
 pub(super) use resent::renumber_resent;
 pub(super) use rows::note_self_marked;
@@ -41,6 +46,7 @@ use lookup::{Content, Lookup};
 #[derive(Default)]
 pub(crate) struct Related {
     opened: lookup::Cache,
+    id_sets: lookup::IdCache,
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
     progress: Mutex<follow::Progress>,
     /// Documents that are passing their markings on. Locked before `marking`.
@@ -67,6 +73,18 @@ impl Publisher {
     }
 }
 
+/// A document that was rebuilt from a stored one, without the markings that its objects only inherit; `None` if there are none.
+pub(super) fn without_inherited(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    rebuilt: &[u8],
+) -> Result<Option<Vec<u8>>, PublishError> {
+    let Some(record) = service.catalog.current(uuid)?.live().filter(lookup::is_own_stix) else { return Ok(None) };
+    let Some(stored) = lookup::open(service, &record)? else { return Ok(None) };
+    let ids = stored.graph.local_ids(&stored.units);
+    Ok((!ids.is_empty()).then(|| graph::without_inherited(rebuilt, |id| ids.contains(id)).ok()).flatten())
+}
+
 /// Parses and marks each document of a request, among the stored ones and the others of the request. The stored documents in `without`
 /// do not count.
 pub(super) fn read(
@@ -75,23 +93,28 @@ pub(super) fn read(
     native: &[u8],
     without: &[ObjectUuid],
 ) -> Result<Vec<Parsed>, PublishError> {
+    let mut lookup = Lookup::new(service)?;
+    without.iter().for_each(|uuid| lookup.ignore(*uuid));
+    read_among(&mut lookup, engine, native)
+}
+
+fn read_among(lookup: &mut Lookup<'_>, engine: &Engine, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
+    let service = lookup.service;
     let alone = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
     let has_several = alone.len() > 1;
     let documents = if has_several { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
-    let mut lookup = Lookup::new(service)?;
-    without.iter().for_each(|uuid| lookup.ignore(*uuid));
     let add = |lookup: &mut Lookup<'_>, document: &[u8], Parsed { object, .. }: &Parsed| {
         let graph = Graph::of(&object.units).with_label_of(document);
         lookup.add_unstored(object.uuid, Arc::new(Content { graph, units: object.units.clone() }))
     };
     for (document, parsed) in documents.iter().zip(&alone).filter(|_| has_several) {
-        add(&mut lookup, document, parsed)?;
+        add(lookup, document, parsed)?;
     }
     let mut marked = Vec::with_capacity(alone.len());
     for (document, parsed) in documents.into_iter().zip(alone) {
         let graph = Graph::of(&parsed.object.units).with_label_of(document);
         let (cause, is_matchable) = (graph::restated_for(document), matchable::is_marked(&parsed.object));
-        let context = gather::context(&mut lookup, parsed.object.uuid, &graph, cause)?;
+        let context = gather::context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
         let parsed = context.parse(document, parsed).map_err(PublishError::Parse)?;
         for (mut parsed, answers) in Remembered::beside(&service.store, vec![parsed])? {
             marks::apply_labels(engine, &StixFormat, &answers, &mut parsed)?;
@@ -109,7 +132,7 @@ pub(super) fn read(
                 matchable::unmark(&mut parsed.object)?;
             }
             if has_several {
-                add(&mut lookup, document, &parsed)?;
+                add(lookup, document, &parsed)?;
             }
             marked.push(parsed);
         }

@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use cresset_interop::{Correction, Format, stix::StixFormat};
-use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::catalog::CatalogEntry;
 
 use super::*;
@@ -18,10 +16,6 @@ use crate::withdrawal::{Class, Order};
 
 const SET: Set = Set(1);
 
-fn uuid_of(answer: &PublishAnswer) -> ObjectUuid {
-    ObjectUuid::parse_hyphenated(&answer.objects[0].uuid).unwrap()
-}
-
 /// Leaves a document in the index by its format alone.
 fn remove_links(catalog: &Catalog, record: &ObjectRecord) {
     let summary = catalog.store.catalog.details(record).unwrap().unwrap().summary().unwrap().to_vec();
@@ -31,10 +25,6 @@ fn remove_links(catalog: &Catalog, record: &ObjectRecord) {
 }
 
 impl Hubs {
-    async fn restart(self) -> Self {
-        Self { origin: self.origin.restart().await, ..self }
-    }
-
     /// Publishes a bundle for an organisation.
     async fn publish_for(&mut self, organisation: u8, objects: &[Value]) {
         let bundle = self.bundle(objects);

@@ -1,13 +1,17 @@
 //! STIX objects in several requests to one hub, and what another hub serves of them.
 
 mod cases;
+mod copies;
+mod effects;
 mod splits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::Formats;
 use cresset_interop::convert::to_stix;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::objects::ObjectRecord;
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
@@ -19,8 +23,10 @@ use crate::publish::response::PublishAnswer;
 use crate::startup::Services;
 use crate::startup::fixture::{TestHub, replicate_since};
 
+const CLEAR: &str = "marking-definition--94868c89-83c2-464b-929b-a1a8aa3c8487";
 const GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
 const AMBER: &str = "marking-definition--f88d31f6-486f-44da-b317-01333bde0b82";
+const STRICT: &str = "marking-definition--939a9414-2ddd-4d32-a0cd-375ea402b003";
 const RED: &str = "marking-definition--5e57c739-391a-4eb3-b6be-7d15ca92d5ed";
 const CREATED: &str = "2026-03-01T12:00:00.000Z";
 const LATER: &str = "2026-03-02T12:00:00.000Z";
@@ -92,6 +98,10 @@ impl Set {
     }
 }
 
+fn uuid_of(answer: &PublishAnswer) -> ObjectUuid {
+    ObjectUuid::parse_hyphenated(&answer.objects[0].uuid).unwrap()
+}
+
 fn id_of(object: &Value) -> &str {
     object["id"].as_str().unwrap()
 }
@@ -120,6 +130,16 @@ impl Hubs {
         let origin = TestHub::start(configure).await;
         let peer = origin.start_peer("EE", Formats::default()).await;
         Self { origin, peer, replicated: 0, bundles: 0 }
+    }
+
+    async fn restart(self) -> Self {
+        Self { origin: self.origin.restart().await, ..self }
+    }
+
+    /// The TLPs in the origin's current version of a document.
+    fn labels(&self, uuid: &ObjectUuid) -> Vec<Tlp> {
+        let view = self.origin.services.publisher.served_view(uuid).unwrap().unwrap();
+        Vec::from_iter(BTreeSet::from_iter(view.units().iter().map(|unit| unit.marking.tlp)))
     }
 
     fn bundle(&mut self, objects: &[Value]) -> Value {

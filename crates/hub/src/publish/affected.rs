@@ -1,0 +1,58 @@
+//! What a publish does to stored objects: which are published again, and which lose copies at other hubs.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::MarkingClass;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectStatus;
+
+use super::derived::{container_class, lacking};
+use super::report::countries;
+use super::response::{AffectedObject, Effect};
+use super::{Planned, Publisher, narrowing};
+use crate::catalog::lineage;
+use crate::catalog::ownership::own_versions;
+
+/// What a planned version does to the earlier ones of its object, and to what is derived from those.
+pub(super) fn describe(service: &Publisher, planned: &Planned, effect: Effect) -> Result<AffectedObject, StoreError> {
+    let object = &planned.parsed.object;
+    let mut earlier = own_versions(&service.catalog, &object.uuid)?;
+    let is_new = earlier.last().is_some_and(|newest| newest.object.version < object.version);
+    earlier.retain(|record| is_new && record.standing == ObjectStatus::Own);
+    let hubs = narrowing::hubs(&service.catalog, &earlier, &planned.plan.audit, || Ok(Some(object.units.clone())))?;
+    let derived = if is_new { withdrawn_with(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
+    Ok(AffectedObject {
+        uuid: object.uuid.hyphenated(),
+        version: object.version.0,
+        effect,
+        objects: Vec::new(),
+        withdrawn_from: countries(&service.membership.snapshot(), &hubs),
+        derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
+        needs_confirmation: false,
+        reaches_all_holders: effect != Effect::Recalled && planned.earlier.iter().all(|holders| holders.notified),
+    })
+}
+
+/// The live derived objects that follow an input whose earlier versions are withdrawn, or that is stricter than they are.
+fn withdrawn_with(
+    service: &Publisher,
+    input: &Planned,
+    is_withdrawn: bool,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let class = MarkingClass::from(&input.parsed.object.marking);
+    let mut found = BTreeSet::new();
+    let mut inputs = vec![(input.plan.object, is_withdrawn)];
+    while let Some((uuid, is_withdrawn)) = inputs.pop() {
+        for dependent in lineage::dependents(&service.store, &uuid)? {
+            let live = service.catalog.current(&dependent.uuid)?.live();
+            let Some(record) = live.filter(|record| record.object.version == dependent.version) else { continue };
+            let own = container_class(&service.catalog, &record)?;
+            let is_wider = own.is_some_and(|own| lacking(&own, &class, service.log.now()).is_some());
+            if (is_withdrawn || is_wider) && found.insert(dependent.uuid) {
+                inputs.push((dependent.uuid, true));
+            }
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,85 @@
+//! Finds the hubs whose copies a stricter version makes too wide, for the withdrawal and for dry runs alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::units::Units;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use crate::catalog::Catalog;
+use crate::catalog::ownership::release_table;
+use crate::catalog::views::in_planned_order;
+
+/// The hubs that were given a unit of the last version in `earlier` which now has another marking, and is withheld from them. `units`
+/// reads those of the new version, in planned order.
+pub(crate) fn hubs(
+    catalog: &Catalog,
+    earlier: &[ObjectRecord],
+    now: &ReleaseAudit,
+    units: impl Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<BTreeSet<HubId>, StoreError> {
+    let previous = earlier.last().map(|record| record.object.version);
+    let mut hubs = BTreeSet::new();
+    for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
+        hubs.extend(of_release(catalog, old, now, &units)?);
+    }
+    Ok(hubs)
+}
+
+fn of_release(
+    catalog: &Catalog,
+    old: &ObjectRecord,
+    now: &ReleaseAudit,
+    units: &dyn Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<BTreeSet<HubId>, StoreError> {
+    let Some(before) = release_table(catalog, old)? else { return Ok(BTreeSet::new()) };
+    let (given, given_now) = (classes_by_hub(&before), classes_by_hub(now));
+    let is_withheld = |hub: &HubId, class: &u32| given_now.get(hub).is_none_or(|classes| !classes.contains(class));
+    let classes = (0u32..).take(now.classes.len());
+    if !given.keys().any(|hub| classes.clone().any(|class| is_withheld(hub, &class))) {
+        return Ok(BTreeSet::new());
+    }
+    // One version at a time, since either may be large.
+    let mut old_classes = BTreeSet::new();
+    if let Some(view) = catalog.open_if_readable(&old.object)? {
+        for (unit, class) in in_planned_order(view.units()).iter().zip(before.unit_classes()) {
+            old_classes.insert((identity(&unit), class));
+        }
+    }
+    let mut changed = BTreeSet::new();
+    if let Some(units) = units()? {
+        for (unit, class) in units.iter().zip(now.unit_classes()) {
+            let identity = identity(&unit);
+            let was: Vec<u32> = old_classes.range((identity, 0)..=(identity, u32::MAX)).map(|was| was.1).collect();
+            // Equal units may have different markings in both versions.
+            if was.iter().all(|was| before.classes.get(*was as usize) != now.classes.get(class as usize)) {
+                changed.extend(was.into_iter().map(|was| (was, class)));
+            }
+        }
+    }
+    let is_too_wide = |(hub, classes): &(HubId, BTreeSet<u32>)| {
+        changed.iter().any(|(was, class)| classes.contains(was) && is_withheld(hub, class))
+    };
+    Ok(given.into_iter().filter(is_too_wide).map(|(hub, _)| hub).collect())
+}
+
+/// The classes of units that each recipient got.
+fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
+    let released = table.recipients.iter().enumerate().map(|(at, hub)| (hub.hub, table.released_classes(at)));
+    released.filter(|(_, classes)| !classes.is_empty()).collect()
+}
+
+/// What a unit is recognised by in another version: its UUID, or else its values. Paths shift when a marking changes.
+fn identity(unit: &Unit) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    match (unit.kind, unit.uuid) {
+        (UnitKind::Container, _) => {}
+        (_, Some(ObjectUuid(uuid))) => uuid.hash(&mut hasher),
+        (_, None) => unit.attributes.iter().for_each(|field| field.value.hash(&mut hasher)),
+    }
+    hasher.finish()
+}

@@ -1,0 +1,160 @@
+//! Finds the stored documents that a new version may change.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cresset_interop::stix::graph::{Graph, Link, Node};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::lookup::{Age, Content, Holder, IdSet, Lookup, Visit, is_own_stix, open, with_label};
+use crate::catalog::ownership::Owner;
+use crate::publish::Publisher;
+
+/// Earlier copies of an object that are compared, in each class, to see whether it says anything new.
+const COMPARED_MAX: usize = 2;
+/// Documents that are examined for having an object that a new one names and does not restrict.
+const NAMED_COPIES_MAX: usize = 16;
+/// Versions of one id in a document that are compared with others in pairs. Marking a document again is linear, and settles the rest.
+const PAIRED_MAX: usize = 64;
+
+/// A new version of a document.
+#[derive(Clone, Copy)]
+pub(super) enum Changed<'a> {
+    Stored(&'a ObjectRecord),
+    Planned(ObjectUuid, &'a Arc<Content>),
+}
+
+/// The live own documents whose markings or values a version may change, but for those that `is_done`.
+pub(super) fn of(
+    service: &Publisher,
+    changed: Changed<'_>,
+    is_done: impl Fn(&ObjectUuid) -> bool,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let mut lookup = Lookup::new(service)?;
+    let (uuid, version, indexed) = match changed {
+        Changed::Stored(record) => {
+            let graph = service.catalog.take_graph(record).map(|graph| with_label(service, record, graph));
+            (record.object.uuid, record.object.version, graph.transpose()?)
+        }
+        Changed::Planned(uuid, _) => (uuid, ObjectVersion(u64::MAX), None),
+    };
+    let content = || match changed {
+        Changed::Stored(record) => open(service, record),
+        Changed::Planned(_, content) => Ok(Some(content.clone())),
+    };
+    let opened = if indexed.is_none() { content()? } else { None };
+    let Some(new) = indexed.as_ref().or(opened.as_ref().map(|content| &content.graph)) else {
+        return Ok(BTreeSet::new());
+    };
+    let (owner, since) = lookup.standing(&uuid)?;
+    let known = known_objects(&mut lookup, (uuid, version), new, (owner, since))?;
+    let mut sources = BTreeMap::<Link, Vec<&Node>>::new();
+    for (node, known) in new.nodes().zip(&known).filter(|(_, known)| !known.is_copy || known.is_marked_anew) {
+        for link in node.dependents(known.has_same_marking == Some(true)) {
+            sources.entry(link).or_default().push(node);
+        }
+    }
+    let content = LazyCell::new(|| content().ok().flatten());
+    // A later indicator may revoke an earlier one, however the two are marked.
+    let is_local = |id: &ObjectUuid| {
+        new.versions(id).next().is_some_and(|node| !node.is_indicator())
+            && (*content).as_ref().is_some_and(|content| content.graph.marks_locally(id, &content.units))
+    };
+    let (mut found, mut counts) = (Found::new(), HashMap::<Link, usize>::new());
+    lookup.each_holder(&BTreeSet::from_iter(sources.keys().copied()), &uuid, |link, holder| {
+        if is_local(&link.id) && holder.has(service, IdSet::Independent, &link.id) {
+            return Visit::Next;
+        }
+        let nodes = sources.get(&link).map_or(&[][..], Vec::as_slice);
+        let is_own_id = nodes.iter().any(|node| node.uuid == link.id);
+        // Whether somebody else's document has to follow is decided when it is marked.
+        if owner.may_change(holder.owner) || (is_own_id && !matches!(holder.owner, Owner::Hub(_))) {
+            note(&mut found, link, holder);
+            *counts.entry(link).or_default() +=
+                usize::from(!is_own_id && !nodes.iter().any(|node| node.may_restrict(link)));
+        }
+        if counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX) { Visit::Stop } else { Visit::Next }
+    })?;
+    let mut affected = BTreeSet::new();
+    found.retain(|document, _| !is_done(document));
+    for (holder, links) in found.into_values() {
+        let Some(old) = lookup.open(&holder)? else { continue };
+        let may_change = |link: &Link| {
+            let nodes = sources.get(link).map_or(&[][..], Vec::as_slice);
+            (nodes.len() > PAIRED_MAX && old.graph.linked(*link).nth(PAIRED_MAX).is_some())
+                || old.graph.linked(*link).any(|other| nodes.iter().any(|node| node.may_change(other)))
+        };
+        affected.extend(links.iter().any(may_change).then_some(holder.uuid));
+    }
+    Ok(affected)
+}
+
+/// Documents with the links that they were found by.
+type Found = BTreeMap<ObjectUuid, (Rc<Holder>, Vec<Link>)>;
+
+fn note(found: &mut Found, link: Link, holder: &Rc<Holder>) {
+    found.entry(holder.uuid).or_insert_with(|| (holder.clone(), Vec::new())).1.push(link);
+}
+
+/// What earlier documents of its owner have said about an object already, and passed on.
+#[derive(Clone, Copy, Default)]
+struct Known {
+    is_copy: bool,
+    /// The previous version of the document marks it differently, and may have been its widest copy.
+    is_marked_anew: bool,
+    /// `None` if the id is new.
+    has_same_marking: Option<bool>,
+}
+
+/// For each node of a version. A producer's identity is in each of its documents, and must not send every request through all others.
+fn known_objects(
+    lookup: &mut Lookup<'_>,
+    (uuid, version): (ObjectUuid, ObjectVersion),
+    new: &Graph,
+    (owner, since): (Owner, Age),
+) -> Result<Vec<Known>, StoreError> {
+    let service = lookup.service;
+    let mut by_id = HashMap::<ObjectUuid, Vec<(usize, &Node)>>::new();
+    new.nodes().enumerate().for_each(|(at, node)| by_id.entry(node.uuid).or_default().push((at, node)));
+    let mut known = vec![Known::default(); new.nodes().count()];
+    let mut compare = |old: &Content, id: &ObjectUuid, is_previous: bool| {
+        for (at, node) in by_id.get(id).into_iter().flatten() {
+            let Some(known) = known.get_mut(*at) else { continue };
+            if old.graph.versions(id).nth(PAIRED_MAX).is_some() {
+                known.has_same_marking = Some(false);
+                continue;
+            }
+            for copy in old.graph.versions(id) {
+                known.is_copy |= node.is_copy_of(copy);
+                known.is_marked_anew |= is_previous && !node.is_definition() && !node.has_marking_of(copy);
+                known.has_same_marking = Some(known.has_same_marking != Some(false) && node.has_marking_of(copy));
+            }
+        }
+    };
+    let earlier = service.catalog.versions(&uuid)?.into_iter().rfind(|it| it.object.version < version);
+    if let Some(previous) = earlier.filter(is_own_stix).map_or(Ok(None), |earlier| open(service, &earlier))? {
+        by_id.keys().for_each(|id| compare(&previous, id, true));
+    }
+    let (mut found, mut counts) = (Found::new(), HashMap::<Link, usize>::new());
+    lookup.each_holder(
+        &BTreeSet::from_iter(by_id.keys().copied().flat_map(Link::to_versions)),
+        &uuid,
+        |link, holder| {
+            let count = counts.entry(link).or_default();
+            if holder.owner == owner && holder.since < since {
+                note(&mut found, link, holder);
+                *count += 1;
+            }
+            if *count >= COMPARED_MAX { Visit::Stop } else { Visit::Next }
+        },
+    )?;
+    for (holder, links) in found.into_values() {
+        let Some(old) = lookup.open(&holder)? else { continue };
+        links.iter().for_each(|link| compare(&old, &link.id, false));
+    }
+    Ok(known)
+}

@@ -1,0 +1,81 @@
+//! What [`follow`](super::follow) would do after a publish, worked out without storing anything.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+
+use cresset_interop::stix::graph::{self, Change, Graph};
+use cresset_protocol::ids::ObjectUuid;
+
+use super::dependents::{self, Changed};
+use super::lookup::{Content, Lookup};
+use super::next::{self, NextVersion};
+use crate::error::ServiceError;
+use crate::publish::response::AffectedObject;
+use crate::publish::{Planned, PublishError, Publisher, returning};
+
+/// Changes of one document that are followed. Real ones change once or twice.
+const CHANGES_MAX: usize = 16;
+
+/// For each document of a request, the stored ones that would be published again.
+pub(in crate::publish) fn forecast(
+    service: &Publisher,
+    native: &[u8],
+    plans: &[Planned],
+) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
+    let documents = if plans.len() > 1 { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
+    let mut affected = vec![Vec::new(); plans.len()];
+    let mut contents = HashMap::new();
+    let mut queue = VecDeque::new();
+    for (position, (document, planned)) in documents.into_iter().zip(plans).enumerate() {
+        if returning::check(planned).is_ok() {
+            let uuid = planned.plan.object;
+            let content = content_of(document, planned);
+            let found = dependents::of(service, Changed::Planned(uuid, &content), |_| false)?;
+            queue.extend(found.into_iter().map(|document| (document, uuid, position, 0)));
+            contents.insert(uuid, content);
+        }
+    }
+    if queue.is_empty() {
+        return Ok(affected);
+    }
+    let mut lookup = Lookup::new(service)?;
+    contents.iter().try_for_each(|(uuid, content)| lookup.add_unstored(*uuid, content.clone()))?;
+    let requested = BTreeSet::from_iter(contents.keys().copied());
+    let mut results = BTreeMap::<ObjectUuid, (usize, usize, AffectedObject)>::new();
+    // Counts changes, so that a document is marked once for all causes that it has seen.
+    let mut clock = 0_usize;
+    let mut marked_at = HashMap::new();
+    while let Some((uuid, cause, position, caused_at)) = queue.pop_front() {
+        let changes = results.get(&uuid).map_or(0, |(_, changes, _)| *changes);
+        if requested.contains(&uuid) || changes == CHANGES_MAX || marked_at.get(&uuid) >= Some(&caused_at) {
+            continue;
+        }
+        marked_at.insert(uuid, clock);
+        let mut next = match NextVersion::plan(&mut lookup, &uuid, Some(&cause)) {
+            Ok(Some(next)) if next.is_due() => next,
+            Err(error) if !next::is_permanent(&error) => return Err(error),
+            _ => continue,
+        };
+        let content = content_of(&next.native, &next.planned);
+        if contents.get(&uuid).is_some_and(|before| graph::compare(&before.units, &content.units) == Change::None) {
+            continue;
+        }
+        clock += 1;
+        let found = dependents::of(service, Changed::Planned(uuid, &content), |_| false)?;
+        queue.extend(found.into_iter().map(|document| (document, uuid, position, clock)));
+        results.insert(uuid, (position, changes + 1, next.describe(service)?));
+        lookup.add_unstored(uuid, content.clone())?;
+        contents.insert(uuid, content);
+    }
+    for (position, _, object) in results.into_values() {
+        if let Some(list) = affected.get_mut(position) {
+            list.push(object);
+        }
+    }
+    Ok(affected)
+}
+
+fn content_of(document: &[u8], planned: &Planned) -> Arc<Content> {
+    let units = planned.parsed.object.units.clone();
+    Arc::new(Content { graph: Graph::of(&units).with_label_of(document), units })
+}

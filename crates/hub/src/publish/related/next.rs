@@ -1,0 +1,111 @@
+//! Plans the next version of a stored STIX document: the same content, marked among the objects that are stored now.
+
+use std::sync::Arc;
+
+use cresset_interop::stix::graph::{self, Change, Graph};
+use cresset_policy::{Addressing, Overrides};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::lookup::{Content, Lookup, is_own_stix, open};
+use crate::error::{ErrorKind, ServiceError};
+use crate::order::{Amended, PublishOrder};
+use crate::publish::history::Published;
+use crate::publish::intake::VERSION_STEP;
+use crate::publish::response::{AffectedObject, Effect};
+use crate::publish::{Planned, PublishError, Publisher, affected, plan_as_marked, plan_objects, preview, revise};
+use crate::review;
+
+/// A version that is planned, and not published.
+pub(super) struct NextVersion {
+    pub(super) native: Vec<u8>,
+    pub(super) order: PublishOrder,
+    pub(super) planned: Planned,
+    pub(super) change: Change,
+    /// A reviewer has decided to keep the held parts of the stored version at this hub.
+    pub(super) is_kept: bool,
+    stored: Arc<Content>,
+}
+
+impl NextVersion {
+    /// `None` unless it is a live STIX document of this hub. With a `cause`, what the stored version restricts stays restricted.
+    pub(super) fn plan(
+        lookup: &mut Lookup<'_>,
+        uuid: &ObjectUuid,
+        cause: Option<&ObjectUuid>,
+    ) -> Result<Option<Self>, ServiceError> {
+        let service = lookup.service;
+        let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
+        if service.catalog.is_imported(uuid)? {
+            return Ok(None);
+        }
+        let (Some(stored), Some((_, Some(view)))) = (open(service, &record)?, service.local_version(uuid)?) else {
+            return Err(ServiceError::integrity("it cannot be read"));
+        };
+        let current = record.object.version;
+        let version = ObjectVersion(current.0.saturating_add(VERSION_STEP));
+        let native = match cause {
+            Some(cause) => graph::restated(&view, &stored.graph, version, cause),
+            None => graph::reassessed(&view, &stored.graph, version),
+        };
+        let native = native.map_err(ServiceError::integrity)?;
+        drop(view);
+        let order = next_order(service, uuid, (current, version))?;
+        let snapshot = service.membership.snapshot();
+        let engine = service.policy.for_release(&snapshot).map_err(PublishError::from)?;
+        let objects = super::read_among(lookup, &engine, &native)?;
+        let planned = plan_objects(service, &snapshot, &engine, &native, objects, &order)?.pop();
+        let planned = planned.ok_or_else(|| ServiceError::integrity("it has no plan"))?;
+        let change = graph::compare(&stored.units, &planned.parsed.object.units);
+        let is_kept = review::is_settled(&service.review, uuid, current)?;
+        Ok(Some(Self { native, order, planned, change, is_kept, stored }))
+    }
+
+    /// Whether the hub publishes it by itself.
+    pub(super) fn is_due(&self) -> bool {
+        self.change >= Change::Stricter || (self.change == Change::Wider && !self.is_kept)
+    }
+
+    /// What publishing it would do.
+    pub(super) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
+        let is_blocked =
+            self.planned.plan.audit.needs_second_person() || service.membership.snapshot().stopped.is_some();
+        let effect = match self.change {
+            Change::None | Change::Wider => Effect::Released,
+            _ if is_blocked => Effect::Recalled,
+            Change::Stricter => Effect::Restricted,
+            Change::Mixed => Effect::Changed,
+        };
+        let mut recalled = match effect {
+            Effect::Recalled => plan_as_marked(service, self.planned.parsed.clone(), &to_nobody(&self.order))?.pop(),
+            _ => None,
+        };
+        let planned = recalled.as_mut().unwrap_or(&mut self.planned);
+        preview(service, planned, &self.order)?;
+        let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
+        Ok(AffectedObject { objects, ..affected::describe(service, planned, effect)? })
+    }
+}
+
+/// An order that keeps a version at this hub.
+pub(super) fn to_nobody(order: &PublishOrder) -> PublishOrder {
+    PublishOrder { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() }
+}
+
+/// Whether an error lies with one document, so that another attempt would not help.
+pub(super) fn is_permanent(error: &ServiceError) -> bool {
+    matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity)
+}
+
+/// To the same recipients, and with the same label in the release record.
+fn next_order(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    (current, next): (ObjectVersion, ObjectVersion),
+) -> Result<PublishOrder, ServiceError> {
+    let (_, mut order) = revise::current(service, uuid)?;
+    let before = Published::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
+    let overrides =
+        before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });
+    order.amendments.insert((*uuid, next), Amended { overrides, ..Amended::default() });
+    Ok(order)
+}

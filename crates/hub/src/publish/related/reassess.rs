@@ -1,0 +1,81 @@
+//! Lifts the restrictions of stored STIX documents for which no stored object gives a reason any more. Only an operator starts this:
+//! the reason may have been withdrawn because it is secret.
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::stix::graph::Change;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::lookup::Lookup;
+use super::next::{self, NextVersion};
+use crate::catalog::Query;
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::publish::response::{AffectedObject, Reassessment};
+use crate::publish::submit::{self, Request, Terms};
+
+impl Publisher {
+    /// Marks own STIX documents as if they were new, and publishes those of which more may be shared, to the same recipients. Without
+    /// `documents` it examines all. It blocks.
+    pub fn reassess(
+        &self,
+        user: u32,
+        documents: Option<Vec<ObjectUuid>>,
+        dry_run: bool,
+    ) -> Result<Reassessment, ServiceError> {
+        let mut result = Reassessment { dry_run, ..Reassessment::default() };
+        let documents = documents.map_or_else(|| self.own_stix(), Ok)?;
+        // The background task would restrict each new version again by the copies that have yet to follow.
+        let _spreading = (!dry_run).then(|| self.related.spreading.enter(documents.iter().copied().collect()));
+        for uuid in documents {
+            result.examined += 1;
+            match self.reassess_one(user, &uuid, dry_run) {
+                Ok(object) => result.affected.extend(object),
+                Err(error) if next::is_permanent(&error) => {
+                    result.failed.insert(uuid.hyphenated(), error.message);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(result)
+    }
+
+    fn own_stix(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
+        let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), origins: vec![self.me], ..Query::default() };
+        let mut documents = Vec::new();
+        for record in self.catalog.scan(&query) {
+            let uuid = record?.object.uuid;
+            documents.extend((!self.catalog.is_imported(&uuid)?).then_some(uuid));
+        }
+        Ok(documents)
+    }
+
+    fn reassess_one(
+        &self,
+        user: u32,
+        uuid: &ObjectUuid,
+        dry_run: bool,
+    ) -> Result<Option<AffectedObject>, ServiceError> {
+        let _marking = self.related.marking.enter([*uuid].into());
+        let mut next = NextVersion::plan(&mut Lookup::new(self)?, uuid, None)?.ok_or_else(|| {
+            ServiceError::not_found_text("this hub has published no such STIX object, or has withdrawn it")
+        })?;
+        if !matches!(next.change, Change::Wider | Change::Mixed) {
+            return Ok(None);
+        }
+        if next.is_kept {
+            return Err(ServiceError::usage("a reviewer has kept parts of it at this hub; publish its file again"));
+        }
+        let object = next.describe(self)?;
+        if !dry_run {
+            let request = Request {
+                native: next.native.into(),
+                terms: Terms::Order(next.order),
+                publisher: Some(user),
+                hold_s: Some(0),
+                keep_at_home: true,
+            };
+            submit::release(self, &request)?;
+        }
+        Ok(Some(object))
+    }
+}
