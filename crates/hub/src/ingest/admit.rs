@@ -16,16 +16,19 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 use cresset_provenance::{Reception, StoreError};
 
-use super::open::OpenedView;
+use super::open::{ErasedValues, OpenedView};
 use super::origin::{self, Checked};
 use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
 use crate::catalog::ownership;
+use crate::publish::redaction::has_value;
 use crate::review::not_taken::NotTaken;
 use crate::review::{Case, ReceivedCase};
 use crate::{sightings, withdrawal};
 
 /// Distinct markings in one object. Each costs a decision, and blocks other envelopes meanwhile.
 const CLASSES_MAX: usize = 1 << 12;
+/// Its owner is told only the code `policy`, and so learns nothing of the erasure.
+const HAS_ERASED_VALUE: &str = "it has a value that was erased here for a data subject";
 
 enum Decision {
     Admit,
@@ -41,7 +44,7 @@ impl Intake<'_> {
         opened: OpenedView,
         reception: &mut Reception,
     ) -> Result<Disposition, ReceiveError> {
-        let OpenedView { view, object, opening, format_fault, classified } = opened;
+        let OpenedView { view, object, opening, format_fault, classified, erased } = opened;
         let mut object = object?;
         let origin = object.record.origin;
         object.record.stored = self.ingest.log.now();
@@ -66,6 +69,7 @@ impl Intake<'_> {
             self.uuids.insert(share.uuid);
         }
         let decision = match decide(self.ingest, origin, received, &view)? {
+            _ if erased == ErasedValues::Inseparable => Decision::Refuse(NotTaken::Policy, HAS_ERASED_VALUE.to_owned()),
             Decision::Admit => check(self.ingest, share, view.units().len() as u64, format_fault),
             decision => decision,
         };
@@ -86,6 +90,11 @@ impl Intake<'_> {
         };
         if matches!(decision, Decision::Hold(..)) && !self.has_room(&received.log)? {
             return Err(ReceiveError::ReviewFull);
+        }
+        if erased != ErasedValues::Absent {
+            tracing::info!(object = share.uuid.hyphenated(), "a received object has a value that was erased here");
+            // The envelope has the value too, so other hubs must fetch it elsewhere.
+            reception.destroyed = Some(received.digest());
         }
         // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
@@ -145,8 +154,11 @@ fn decide(ingest: &Ingest, origin: HubId, received: &Received, view: &VerifiedVi
     Ok(by_policy(ingest, origin, &received.leaf, view))
 }
 
-/// The reason, if the policy in force now refuses an object that is held for review.
+/// The reason, if the policy in force or an erasure now refuses an object that is held for review.
 pub fn refusal(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
+    if has_value(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) {
+        return Some(HAS_ERASED_VALUE.to_owned());
+    }
     match by_policy(ingest, origin, leaf, view) {
         Decision::Refuse(_, words) => Some(words),
         Decision::Admit | Decision::Hold(..) => None,

@@ -37,6 +37,7 @@ use crate::policy::Policy;
 use crate::review::not_taken::{NotTaken, NotTakenCounts};
 use crate::review::{self, CASES_PER_LOG_MAX, ReviewQueue};
 use crate::sightings::{self, Reported};
+use crate::suppression::Suppressions;
 use open::Opened;
 
 pub use admit::{contradiction, refusal};
@@ -69,10 +70,12 @@ pub struct Ingest {
     pub catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
+    /// Has the values that were erased here.
+    pub(crate) suppressions: Arc<Suppressions>,
     /// How long envelopes of others are kept, in seconds.
     pub(crate) relay_retention_s: u64,
     /// Held while received envelopes are decided on and stored.
-    pub intake: CountedLock,
+    pub intake: Arc<CountedLock>,
     /// Objects of other hubs that were stored since the start.
     pub received: AtomicU64,
     /// Objects of other hubs that were held or refused.

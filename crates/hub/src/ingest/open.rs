@@ -29,6 +29,7 @@ use zeroize::Zeroizing;
 
 use super::{Arrival, Ingest, ReceiveError, Received, checks};
 use crate::catalog::stored_view;
+use crate::publish::redaction::{Redacted, has_value};
 use crate::withdrawal;
 
 /// The result of opening an envelope.
@@ -67,6 +68,17 @@ pub(super) struct OpenedView {
     pub(super) format_fault: Option<String>,
     /// A classification mark in it.
     pub(super) classified: Option<String>,
+    pub(super) erased: ErasedValues,
+}
+
+/// Whether a view has values that were erased here for a data subject.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ErasedValues {
+    Absent,
+    /// The view has them, and the object for the store does not.
+    Removed,
+    /// Nothing is left without them, so the object must not be stored.
+    Inseparable,
 }
 
 /// The keys that a batch needs, each unwrapped once.
@@ -124,7 +136,8 @@ fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Re
     if !received.leaf.kind.is_known() {
         return Ok(Opened::Unreadable(format!("leaf {}", received.leaf.kind)));
     }
-    match open_addressed(ingest, keys, received) {
+    match open_addressed(ingest, keys, received, &mut io::sink()) {
+        Ok(Opened::View(opened)) => remove_erased_values(ingest, keys, received, opened),
         Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
             Ok(Opened::Unreadable(error.to_string()))
         }
@@ -132,7 +145,44 @@ fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Re
     }
 }
 
-fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
+/// Other hubs do not know what was erased here, and may send it again. It must not get into the index or the change feed.
+fn remove_erased_values(
+    ingest: &Ingest,
+    keys: &AudienceKeys,
+    received: &Received,
+    opened: Box<OpenedView>,
+) -> Result<Opened, ReceiveError> {
+    let needle = ingest.suppressions.erased_values();
+    let formats = &ingest.catalog.formats;
+    // An own version is erased by a withdrawal, which a restored hub finds in its log.
+    let is_foreign = opened.object.as_ref().is_ok_and(|object| object.record.origin != ingest.me);
+    if !is_foreign || !has_value(formats, &opened.view, &needle) {
+        return Ok(Opened::View(opened));
+    }
+    // Payloads are streamed. Decrypting this one again spares keeping all others in memory.
+    drop(opened);
+    let mut payload = Vec::new();
+    let mut opened = match open_addressed(ingest, keys, received, &mut payload)? {
+        Opened::View(opened) => opened,
+        other => return Ok(other),
+    };
+    opened.erased = match (Redacted::new(formats, &opened.view, &payload, &needle), &mut opened.object) {
+        (Some(rest), Ok(object)) => {
+            *object = rest.to_object(&ingest.catalog, &object.record)?;
+            ErasedValues::Removed
+        }
+        _ => ErasedValues::Inseparable,
+    };
+    Ok(Opened::View(opened))
+}
+
+/// The payload of a view is also written to `tee`.
+fn open_addressed(
+    ingest: &Ingest,
+    keys: &AudienceKeys,
+    received: &Received,
+    tee: &mut dyn Write,
+) -> Result<Opened, ReceiveError> {
     match &received.header.terms().addressing {
         Addressing::Grant { stanzas, audience, .. } => grant(ingest, received, stanzas, audience),
         Addressing::Audience { audience } if received.leaf.kind == LeafKind::Publish => {
@@ -140,7 +190,7 @@ fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> 
                 Some(Ok(Some(key))) => {
                     let body = received.body.reader(ingest)?;
                     let opened = open_for_audience(&received.header, &received.leaf, body, key)?;
-                    verified(ingest, received, opened, key.object_key(&received.header).ok())
+                    verified(ingest, received, opened, key.object_key(&received.header).ok(), tee)
                 }
                 Some(Err(_)) => Err(ReceiveError::AudienceKey),
                 Some(Ok(None)) | None if is_excluded(ingest, &received.log, audience)? => Ok(Opened::NotForUs),
@@ -148,7 +198,7 @@ fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> 
             }
         }
         Addressing::Audience { .. } => Err(ReceiveError::LeafKind(received.leaf.kind)),
-        Addressing::Direct { stanzas } => direct(ingest, received, stanzas),
+        Addressing::Direct { stanzas } => direct(ingest, received, stanzas, tee),
     }
 }
 
@@ -199,6 +249,7 @@ fn verified(
     received: &Received,
     opened: OpenedEnvelope<impl Read>,
     key: Option<ObjectKey>,
+    tee: &mut dyn Write,
 ) -> Result<Opened, ReceiveError> {
     let OpenedEnvelope { opening, payload } = opened;
     let payload_bytes = payload.len();
@@ -211,7 +262,7 @@ fn verified(
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
     let mut stored = ingest.store.objects.payload_writer(&name)?;
     stored_view::write_front(&opening.share, payload_bytes, &mut stored).map_err(StoreError::of_stream)?;
-    let mut copied = Copied { from: payload, to: &mut stored, fault: None };
+    let mut copied = Copied { from: payload, to: &mut stored, tee, fault: None };
     let view = ingest.catalog.proven.read_new_digested(&mut copied, &share);
     if let Some(fault) = copied.fault {
         return Err(fault.into());
@@ -225,7 +276,14 @@ fn verified(
                 None => stored.finish()?,
             };
             let object = indexed(ingest, received, &view, payload, digest);
-            Opened::View(Box::new(OpenedView { view, object, opening, format_fault, classified }))
+            Opened::View(Box::new(OpenedView {
+                view,
+                object,
+                opening,
+                format_fault,
+                classified,
+                erased: ErasedValues::Absent,
+            }))
         }
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
         Err(ReadError::View(error)) => Opened::Invalid(format!("does not verify: {error}"), opening),
@@ -268,13 +326,15 @@ fn unreadable(part: &str) -> Opened {
 struct Copied<'w, R> {
     from: R,
     to: &'w mut PayloadWriter,
+    tee: &'w mut dyn Write,
     fault: Option<StoreError>,
 }
 
 impl<R: Read> Read for Copied<'_, R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = self.from.read(out)?;
-        if let Err(error) = self.to.write_all(out.get(..read).unwrap_or_default()) {
+        let bytes = out.get(..read).unwrap_or_default();
+        if let Err(error) = self.to.write_all(bytes).and_then(|()| self.tee.write_all(bytes)) {
             self.fault = Some(StoreError::of_stream(error));
             return Err(io::ErrorKind::Other.into());
         }
@@ -303,7 +363,12 @@ fn grant(
     }
 }
 
-fn direct(ingest: &Ingest, received: &Received, stanzas: &StanzaTerms) -> Result<Opened, ReceiveError> {
+fn direct(
+    ingest: &Ingest,
+    received: &Received,
+    stanzas: &StanzaTerms,
+    tee: &mut dyn Write,
+) -> Result<Opened, ReceiveError> {
     let roster = roster_of(ingest, stanzas)?;
     let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else { return Ok(Opened::NotForUs) };
     let hubs = active_ids(&roster);
@@ -314,7 +379,7 @@ fn direct(ingest: &Ingest, received: &Received, stanzas: &StanzaTerms) -> Result
     };
     match open_direct(&received.header, &received.leaf, received.body.reader(ingest)?, choice, &pair) {
         Ok(opened) if is_contacts(&received.leaf, &opened.opening) => contacts(opened),
-        Ok(opened) => verified(ingest, received, opened, None),
+        Ok(opened) => verified(ingest, received, opened, None, tee),
         Err(OpenError::NotAddressed) => Ok(Opened::NotForUs),
         Err(error) => Err(error.into()),
     }

@@ -1,6 +1,7 @@
 //! Takes envelopes in slices. Each is opened outside the ingest lock and stored under it, so that an urgent envelope
 //! waits for one write at most.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_provenance::StoreError;
@@ -8,6 +9,7 @@ use cresset_provenance::StoreError;
 use super::open::{self, AudienceKeys, Opened};
 use super::{Disposition, Ingest, Intake, ReceiveError, Received};
 use crate::parallel;
+use crate::suppression::Needle;
 
 /// Envelopes per write.
 const SLICE_ENVELOPES: usize = 128;
@@ -32,6 +34,8 @@ pub(super) struct Slice<'a> {
     ingest: &'a Ingest,
     /// Of the ingest lock, before anything was read.
     releases: u64,
+    /// The erased values, before anything was opened.
+    erased: Arc<Needle>,
     keys: AudienceKeys,
     envelopes: Vec<(Received, Option<Result<Opened, ReceiveError>>)>,
 }
@@ -39,6 +43,7 @@ pub(super) struct Slice<'a> {
 impl<'a> Slice<'a> {
     pub(super) fn open(ingest: &'a Ingest, batch: Vec<Received>) -> Self {
         let releases = ingest.intake.releases();
+        let erased = ingest.suppressions.erased_values();
         let (keys, held) = (AudienceKeys::of(ingest, &batch), AtomicU64::new(0));
         let envelopes = parallel::INGEST.map(batch, |received: Received| {
             let is_wanted = held.load(Ordering::Relaxed) < OPENED_BYTES_MAX && !ingest.log.leaving.is_ordered();
@@ -48,11 +53,11 @@ impl<'a> Slice<'a> {
             }
             (received, opened)
         });
-        Self { ingest, releases, keys, envelopes }
+        Self { ingest, releases, erased, keys, envelopes }
     }
 
     pub(super) fn store(self) -> Result<Taken, StoreError> {
-        let Self { ingest, releases, keys, envelopes } = self;
+        let Self { ingest, releases, erased, keys, envelopes } = self;
         let mut intake = Intake::new(ingest);
         // A leaving hub declares that it holds nothing of others.
         if ingest.log.leaving.is_ordered() {
@@ -61,8 +66,10 @@ impl<'a> Slice<'a> {
         // Another thread may have stored a key, a withdrawal or one of these envelopes.
         let is_stale = ingest.intake.releases() != releases;
         intake.learnt = is_stale;
+        // A value is erased under the ingest lock, so the list cannot grow from here on.
+        let is_screened = Arc::ptr_eq(&erased, &ingest.suppressions.erased_values());
         let take = |(received, opened): (Received, Option<Result<Opened, ReceiveError>>)| {
-            let opened = match opened {
+            let opened = match opened.filter(|_| is_screened) {
                 None => open::open(ingest, &keys, &received),
                 Some(opened) if !is_stale || matches!(opened, Err(ReceiveError::Body)) => opened,
                 Some(opened) => open::handled(ingest, &received).transpose().unwrap_or(opened),

@@ -173,3 +173,13 @@ async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
     alone.pass(2);
     assert_eq!(pause_after_asking(), 4);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_is_erased_while_a_batch_is_being_opened_is_not_stored() {
+    let alone = TestHub::start(|_| ()).await;
+    let ingest = &alone.services.ingest;
+    let opened = slice::Slice::open(ingest, vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")]);
+    ingest.suppressions.suppress_value("Kim Sample", true).unwrap();
+    let taken: Vec<Disposition> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
+    assert_eq!(taken, [Disposition::Refused, Disposition::Admitted]);
+}

@@ -311,7 +311,8 @@ impl Services {
             catalog: catalog.clone(),
             review: review.clone(),
             relay_retention_s: u64::from(config.storage.relay_retention_days) * DAY_S,
-            intake: Default::default(),
+            suppressions: publisher.suppressions.clone(),
+            intake: subjects.intake.clone(),
             received: Default::default(),
             not_taken: Default::default(),
         });

@@ -17,6 +17,8 @@ use crate::withdrawal::{Class, Order};
 const RETRY_PERIOD: Duration = Duration::from_secs(60);
 /// Lets a burst of arrivals gather.
 const GATHER_PAUSE: Duration = Duration::from_millis(200);
+/// Changes that are read at a time.
+const CHANGES_PAGE: usize = 1_024;
 
 impl Subjects {
     /// Runs until it is dropped.
@@ -39,7 +41,21 @@ impl Subjects {
         }
     }
 
-    /// Other hubs do not know what was erased here, and may send it again.
+    /// Erases a value from the objects that arrived while the operator read the plan.
+    pub(super) fn erase_arrivals_since_search(&self, value: &str) -> Result<(), ServiceError> {
+        let key = self.search_key(value);
+        let Some(mut after) = self.searches.get(&key) else { return Ok(()) };
+        let end = self.publisher.catalog.head()?;
+        while after < end {
+            let page = self.publisher.catalog.changes(after, CHANGES_PAGE)?;
+            self.erase_arrivals(&page.items)?;
+            after = if page.more { page.next } else { end };
+        }
+        self.searches.invalidate(&key);
+        Ok(())
+    }
+
+    /// Admission removes the values that are listed by then. This is for objects that were stored before, such as those of a backup.
     fn erase_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let needle = self.publisher.suppressions.erased_values();
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored && !needle.is_empty());

@@ -6,10 +6,10 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::public::EraseCause;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::eraser::{Eraser, Method};
 use super::received::Outcome;
 use super::{AllowRequest, EraseRequest, ErasedObject, Erasure, Item, Needle, Rest, Subjects};
 use crate::error::{ErrorKind, ServiceError};
+use crate::publish::eraser::{Eraser, Method};
 use crate::publish::response::PublishedObject;
 use crate::publish::revise::{self, Revised};
 use crate::withdrawal::{Class, Destruction, Order};
@@ -42,6 +42,7 @@ impl Subjects {
         let (mut erasure, is_correction) = (Erasure::default(), matches!(request.rest, Rest::Replace(_)));
         if !is_correction {
             // First, so that its source cannot send it again meanwhile.
+            let _intake = self.intake.lock();
             self.publisher.suppressions.suppress_value(&request.value, true)?;
         }
         let chosen: BTreeSet<_> = request.items.iter().map(Item::key).collect();
@@ -59,6 +60,9 @@ impl Subjects {
         }
         for uuid in objects {
             erasure.objects.push(self.erase_object(&uuid, &needle, request, by)?);
+        }
+        if !is_correction {
+            self.erase_arrivals_since_search(&request.value)?;
         }
         if is_correction && erasure.objects.iter().any(|object| object.withdrawn) {
             self.publisher.suppressions.suppress_value(&request.value, false)?;

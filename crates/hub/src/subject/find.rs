@@ -47,6 +47,7 @@ impl Subjects {
         let from = match &request.from {
             Some(from) => ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage("invalid position"))?,
             None => {
+                self.searches.insert(self.search_key(&request.value), self.publisher.catalog.head()?);
                 findings.total = Some(store.objects.object_count(usize::MAX)?);
                 ObjectUuid([0; 16])
             }

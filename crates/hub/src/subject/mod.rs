@@ -4,7 +4,6 @@
 
 mod enforce;
 mod erase;
-mod eraser;
 mod find;
 mod ledger;
 mod queues;
@@ -16,6 +15,8 @@ mod tests;
 use std::sync::Arc;
 
 use cresset_protocol::ids::ObjectUuid;
+use moka::policy::EvictionPolicy;
+use moka::sync::Cache;
 
 pub(crate) use ledger::Ledger;
 pub use queues::rest_of;
@@ -23,10 +24,15 @@ pub use report::{
     AllowRequest, EraseRequest, ErasedObject, Erasure, FindRequest, Findings, FoundObject, Item, Recipient, Rest,
 };
 
+use crate::catalog::Cursor;
+use crate::counted_lock::CountedLock;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 pub use crate::suppression::Needle;
 use crate::withdrawal::Withdrawals;
+
+/// Searches that are remembered for the erasure that may follow.
+const SEARCHES_MAX: u64 = 1_024;
 
 /// Is shown each item that has the value, and says whether to erase it.
 pub type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<bool, ServiceError>;
@@ -49,17 +55,26 @@ pub struct Subjects {
     withdrawals: Arc<Withdrawals>,
     ledger: Arc<Ledger>,
     gateways: Vec<Arc<dyn GatewayData>>,
+    /// The ingest lock: no object that was screened without a value is stored after that value is listed.
+    pub(crate) intake: Arc<CountedLock>,
+    /// Where the change feed ended when a value was last searched for, by its keyed digest.
+    searches: Cache<u64, Cursor>,
 }
 
 impl Subjects {
     /// Builds the service from its dependencies.
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>, ledger: Arc<Ledger>) -> Self {
-        Self { publisher, withdrawals, ledger, gateways: Vec::new() }
+        let searches = Cache::builder().max_capacity(SEARCHES_MAX).eviction_policy(EvictionPolicy::lru()).build();
+        Self { publisher, withdrawals, ledger, gateways: Vec::new(), intake: Arc::default(), searches }
     }
 
     /// The same service, which also looks at what these gateways keep.
     pub fn with_gateways(&self, gateways: Vec<Arc<dyn GatewayData>>) -> Self {
         Self { gateways, ..self.clone() }
+    }
+
+    fn search_key(&self, value: &str) -> u64 {
+        self.publisher.suppressions.key.digest("search", value.as_bytes())
     }
 
     /// Visits everything but stored objects.

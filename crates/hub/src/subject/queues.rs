@@ -4,10 +4,10 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::Queue;
 
-use super::eraser::{Eraser, Method, is_about};
 use super::{Item, Needle, Visit};
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
+use crate::publish::eraser::{Eraser, Method, is_about};
 use crate::publish::{Publisher, hold, requeue, revise};
 use crate::review::{self, Case};
 use crate::sightings::{self, Reporter};

@@ -1,26 +1,22 @@
-//! Erases a value from other hubs' objects. A view verifies with hashes in place of any of its fields, so the rest of it can stay.
+//! Erases a value from stored objects of other hubs, and keeps the rest of them.
 //!
 //! The copy is destroyed before its rest takes its place, and no peer can send that again. So the rest is stashed first.
 
-use std::collections::BTreeSet;
-use std::io::{Read, Write};
+use std::io::Read;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::public::EraseCause;
-use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::publish_share::PublishShare;
-use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use minicbor::bytes::ByteVec;
 
-use super::eraser::{Eraser, Method, elements_around, is_about};
 use super::{Needle, Subjects};
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
-use crate::publish::revise::Edit;
+use crate::publish::redaction::{Redacted, has_value};
 use crate::withdrawal::Destruction;
 
 /// The stash with the record, the share and the payload of a rest.
@@ -32,12 +28,6 @@ pub(super) enum Outcome {
     Redacted,
     /// It is destroyed as a whole, or hidden under a legal hold.
     Whole(Destruction),
-}
-
-/// What is left of a view.
-pub(super) struct Redacted {
-    payload: Vec<u8>,
-    view: VerifiedView,
 }
 
 impl Subjects {
@@ -53,8 +43,8 @@ impl Subjects {
         let (mut is_unfinished, catalog) = (self.ledger.erasing.lock(), &self.publisher.catalog);
         self.finish_interrupted(&mut is_unfinished)?;
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
-        let has_value = |view: &VerifiedView| view.units().iter().any(|unit| needle.is_in_unit(&unit));
-        let Some(view) = catalog.open_if_readable(object)?.filter(has_value) else { return Ok(None) };
+        let is_hit = |view: &VerifiedView| has_value(&catalog.formats, view, needle);
+        let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };
         let rest = self.redacted(&record, &view, needle)?;
         if is_ordered || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
             self.ledger.add(*object).map_err(ServiceError::internal)?;
@@ -89,7 +79,8 @@ impl Subjects {
 
     /// Destroys a copy, stores its stashed rest, and empties the stash. It can be repeated after any of these steps.
     fn replace_copy(&self, record: &ObjectRecord, rest: &Redacted) -> Result<Outcome, ServiceError> {
-        let (store, copy) = (&self.publisher.store, self.new_copy(record, rest)?);
+        let store = &self.publisher.store;
+        let copy = rest.to_object(&self.publisher.catalog, record)?;
         let stored = store.objects.object(&record.object)?;
         let destruction = stored.map_or(Ok(Destruction::Destroyed), |stored| self.destroy_copy(&stored))?;
         let is_stored = destruction == Destruction::Destroyed && self.withdrawals.store_unless_withdrawn(copy)?;
@@ -113,7 +104,6 @@ impl Subjects {
     ) -> Result<Option<Redacted>, ServiceError> {
         let (catalog, uuid) = (&self.publisher.catalog, &record.object.uuid);
         if record.standing != ObjectStatus::Admitted
-            || is_about(view.units(), needle)
             || self.withdrawals.legal_hold(uuid)?.is_some()
             || self.was_pulled(uuid)?
         {
@@ -122,22 +112,7 @@ impl Subjects {
         let Some(stored) = catalog.store.objects.read_payload(&record.object)? else { return Ok(None) };
         let mut whole = Vec::new();
         stored_view::split(stored)?.1.read_to_end(&mut whole).map_err(StoreError::of_stream)?;
-
-        let eraser = Eraser::new(catalog.formats.schema(&record.format), view.units(), needle, Method::Blank);
-        let is_removed = |unit: &Unit| matches!(eraser.edit(unit), Edit::Remove);
-        let elements = view.units().iter().filter(|unit| matches!(unit.kind, UnitKind::Attribute | UnitKind::Object));
-        let gone: BTreeSet<_> =
-            elements.filter(|unit| is_removed(unit)).filter_map(|unit| Some(unit.uuid?.0)).collect();
-        let keep = |unit: &Unit, field: Option<&Attribute>| match field {
-            None => !is_removed(unit),
-            Some(field) => !needle.is_in_field(field) && !elements_around(field).any(|uuid| gone.contains(&uuid)),
-        };
-        let Ok(payload) = redact_attributes(&whole, view.share(), &keep) else { return Ok(None) };
-        let is_useful = |rest: &VerifiedView| {
-            rest.units().iter().any(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag))
-                && catalog.formats.check(rest).is_ok()
-        };
-        Ok(verify(&payload, view.share()).ok().filter(is_useful).map(|view| Redacted { payload, view }))
+        Ok(Redacted::new(&catalog.formats, view, &whole, needle))
     }
 
     /// A server that pulls takes only newer versions, so all that it can be told is that the whole object is gone.
@@ -148,16 +123,6 @@ impl Subjects {
             }
         }
         Ok(false)
-    }
-
-    fn new_copy(&self, record: &ObjectRecord, Redacted { payload, view }: &Redacted) -> Result<NewObject, StoreError> {
-        let catalog = &self.publisher.catalog;
-        let mut stored = catalog.store.objects.payload_writer(&record.object)?;
-        let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);
-        front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
-        // No envelope has this copy, which is what `ownership::is_redacted_here` knows it by.
-        let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
-        catalog.new_object(record, view.units(), stored.finish()?, None)
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::task::block_in_place;
 
 use super::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Needle, Rest};
 use crate::access::{AccountId, Principal};
+use crate::catalog::ChangeKind;
 use crate::error::ServiceError;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishedObject;
@@ -285,7 +286,7 @@ async fn a_received_batch_loses_only_the_person_also_when_it_arrives_later() {
 
     let second = publish(owner, "intelmq", &batch(10, "nothing")).await;
     replicate(owner, &peer);
-    until(|| events(&second) == 9).await;
+    assert_eq!(events(&second), 9);
     assert_eq!(events(&first), 199);
     withdraw(owner, first, Class::Error);
     replicate(owner, &peer);
@@ -423,4 +424,51 @@ async fn an_indicator_or_a_rule_about_the_subject_goes_as_a_whole() {
     for rest in [served(owner, &stix), served(owner, &yara)] {
         assert!(rest.contains("kept-1") && !rest.contains("erased") && !rest.contains("home page"), "{rest}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_every_format_an_erased_value_is_gone_before_the_change_feed_has_the_object() {
+    let (hub, peer) = two_hubs().await;
+    erase(&peer, NAME);
+    let start = peer.catalog.head().unwrap();
+    let mut objects = Vec::new();
+    for (format, file) in files(NAME) {
+        objects.push((format, publish(&hub.services, format, &file).await));
+    }
+    // Keeps the background task from repairing anything.
+    let _erasing = peer.subjects.ledger.erasing.lock();
+    replicate(&hub.services, &peer);
+    for (format, uuid) in objects {
+        let rest = served(&peer, &uuid);
+        assert!(!rest.contains("Canary"), "{format}: {rest}");
+        // In the others, the field with the name may be one that the document needs.
+        assert!(rest.contains("kept") || !["stix", "intelmq", "list", "misp"].contains(&format), "{format}");
+    }
+    assert!(find(&peer, NAME).objects.is_empty());
+    assert!(peer.catalog.changes(start, 100).unwrap().items.iter().all(|change| change.kind == ChangeKind::Stored));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_with_an_erased_value_in_its_title_is_refused_with_its_envelope() {
+    let (hub, peer) = two_hubs().await;
+    erase(&peer, NAME);
+    let uuid = publish(&hub.services, "misp", &event(1_780_000_000, "tlp:green", "").replace("Lures", NAME)).await;
+    replicate(&hub.services, &peer);
+    assert!(peer.log.store.catalog.object_records(&uuid).unwrap().is_empty());
+    assert_eq!(peer.ingest.not_taken.by_code()["policy"], 1);
+    let record = hub.services.catalog.current(&uuid).unwrap().live().unwrap();
+    let envelope = hub.services.catalog.views_of(&record).unwrap()[0].envelope.unwrap();
+    assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_arrives_between_plan_and_erasure_loses_the_value() {
+    let (hub, peer) = two_hubs().await;
+    assert!(find(&peer, NAME).objects.is_empty());
+    let uuid = publish(&hub.services, "misp", &event(1_780_000_000, "tlp:green", NAME)).await;
+    replicate(&hub.services, &peer);
+    let request = serde_json::from_value(json!({ "value": NAME, "reason": "request 7" })).unwrap();
+    block_in_place(|| peer.subjects.erase(&request, 1_001)).unwrap();
+    let rest = served(&peer, &uuid);
+    assert!(rest.contains("kept-2") && !rest.contains("Canary"), "{rest}");
 }

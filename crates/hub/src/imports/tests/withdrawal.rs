@@ -113,7 +113,8 @@ async fn erasure_and_retention_destroy_an_imported_object_and_publish_no_rest() 
     let erasure = hub.subjects.erase(&request, 1_001).unwrap();
     assert!(erasure.objects[0].obstacle.as_ref().is_some_and(|obstacle| obstacle.contains("came by transfer")));
     assert!(is_destroyed(1));
-    assert!(matches!(world.import(green(1, 200)), Suppressed(_)));
+    assert_eq!(world.import(green(1, 200)), Published);
+    assert_eq!(hosts(hub, 1), Some(vec![1]), "the next version loses only the value");
 
     world.south.pass(500);
     until(|| is_destroyed(2)).await;

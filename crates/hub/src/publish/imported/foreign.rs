@@ -21,6 +21,7 @@ use cresset_provenance::StoreError;
 
 use crate::catalog::stored_view::{self, StoredViewError};
 use crate::catalog::views::in_planned_order;
+use crate::publish::redaction::{Redacted, has_value};
 use crate::publish::{PublishError, Publisher};
 
 /// Says whether a view keeps a unit, by its number, and one of its fields.
@@ -51,6 +52,18 @@ impl ForeignView {
         rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
         let withdrawn_copies = service.catalog.withdrawn_copies(&share.uuid, share.version)?.len();
         Ok(Self { withdrawn_copies, ..Self::read(service, &share, payload)? })
+    }
+
+    /// Takes out the values that were erased here. If that would leave nothing, it is unchanged, and the suppression list refuses it.
+    pub(super) fn without_erased_values(self, service: &Publisher) -> Result<Self, StoredViewError> {
+        let needle = service.suppressions.erased_values();
+        let formats = &service.catalog.formats;
+        if has_value(formats, &self.view, &needle)
+            && let Some(rest) = Redacted::new(formats, &self.view, &self.payload, &needle)
+        {
+            return Self::read(service, self.view.share(), rest.payload);
+        }
+        Ok(self)
     }
 
     /// The object that policy decides on. Its digest identifies this view, and is in no record.

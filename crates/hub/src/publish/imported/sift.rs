@@ -225,6 +225,7 @@ impl<'a> Sieve<'a> {
             Some(payload) => ForeignView::read(self.service, whole.view.share(), payload).map_err(unusable)?,
             None => whole,
         };
+        let rest = rest.without_erased_values(self.service).map_err(unusable)?;
         // Lists and retention go by the share, which must not tell of a unit that is gone.
         let strictest = rest.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
         let share = rest.share(strictest.ok_or_else(|| forbidden("nothing is left of it"))?);

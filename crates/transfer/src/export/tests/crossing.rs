@@ -163,6 +163,23 @@ async fn a_received_view_is_cut_again_and_crosses_once_its_origin_can_be_proven(
     assert_eq!((object.share.marking.tlp, object.origin.sent_to), (Tlp::Green, None));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_the_sender_has_erased_is_in_no_file_and_the_rest_crosses() {
+    let mut fixture = Fixture::start(AccountKind::Constituent).await;
+    let (peer, job) = peer(&fixture, Formats::default()).await;
+    let request = serde_json::from_value(json!({ "value": "canary.example", "reason": "request 7" })).unwrap();
+    block_in_place(|| peer.subjects.erase(&request, 1_001)).unwrap();
+    for number in 1..=5 {
+        let kept = domain(&format!("kept-{number}.example"), &[]);
+        fixture.publish(number, &[GREEN], &[domain("canary.example", &[]), kept]).await;
+    }
+    mirror(fixture.log(), &peer.log);
+    block_in_place(|| replicate(&fixture.hub.hub.services, &peer));
+    let files = fixture.run(&job);
+    assert!((1..=5).all(|number| shows(&files, &format!("kept-{number}.example"))));
+    assert!(!fixture.far.has_seen("canary") && withdrawals(&files).is_empty());
+}
+
 /// MISP, from an author who has not thought of transfers.
 struct Unscoped;
 

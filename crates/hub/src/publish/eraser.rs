@@ -10,8 +10,8 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use super::Needle;
-use crate::publish::revise::Edit;
+use super::revise::Edit;
+use crate::suppression::Needle;
 
 /// Stands in a text where the value was.
 const ERASED: &str = "[erased]";
@@ -20,7 +20,7 @@ const ERASED_IN_RULES: &str = "erased_on_request";
 
 /// What is done about the value.
 #[derive(Clone, Copy)]
-pub(super) enum Method<'a> {
+pub(crate) enum Method<'a> {
     /// A placeholder stands in its place in texts.
     Blank,
     /// Every unit with it goes: for a document that is invalid with the placeholder.
@@ -30,7 +30,7 @@ pub(super) enum Method<'a> {
 }
 
 /// Edits the units of one object.
-pub(super) struct Eraser<'a> {
+pub(crate) struct Eraser<'a> {
     schema: &'a dyn Schema,
     needle: &'a Needle,
     method: Method<'a>,
@@ -40,7 +40,7 @@ pub(super) struct Eraser<'a> {
 }
 
 impl<'a> Eraser<'a> {
-    pub(super) fn new(schema: &'a dyn Schema, units: &Units, needle: &'a Needle, method: Method<'a>) -> Self {
+    pub(crate) fn new(schema: &'a dyn Schema, units: &Units, needle: &'a Needle, method: Method<'a>) -> Self {
         let replacement = match method {
             Method::Replace(with) => with,
             _ if units.of_kind(UnitKind::Object).any(|unit| is_rule(&unit)) => ERASED_IN_RULES,
@@ -57,7 +57,7 @@ impl<'a> Eraser<'a> {
         Self { schema, needle, method, replacement, sources }
     }
 
-    pub(super) fn edit(&self, unit: &Unit) -> Edit {
+    pub(crate) fn edit(&self, unit: &Unit) -> Edit {
         let (needle, may_go) = (self.needle, unit.kind != UnitKind::Container);
         // References to an element have its UUID too.
         if may_go && unit.uuid.is_some_and(|uuid| self.sources.get(&uuid.0) == Some(&true)) {
@@ -95,12 +95,12 @@ impl<'a> Eraser<'a> {
 }
 
 /// The UUIDs of the elements that a field is in, outermost first.
-pub(super) fn elements_around(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
+pub(crate) fn elements_around(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
     field.path.iter().filter_map(|step| if let PathStep::Uuid(uuid) = step { Some(*uuid) } else { None })
 }
 
 /// Whether a value is in the object's own fields, such as its title, so that all of it is about the subject.
-pub(super) fn is_about(units: &Units, needle: &Needle) -> bool {
+pub(crate) fn is_about(units: &Units, needle: &Needle) -> bool {
     units.of_kind(UnitKind::Container).any(|unit| needle.is_in_unit(&unit))
 }
 

@@ -1,0 +1,62 @@
+//! Takes erased values out of a view that another hub has signed. A view verifies with hashes in place of any of its fields.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use cresset_interop::{Category, Formats};
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::redact::redact_attributes;
+use cresset_protocol::object::view::{VerifiedView, verify};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{NewObject, ObjectRecord};
+
+use super::eraser::{Eraser, Method, elements_around, is_about};
+use super::revise::Edit;
+use crate::catalog::{Catalog, stored_view};
+use crate::suppression::Needle;
+
+/// What is left of a view.
+pub(crate) struct Redacted {
+    pub(crate) payload: Vec<u8>,
+    pub(crate) view: VerifiedView,
+}
+
+/// Whether a view has one of the values. Internal formats do not count: their pseudorandom bytes would match a short value by chance.
+pub(crate) fn has_value(formats: &Formats, view: &VerifiedView, needle: &Needle) -> bool {
+    !needle.is_empty()
+        && formats.category(&view.share().media_type) != Category::Internal
+        && view.units().iter().any(|unit| needle.is_in_unit(&unit))
+}
+
+impl Redacted {
+    /// Redacts a view, given with its payload. `None` if all of it is about the subject, or if the rest is not a valid document.
+    pub(crate) fn new(formats: &Formats, view: &VerifiedView, payload: &[u8], needle: &Needle) -> Option<Self> {
+        if is_about(view.units(), needle) {
+            return None;
+        }
+        let eraser = Eraser::new(formats.schema(&view.share().media_type), view.units(), needle, Method::Blank);
+        let is_removed = |unit: &Unit| matches!(eraser.edit(unit), Edit::Remove);
+        let elements = view.units().iter().filter(|unit| matches!(unit.kind, UnitKind::Attribute | UnitKind::Object));
+        let gone: BTreeSet<_> =
+            elements.filter(|unit| is_removed(unit)).filter_map(|unit| Some(unit.uuid?.0)).collect();
+        let keep = |unit: &Unit, field: Option<&Attribute>| match field {
+            None => !is_removed(unit),
+            Some(field) => !needle.is_in_field(field) && !elements_around(field).any(|uuid| gone.contains(&uuid)),
+        };
+        let payload = redact_attributes(payload, view.share(), &keep).ok()?;
+        let view = verify(&payload, view.share()).ok()?;
+        let has_content = view.units().iter().any(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
+        (has_content && formats.check(&view).is_ok()).then_some(Self { payload, view })
+    }
+
+    /// The object to store in place of the received copy with this record.
+    pub(crate) fn to_object(&self, catalog: &Catalog, record: &ObjectRecord) -> Result<NewObject, StoreError> {
+        let Self { payload, view } = self;
+        let mut stored = catalog.store.objects.payload_writer(&record.object)?;
+        let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);
+        front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
+        // No envelope has this copy, which is what `ownership::is_redacted_here` knows it by.
+        let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
+        catalog.new_object(record, view.units(), stored.finish()?, None)
+    }
+}
